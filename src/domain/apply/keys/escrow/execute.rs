@@ -67,7 +67,7 @@ fn add_new<S: State>(
     if let Some(reply) = sealed_with_old_key(context, escrow)? {
         return Ok(reply);
     }
-    let edit = AccessEdit::begin(context, &escrow.machine, machine.as_ref())?;
+    let edit = Some(AccessEdit::of(context, &escrow.machine, machine.as_ref())?);
     if state == KeyState::Pending {
         rotation::displace(context, &unarchived_keys(context, machine.as_ref())?, escrow, edit.as_ref())?;
     }

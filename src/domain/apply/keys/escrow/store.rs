@@ -58,8 +58,8 @@ pub(super) fn add<S: State>(
         return Ok(None);
     }
     let machine = lookup::machine(context.state, id)?;
-    let edit = AccessEdit::begin(context, id, machine.as_ref())?;
-    keep(context, machine, offer, edit).map(Some)
+    let edit = AccessEdit::of(context, id, machine.as_ref())?;
+    keep(context, machine, offer, Some(edit)).map(Some)
 }
 
 /// The offer as a key that is stored now.
