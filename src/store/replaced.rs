@@ -56,7 +56,7 @@ impl Replaced {
         if let Err(error) = database.read_apart(Database::redo) {
             tracing::warn!(%error, "an old state may lack its newest rows");
         }
-        let applied = database.applied()?.unwrap_or_default();
+        let applied = database.read_apart(Database::applied)?.unwrap_or_default();
         SharedState::new(OpenDatabase::new(database, applied)?, usize::MAX, usize::MAX).view()
     }
 

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::ops::Bound;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -41,13 +42,17 @@ impl View {
     fn value(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         match self.rows.get(key) {
             Some(change) => Ok(change),
-            None => self.database.get(key),
+            None => unless_damaged(|| self.database.get(key)),
         }
     }
 
     /// At most `limit` values whose keys are in `range`. `changes` mask the memtable, which masks the
     /// database.
     fn values(&self, range: &PrefixRange, changes: &Changes, limit: usize) -> Result<Vec<Bytes>, StoreError> {
+        unless_damaged(|| self.merge(range, changes, limit))
+    }
+
+    fn merge(&self, range: &PrefixRange, changes: &Changes, limit: usize) -> Result<Vec<Bytes>, StoreError> {
         let bounds = || (range.lower.as_ref().map(Vec::as_slice), Bound::Excluded(range.end.as_slice()));
         let mut changed = changes.range::<[u8], _>(bounds()).peekable();
         let mut overlaid = self.rows.first(bounds());
@@ -83,6 +88,13 @@ impl View {
         }
         Ok(values)
     }
+}
+
+/// On damaged files sled may panic instead of returning an error. That must not count as a bug of the reader: a background
+/// duty would stop the node at every start, before the scrub has found the damage and had it repaired.
+fn unless_damaged<T>(read: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+    catch_unwind(AssertUnwindSafe(read))
+        .unwrap_or_else(|_| Err(StoreError::Damaged("sled panicked while reading the base".to_owned())))
 }
 
 /// The keys of a table that begin with a prefix and come after some key.
@@ -364,5 +376,10 @@ mod tests {
     #[cfg(debug_assertions)]
     fn where_debug_assertions_are_on_a_row_that_is_not_new_is_noticed() {
         sums_up(|rows| rows.put_new(&departed(1, 9)));
+    }
+
+    #[test]
+    fn a_panic_of_the_database_is_an_error_of_the_read() {
+        assert!(matches!(unless_damaged::<()>(|| panic!("a damaged page")), Err(StoreError::Damaged(_))));
     }
 }
