@@ -87,7 +87,7 @@ impl Courier {
         *pause = POLL;
         Ok(if self.batch.as_ref().is_some_and(|own| !own.unsent.is_empty()) {
             Next::After(Duration::ZERO)
-        } else if !led && self.node.leader() == Some(self.node.options().id) {
+        } else if !(led && self.leads()) && self.node.leader() == Some(self.node.options().id) {
             // A leader that regains its quorum is no change.
             Next::After(POLL)
         } else {
