@@ -53,14 +53,9 @@ impl Policy {
         policy
     }
 
-    /// Forgets the limit of desks for each group that an officer has changed since the policy `before`.
-    pub(crate) fn release_changed_groups(&mut self, before: &Self) {
-        let (groups, limits) = (&self.released.groups, &before.added.desk_groups);
-        self.added.desk_groups.retain(|name, narrow| {
-            groups
-                .get(name)
-                .is_some_and(|own| before.groups.get(name) == Some(own) || limits.get(name) != Some(narrow))
-        });
+    /// Forgets the limits of groups that are gone, so that no later group of that name inherits one.
+    pub(crate) fn drop_unused_desk_groups(&mut self) {
+        self.added.desk_groups.retain(|name, _| self.released.groups.contains_key(name));
     }
 }
 

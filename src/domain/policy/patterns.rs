@@ -150,17 +150,35 @@ impl Policy {
     }
 }
 
-/// Whether `wide` surely matches all that `narrow` does.
-pub(super) fn covers(wide: &str, narrow: &str) -> bool {
-    // A `?` would match the `*` of the other.
-    let is_plain_enough = !(wide.contains('?') && narrow.contains('*'));
-    let targets = match narrow {
-        _ if is_of_units(narrow) => PatternTargets { units: units(narrow), ..PatternTargets::default() },
-        // They are no part of a scope.
-        _ if is_of_people(narrow) => return false,
-        _ => PatternTargets { machine_names: vec![folded(narrow)], ..PatternTargets::default() },
-    };
-    is_plain_enough && targets.matches(wide)
+/// A list of patterns, prepared to tell which others it covers.
+pub(super) struct Coverage {
+    listed: BTreeSet<String>,
+    all: PatternSet,
+    /// A `?` would match the `*` of another pattern.
+    without_question_marks: PatternSet,
+}
+
+impl Coverage {
+    pub fn of(patterns: &[String]) -> Self {
+        Self {
+            listed: patterns.iter().cloned().collect(),
+            all: PatternSet::new(patterns),
+            without_question_marks: PatternSet::new(patterns.iter().filter(|pattern| !pattern.contains('?'))),
+        }
+    }
+
+    /// Whether one of the patterns surely matches all that `narrow` does.
+    pub fn covers(&self, narrow: &str) -> bool {
+        let targets = match narrow {
+            _ if self.listed.contains(narrow) => return true,
+            // They are no part of a scope.
+            _ if is_of_people(narrow) => return false,
+            _ if self.listed.contains("*") => return true,
+            _ if is_of_units(narrow) => PatternTargets { units: units(narrow), ..PatternTargets::default() },
+            _ => PatternTargets { machine_names: vec![folded(narrow)], ..PatternTargets::default() },
+        };
+        if narrow.contains('*') { &self.without_question_marks } else { &self.all }.matches(&targets)
+    }
 }
 
 /// `pattern`, and the same people under the second name of each pair whose first name it matches as their domain.

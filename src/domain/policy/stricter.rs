@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::document::{PATTERNS_MAX, POLICY_MAX_BYTES, Policy};
+use super::document::{PATTERNS_MAX, POLICY_MAX_BYTES, Policy, check_patterns};
 use super::latest;
-use super::patterns::{covers, under_names};
+use super::patterns::{Coverage, is_of_people, under_names};
+use crate::values::ids::Role;
 
 /// The pattern for every machine.
 const ALL: &str = "*";
@@ -18,7 +19,9 @@ impl latest::Policy {
         let mut both = Self { released: self.released.with_rules_of(lost), ..self.clone() };
         let (own_scopes, lost_scopes) = (self.for_desks().groups, lost.for_desks().groups);
         for (name, own) in own_scopes {
-            let narrow = in_both(&own, lost_scopes.get(&name).map_or(&[], Vec::as_slice));
+            // As in a scope, the case of a name does not matter.
+            let same = lost_scopes.iter().filter(|(other, _)| other.eq_ignore_ascii_case(&name));
+            let narrow = in_both(&own, &Vec::from_iter(same.flat_map(|(_, list)| list.clone())));
             if narrow == own {
                 continue;
             }
@@ -38,18 +41,31 @@ impl latest::Policy {
     fn shrink_to_fit(&mut self, own: &Self) {
         let max_bytes = POLICY_MAX_BYTES.max(own.to_json().len());
         let is_too_large = |policy: &Self| policy.to_json().len() > max_bytes;
-        let approvals = &self.approval.machines;
-        if approvals.len() > PATTERNS_MAX || (is_too_large(self) && *approvals != own.approval.machines) {
+        let mut without_scopes = self.clone();
+        without_scopes.narrowed_scopes(own).for_each(Vec::clear);
+        let is_invalid = check_patterns("", &self.approval.machines).is_err();
+        if is_invalid
+            || (is_too_large(&without_scopes) && self.approval_patterns().ne(own.approval_patterns()))
+        {
             self.released.approval.machines = vec![ALL.to_owned()];
         }
         while is_too_large(self) {
-            let groups = self.released.groups.iter_mut().filter(|(name, list)| own.groups[*name] != **list);
-            let lists = groups.chain(&mut self.added.desk_groups).map(|(_, list)| list);
-            match lists.max_by_key(|list| list.len()) {
+            match self.narrowed_scopes(own).max_by_key(|list| list.len()) {
                 Some(longest) if !longest.is_empty() => longest.truncate(longest.len() / 2),
                 _ => break,
             }
         }
+    }
+
+    /// The lists that differ from those of `own`, and that no approval depends on.
+    fn narrowed_scopes<'a>(&'a mut self, own: &'a Self) -> impl Iterator<Item = &'a mut Vec<String>> {
+        let Policy { groups, approval, .. } = &mut self.released;
+        let guards = move |name: &String| approval.groups.contains(name) && approval.machines != [ALL];
+        let groups =
+            groups.iter_mut().filter(move |(name, list)| own.groups[*name] != **list && !guards(name));
+        let of_desks = self.added.desk_groups.iter_mut();
+        let of_desks = of_desks.filter(|(name, list)| own.added.desk_groups.get(*name) != Some(list));
+        groups.chain(of_desks).map(|(_, list)| list)
     }
 }
 
@@ -78,9 +94,10 @@ impl Policy {
             both.invitations = lost.invitations.clone();
         }
         both.approval.expires_minutes = self.approval.expires_minutes.min(lost.approval.expires_minutes);
-        // Somebody must be able to approve.
-        if self.approval.approvers.iter().any(|role| lost.approval.approvers.contains(role)) {
-            both.approval.approvers.retain(|role| lost.approval.approvers.contains(role));
+        both.approval.approvers.retain(|role| lost.approval.approvers.contains(role));
+        // Somebody must be able to approve, and an officer could set the policy anyway.
+        if both.approval.approvers.is_empty() {
+            both.approval.approvers.push(Role::Officer);
         }
         both
     }
@@ -92,6 +109,10 @@ impl Policy {
             return;
         }
         let lacking = other.domains.pairs_not_in(&self.domains);
+        if lacking.len() > PATTERNS_MAX && other.approval_patterns().any(|pattern| is_of_people(pattern)) {
+            self.approval.machines = vec![ALL.to_owned()];
+            return;
+        }
         let patterns = other.approval_patterns().flat_map(|pattern| under_names(pattern, &lacking));
         // One more than fits is enough to know that they do not.
         let new = patterns.filter(|pattern| listed.insert(pattern.clone())).take(PATTERNS_MAX + 1);
@@ -101,15 +122,10 @@ impl Policy {
 
 /// Patterns for what is surely in both lists.
 fn in_both(own: &[String], other: &[String]) -> Vec<String> {
-    let is_in = |list: &[String], narrow: &String| {
-        list.contains(narrow) || list.iter().any(|wide| covers(wide, narrow))
-    };
-    let mut both: Vec<String> = own.iter().filter(|pattern| is_in(other, pattern)).cloned().collect();
-    for pattern in other {
-        if !is_in(&both, pattern) && is_in(own, pattern) {
-            both.push(pattern.clone());
-        }
-    }
+    let (in_own, in_other) = (Coverage::of(own), Coverage::of(other));
+    let mut both: Vec<String> = own.iter().filter(|pattern| in_other.covers(pattern)).cloned().collect();
+    let in_kept = Coverage::of(&both);
+    both.extend(other.iter().filter(|pattern| in_own.covers(pattern) && !in_kept.covers(pattern)).cloned());
     both.truncate(PATTERNS_MAX);
     both
 }
@@ -159,6 +175,16 @@ mod tests {
     }
 
     #[test]
+    fn a_desk_keeps_what_both_allow_and_no_approver_outlasts_the_lost_policy() {
+        let own =
+            policy(r#"{"groups": {"berlin": ["*"]}, "approval": {"approvers": ["helpdesk-advanced"]}}"#);
+        let lost =
+            policy(r#"{"groups": {"Berlin": ["corp/Berlin"]}, "approval": {"approvers": ["officer"]}}"#);
+        let both = restricted(&own, &lost);
+        assert_eq!((&both.groups["berlin"], &both.approval), (&lost.groups["Berlin"], &lost.approval));
+    }
+
+    #[test]
     fn a_name_of_a_domain_is_dropped_and_its_people_still_need_an_approval() {
         let with_names = policy(
             r#"{"approval": {"machines": ["ceo@CORP", "*.example\\cfo", "bob@other"]},
@@ -186,5 +212,16 @@ mod tests {
         let both = restricted(&kiosks(1_000), &kiosks(999));
         assert_eq!((&both.groups, &both.approval), (&kiosks(1_000).groups, &Default::default()));
         assert_eq!(both.for_desks().groups["kiosks"], names("K", 249));
+
+        // The longest list that was narrowed is also one of approvals.
+        let with_board = |board, kiosks| {
+            let groups =
+                format!(r#"{{"board": {:?}, "kiosks": {:?}}}"#, names("B", board), names("K", kiosks));
+            policy(&format!(
+                r#"{{"groups": {groups}, "approval": {{"groups": ["board"], "machines": ["X"]}}}}"#
+            ))
+        };
+        let both = restricted(&with_board(700, 500), &with_board(699, 499));
+        assert_eq!(both.approval_patterns().count(), 701);
     }
 }

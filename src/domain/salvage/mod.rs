@@ -252,7 +252,8 @@ impl Change {
                 format!("what it gave is taken back; run `strongroom import undo {import}`")
             }
             Self::PolicySet { .. } => {
-                "only its restrictions come back; check `strongroom policy show`, and set the policy again"
+                "only its restrictions come back, so desks may reach less than before; check `strongroom policy show`, and \
+                 set the policy again"
                     .to_owned()
             }
             _ => "repeat it".to_owned(),

@@ -23,7 +23,7 @@ pub(crate) fn apply<S: State>(
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::SetPolicy, "does not set the policy")?;
     let mut wanted = Policy::from_json(&set.policy)?;
-    wanted.release_changed_groups(&Policy::in_force(context.state)?);
+    wanted.drop_unused_desk_groups();
     // Serialised again, so that every replica and every record has the same text.
     let policy = wanted.to_json();
     if let Some(reply) = requests::answered(context)? {

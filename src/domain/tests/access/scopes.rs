@@ -213,12 +213,11 @@ fn a_lost_narrowing_of_a_group_limits_its_desk_and_releases_no_agent() {
     let (told, _) = crate::latest::Requirements::read(&fleet.replica.state, &id("PC-2"), fleet.now).unwrap();
     assert_eq!(told.may_change, Some(crate::latest::MayChange::Nothing));
 
-    // A form sends back the settings that it does not show.
+    // No edit of the group lifts the limit in passing.
     let mut edited = crate::latest::Policy::in_force(&fleet.replica.state).unwrap();
-    edited.limits.person_per_day = Some(90);
+    edited.groups.get_mut("berlin").unwrap().reverse();
     fleet.set_policy(&edited.to_json());
     assert_eq!(fleet.shown_to(&berlin), [1]);
-    edited.groups.insert("berlin".to_owned(), vec!["PC-4".to_owned()]);
-    fleet.set_policy(&edited.to_json());
-    assert_eq!(fleet.shown_to(&berlin), [4]);
+    fleet.set_policy(&edited.released.to_json());
+    assert_eq!(fleet.shown_to(&berlin), [1, 2]);
 }

@@ -23,6 +23,7 @@ use strongroom_domain::access::scope::Members;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::latest::Bundle;
+use strongroom_domain::latest::Policy;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::{Cell, Column, MachineQuery, ReportBuilder, ReportKind, lookup};
 use strongroom_domain::state::{LogPosition, StateError};
@@ -98,7 +99,7 @@ impl Service {
             _ => Operation::ReadCompliance,
         };
         let scope = self.authorize_within(caller, operation)?.scope().clone();
-        let policy = strongroom_domain::latest::Policy::in_force(&self.node.view()?)?;
+        let policy = Policy::in_force(&self.node.view()?)?;
         let policy = if scope.is_limited() { policy.for_desks() } else { policy.released };
         let group = request.filter.as_ref().map_or("", |filter| &filter.group);
         let members = scope.narrowed(group, &policy)?.members(&policy);
@@ -129,7 +130,10 @@ impl Service {
             }
             (_, Some(machine)) => self.one_machine(query.members.clone(), machine.clone()).await,
             (kind, None) => {
-                if query.is_of_now && KeptCensus::has_report(kind) {
+                // The census has the groups of the policy, which may be wider than those of a desk.
+                let is_narrowed = query.members.is_limited()
+                    && !Policy::in_force(&self.node.view()?)?.added.desk_groups.is_empty();
+                if query.is_of_now && KeptCensus::has_report(kind) && !is_narrowed {
                     let census = self.census(Effort::Report).await?;
                     if census.is_current
                         && !(census.has_too_many_combinations() && query.members.is_limited())

@@ -111,6 +111,7 @@ pub(super) fn sections_of(kind: PolicyKind) -> Vec<SettingSection> {
             ]),
             section("setting.names", [
                 ("groups", "setting.groups", Means("setting.none"), Groups),
+                ("desk_groups", "setting.desk_groups", Means("setting.none"), Groups),
                 ("domains", "setting.domains", Means("setting.none"), Names),
             ]),
             section("setting.retention", [
@@ -310,7 +311,7 @@ mod tests {
     #[test]
     fn the_forms_have_every_setting_and_lose_no_value() {
         let reveals = Policy::from_json(
-            r#"{"groups": {"board": ["CEO-*", "CFO-?"], "none": []}, "domains": {"corp.example": "CORP"},
+            r#"{"groups": {"board": ["CEO-*", "CFO-?"], "none": []}, "desk_groups": {"board": []}, "domains": {"corp.example": "CORP"},
                 "users": {"lapse_days": 7}, "approval": {"machines": ["A"], "groups": ["board"]}, "reasons": {"listed": ["PIN: lost, again"]},
                 "retention": {"audit_days": 400, "purge_after_days": 0}, "invitations": {"second_person": true},
                 "limits": {"person_per_hour": 1, "person_per_day": 2, "cluster_per_hour": 3, "cluster_per_day": 4}}"#,
