@@ -29,6 +29,7 @@ use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, VolumeId};
 
 /// What happens to a copy of the offered secret under another machine.
+#[expect(clippy::large_enum_variant, reason = "it is executed at once, and never stored")]
 pub(super) enum CopyCase {
     /// It stays where it is.
     Stays,
@@ -47,6 +48,7 @@ pub(super) enum CopyCase {
 }
 
 /// What happens to the keys of the offer's own machine, and to the holder of its id.
+#[expect(clippy::large_enum_variant, reason = "it is executed at once, and never stored")]
 pub(super) enum OwnCase {
     /// Nothing.
     Stays,
