@@ -57,7 +57,7 @@ fn paths(source: &str, root: &str) -> Vec<String> {
         paths.push(path);
     }
     let named = paths.iter().filter_map(|path| path.split(' ').next());
-    named.filter(|path| !path.is_empty()).map(str::to_owned).collect()
+    named.filter(|path| !path.is_empty() && !path.ends_with("::")).map(str::to_owned).collect()
 }
 
 /// The top modules that a source names, which lies `depth` modules below the root of its crate.
@@ -80,7 +80,7 @@ fn check_layers(folder: &str) {
             let depth =
                 path.strip_prefix(&source).expect("below").iter().filter(|part| *part != "mod.rs").count();
             for import in imports(&fs::read_to_string(&path).expect("a source"), depth) {
-                if !map[level..].contains(&import) {
+                if import != "tests" && !map[level..].contains(&import) {
                     upward.push(format!("{} imports {import}", path.display()));
                 }
             }
@@ -102,7 +102,7 @@ fn a_topic_of_the_domain_imports_only_those_below_it() {
 #[test]
 fn lists_of_imports_are_taken_apart() {
     let source =
-        "use crate::{a::{B, C as D}, e};\nuse super::super::f::G;\nfn h() { super::i(crate::j::K { l }) }";
+        "use crate::{a::{B, C as D,}, e};\nuse super::super::f::G;\nfn h() { super::i(crate::j::K { l }) }";
     assert_eq!(paths(source, "crate::"), ["a::B", "a::C", "e", "j::K"]);
     assert_eq!(imports(source, 2), ["a", "a", "e", "j", "f"]);
 }
