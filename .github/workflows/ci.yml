@@ -49,7 +49,7 @@ jobs:
           if-no-files-found: error
       - name: Build a newer MSI and a node, for the jobs on Windows
         run: |
-          cargo build --locked --bin strongroom
+          cargo build --locked --profile test --bin strongroom
           mkdir for-tests
           strip -o for-tests/strongroom-linux target/debug/strongroom
           cluster/windows/installer/build built/strongroom.exe 100.0.0 for-tests/newer.msi
