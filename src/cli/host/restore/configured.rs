@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use strongroom_config::Config;
 use strongroom_node::seal::NodeKey;
 use strongroom_node::server::ServerError;
+use strongroom_protocol::proto::StatusResponse;
 use strongroom_store::directory::DataDir;
 use strongroom_store::staging::Staging;
 use strongroom_store::{StoreError, aside};
@@ -138,9 +139,7 @@ impl Configured {
     /// Why this command must not stop the running node.
     async fn objection_to_stopping(&self, order: &Order<'_>) -> Option<String> {
         let status = async { client_of(&self.config, order.global).ok()?.status().await.ok() }.await;
-        if status
-            .is_some_and(|it| it.leader.is_some() && it.nodes.iter().filter(|node| node.voter).count() > 1)
-        {
+        if status.as_ref().is_some_and(has_quorum_with_others) {
             return Some(
                 "this node serves a cluster that has its quorum: for a drill use a spare host, and to go back stop all \
                  nodes first"
@@ -157,5 +156,35 @@ impl Configured {
     /// What may stay in the data directory: the identity and the backups.
     fn kept(&self) -> [PathBuf; 2] {
         [self.config.identity.node_key.clone(), self.config.backup_settings().folder.clone()]
+    }
+}
+
+/// Whether the answering node serves with other voters. It still names its leader for a moment after they have stopped.
+fn has_quorum_with_others(status: &StatusResponse) -> bool {
+    let voters = || status.nodes.iter().filter(|node| node.voter);
+    let is_confirmed = |leader| match leader == status.answered_by {
+        true => 2 * voters().filter(|node| node.reachable).count() > voters().count(),
+        false => voters().any(|node| node.id == leader && node.reachable),
+    };
+    voters().count() > 1 && status.leader.is_some_and(is_confirmed)
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_protocol::proto::NodeStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_leader_that_is_only_remembered_is_no_quorum() {
+        for (leader, running, expected) in
+            [(1, 3, true), (1, 2, true), (1, 1, false), (2, 2, true), (2, 1, false)]
+        {
+            let node = |id| NodeStatus { id, voter: true, reachable: id <= running, ..NodeStatus::default() };
+            let nodes = (1..=3).map(node).collect();
+            let status =
+                StatusResponse { leader: Some(leader), answered_by: 1, nodes, ..StatusResponse::default() };
+            assert_eq!(has_quorum_with_others(&status), expected, "{leader} {running}");
+        }
     }
 }
