@@ -167,6 +167,9 @@ fn settings(policy: &Policy) -> Vec<(&'static str, String)> {
         ),
         ("purge allowed", format!("{} days after retirement", retention.purge_after_days())),
     ];
+    if !users.never_as_written().is_empty() {
+        settings.push(("never users", lines(users.never_as_written().iter())));
+    }
     if invitations.need_second_person() {
         settings.push(("invitations", "need a second person".to_owned()));
     }
@@ -210,7 +213,7 @@ mod tests {
             r#"{"kinds": {"helpdesk": []}, "limits": {"person_per_hour": 5},
                 "reasons": {"listed": ["forgotten PIN", "new mainboard"], "free_text": false},
                 "groups": {"board": ["CEO-*", "CFO-*"]}, "approval": {"groups": ["board"], "machines": ["SRV-*"]},
-                "without_quorum": "deny"}"#,
+                "without_quorum": "deny", "users": {"never": ["tech-*@corp.example"]}}"#,
         )
         .unwrap();
         let shown = proto::ShowPolicyResponse {
@@ -233,6 +236,7 @@ mod tests {
             "SRV-*",
             "board: CEO-*, CFO-*",
             "reveal nothing",
+            "never users        tech-*@corp.example",
         ] {
             assert!(text.contains(said), "{said}\n{text}");
         }

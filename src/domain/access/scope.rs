@@ -7,7 +7,7 @@
 //! Reveals and approvals test [`Members::has`]. Everything that only reads goes through [`Members::over`], where other
 //! machines do not exist.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -92,8 +92,18 @@ impl Scope {
 
     /// Its machines according to `policy`. A group that the policy lacks has no machines.
     pub fn members(self, policy: &Policy) -> Members {
+        self.members_within(policy, &BTreeMap::new())
+    }
+
+    /// As [`Scope::members`]. A group that `limits` names has only the machines that match there too.
+    fn members_within(self, policy: &Policy, limits: &BTreeMap<String, Vec<String>>) -> Members {
         let own = policy.machine_groups().filter(|(name, _)| self.is_limited() && self.covers(name));
-        Members { patterns: MachinePatterns::new(own.flat_map(|(_, patterns)| patterns)), scope: self }
+        let groups = own.map(|(name, patterns)| Group {
+            name: name.clone(),
+            patterns: MachinePatterns::new(patterns.iter()),
+            limit: limits.get(name).map(|limit| MachinePatterns::new(limit.iter())),
+        });
+        Members { groups: groups.collect(), scope: self }
     }
 
     /// The part of it that a filter by `group` selects; all of it if `group` is empty.
@@ -116,6 +126,7 @@ impl Scope {
             policy.groups.retain(|name, _| self.covers(name));
             policy.approval.groups.retain(|name| self.covers(name));
             policy.approval.machines.clear();
+            policy.users.never.clear();
         }
     }
 }
@@ -128,7 +139,8 @@ impl Source {
     pub fn members<R: Rows>(&self, rows: &R) -> Result<Members, StateError> {
         let scope = self.scope(rows)?;
         Ok(if scope.is_limited() {
-            scope.members(&latest::Policy::in_force(rows)?.for_desks())
+            let policy = latest::Policy::in_force(rows)?;
+            scope.members_within(&policy, &policy.added.desk_groups)
         } else {
             Members::default()
         })
@@ -158,7 +170,16 @@ impl fmt::Display for Scope {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
     scope: Scope,
+    groups: Vec<Group>,
+}
+
+/// One group of a scope.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Group {
+    name: String,
     patterns: MachinePatterns,
+    /// Its entry in `desk_groups`. A machine must match both, so the entry never adds one.
+    limit: Option<MachinePatterns>,
 }
 
 impl Members {
@@ -172,17 +193,40 @@ impl Members {
         self.scope.is_limited()
     }
 
+    /// Whether `desk_groups` may leave out machines of its groups. A census knows only whole groups.
+    #[doc(hidden)]
+    pub fn has_partial_groups(&self) -> bool {
+        self.groups.iter().any(|group| group.limit.is_some())
+    }
+
+    /// Those that a filter by `group` selects; all of them if `group` is empty.
+    ///
+    /// # Errors
+    /// As [`Scope::narrowed`].
+    #[doc(hidden)]
+    pub fn narrowed(mut self, group: &str, policy: &Policy) -> Result<Self, Invalid> {
+        let is_limited = self.is_limited();
+        let scope = self.scope.narrowed(group, policy)?;
+        if !is_limited {
+            return Ok(scope.members(policy));
+        }
+        self.groups.retain(|own| scope.covers(&own.name));
+        Ok(Self { scope, groups: self.groups })
+    }
+
     /// Whether the machine with this id is one of them.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn has<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
-        Ok(!self.is_limited() || self.patterns.matches(&PatternTargets::read_without_reports(rows, machine)?))
+        Ok(!self.is_limited() || self.matches(&PatternTargets::read_without_reports(rows, machine)?))
     }
 
-    /// Whether a pattern of the groups matches.
+    /// Whether one of the groups has the machine.
     pub(crate) fn matches(&self, targets: &PatternTargets) -> bool {
-        self.patterns.matches(targets)
+        self.groups.iter().any(|Group { patterns, limit, .. }| {
+            patterns.matches(targets) && limit.as_ref().is_none_or(|limit| limit.matches(targets))
+        })
     }
 
     /// The state as if it had no other machines.

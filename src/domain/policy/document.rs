@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use wildmatch::WildMatchPattern;
 
 use super::retention::Retention;
+pub use super::users::UserRules;
 use super::{Domains, patterns, ticket};
 use crate::legacy;
 use crate::state::StateError;
@@ -34,7 +35,7 @@ pub const PATTERN_MAX_BYTES: usize = 63;
 pub const REVEALS_MAX: u32 = 1_000_000;
 /// Longest lifetime of a request for approval, in minutes: a week.
 pub const APPROVAL_MAX_MINUTES: u32 = 7 * 24 * 60;
-/// Days after which an assignment lapses, unless the policy says otherwise.
+/// Days after which a visitor lapses, unless the policy says otherwise.
 pub const LAPSE_DAYS_DEFAULT: u32 = 30;
 /// Most such days that can be set: ten years.
 pub const LAPSE_DAYS_MAX: u32 = 3_650;
@@ -60,7 +61,7 @@ pub struct Policy {
     /// of machines.
     #[serde(skip_serializing_if = "Domains::is_empty")]
     pub domains: Domains,
-    /// How long users keep their machines. Older releases cannot read it, so it is written only if it is set.
+    /// Who becomes a user, and for how long. Older releases cannot read it, so it is written only if it is set.
     #[serde(skip_serializing_if = "UserRules::is_unset")]
     pub users: UserRules,
     /// How long data is kept. Like `users`, it is written only if it is set.
@@ -86,37 +87,6 @@ impl InvitationRules {
 
     fn is_unset(&self) -> bool {
         !self.need_second_person()
-    }
-}
-
-/// How long users keep their machines.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct UserRules {
-    lapse_days: Option<u32>,
-}
-
-impl UserRules {
-    /// Reads these rules from a stored policy, and skips its groups: every report of a shared machine needs them.
-    ///
-    /// # Errors
-    /// As [`Policy::stored`].
-    pub fn stored(policy: &str) -> Result<Self, StateError> {
-        #[derive(Deserialize)]
-        struct Part {
-            #[serde(default)]
-            users: UserRules,
-        }
-        serde_json::from_str(policy).map(|part: Part| part.users).map_err(|error| StateError(error.into()))
-    }
-
-    /// An assignment ends this many days after its user was last seen, if the device has reported another since.
-    pub fn lapse_days(&self) -> u32 {
-        self.lapse_days.unwrap_or(LAPSE_DAYS_DEFAULT)
-    }
-
-    fn is_unset(&self) -> bool {
-        self.lapse_days.is_none()
     }
 }
 
@@ -248,9 +218,7 @@ impl Policy {
         self.limits.check()?;
         self.domains.check()?;
         self.retention.check()?;
-        if self.users.lapse_days() > LAPSE_DAYS_MAX {
-            return Err(Invalid::new("policy.users.lapse_days", format!("0 to {LAPSE_DAYS_MAX}")));
-        }
+        self.users.check()?;
         if self.groups.len() > PATTERNS_MAX {
             return Err(Invalid::new("policy.groups", format!("at most {PATTERNS_MAX} groups")));
         }

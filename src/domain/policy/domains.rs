@@ -55,21 +55,9 @@ impl Domains {
         self.0.retain(|name, domain| other.are_one(name, domain));
     }
 
-    /// The pairs of names that stand for one domain here, and for two in `other`.
-    pub(super) fn pairs_not_in(&self, other: &Self) -> Vec<(&str, &str)> {
-        let mut by_domain = BTreeMap::<String, Vec<&str>>::new();
-        for (name, domain) in &self.0 {
-            by_domain.entry(domain.to_lowercase()).or_insert_with(|| vec![domain]).push(name);
-        }
-        let mut pairs = Vec::new();
-        for names in by_domain.values() {
-            let parted = Vec::from_iter(names.iter().map(|name| (*name, other.stands_for(name))));
-            for (one, own) in &parted {
-                let apart = parted.iter().filter(|(_, domain)| !is_same(own, domain));
-                pairs.extend(apart.map(|(another, _)| (*one, *another)));
-            }
-        }
-        pairs
+    /// Whether two names stand for one domain here, and for two in `other`.
+    pub(super) fn has_names_not_in(&self, other: &Self) -> bool {
+        self.0.iter().any(|(name, domain)| !other.are_one(name, domain))
     }
 
     /// Checks the bounds.

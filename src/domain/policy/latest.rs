@@ -17,8 +17,8 @@ pub type Policy = WithSettings<document::Policy, RevealSettings>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RevealSettings {
-    /// The machines that a limited desk reaches by a group, in place of the group's own. `salvage` sets it where a lost policy
-    /// has narrowed a group whose members must stay for the compliance policy.
+    /// A limited desk reaches a machine of a group only if these patterns match it too. `salvage` sets them where a lost
+    /// policy has narrowed a group whose members must stay for the compliance policy.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub desk_groups: BTreeMap<String, Vec<String>>,
 }
@@ -44,15 +44,6 @@ impl Policy {
             .map_or_else(|| Ok(Self::default()), |record| Self::stored(&record.policy))
     }
 
-    /// The policy with the groups as limited desks have them.
-    pub fn for_desks(&self) -> document::Policy {
-        let mut policy = self.released.clone();
-        for (name, patterns) in &mut policy.groups {
-            self.added.desk_groups.get(name).inspect(|narrow| patterns.clone_from(narrow));
-        }
-        policy
-    }
-
     /// Forgets the limits of groups that are gone, so that no later group of that name inherits one.
     pub(crate) fn drop_unused_desk_groups(&mut self) {
         self.added.desk_groups.retain(|name, _| self.released.groups.contains_key(name));
@@ -61,6 +52,10 @@ impl Policy {
 
 impl Document for document::Policy {
     const MAX_BYTES: usize = document::POLICY_MAX_BYTES;
+
+    fn level_of_parts(&self) -> Option<FeatureLevel> {
+        (!self.users.never.is_empty()).then_some(FeatureLevel::VERSION_0_3)
+    }
 
     fn check(&self) -> Result<(), Invalid> {
         self.check()

@@ -1,7 +1,7 @@
 //! Reads the rows of the policy. Each function fails only if the storage does.
 
-use super::PolicyRecord;
 use super::document::Policy;
+use super::{PolicyRecord, latest};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
 
@@ -17,5 +17,5 @@ pub fn policy_version<S: Rows>(rows: &S) -> Result<u64, StateError> {
 
 /// The policy of reveals in force.
 pub fn policy<S: Rows>(rows: &S) -> Result<Policy, StateError> {
-    policy_record(rows)?.map_or_else(|| Ok(Policy::default()), |record| Policy::stored(&record.policy))
+    Ok(latest::Policy::in_force(rows)?.released)
 }

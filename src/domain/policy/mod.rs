@@ -3,6 +3,7 @@
 
 pub mod document;
 mod domains;
+pub(crate) mod earlier;
 #[doc(hidden)]
 pub mod latest;
 pub mod lookup;
@@ -10,6 +11,7 @@ pub mod patterns;
 pub mod retention;
 mod stricter;
 pub mod ticket;
+mod users;
 
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use wildmatch::WildMatchPattern;
 
 use super::document::{PATTERN_MAX_BYTES, Policy};
-use crate::values::ids::{Invalid, MachineId, USER_PART_MAX_BYTES, is_plain};
+use crate::values::ids::{Invalid, MachineId, USER_PART_MAX_BYTES, UserName, is_plain};
 use crate::values::typed::{composed, lower};
 
 /// Longest pattern for people, in bytes.
@@ -78,6 +78,11 @@ impl PatternSet {
         self.names.match_one_of(&targets.machine_names)
             || self.units.match_one_of(&targets.units)
             || self.people.match_one_of(&targets.user_names)
+    }
+
+    /// Whether one of them matches this one name of a person.
+    pub(crate) fn matches_user(&self, user: &UserName) -> bool {
+        self.names_people() && self.people.match_one_of(&[folded_user(&user.to_string())])
     }
 }
 
@@ -179,20 +184,6 @@ impl Coverage {
         };
         if narrow.contains('*') { &self.without_question_marks } else { &self.all }.matches(&targets)
     }
-}
-
-/// `pattern`, and the same people under the second name of each pair whose first name it matches as their domain.
-pub(super) fn under_names(pattern: &str, pairs: &[(&str, &str)]) -> Vec<String> {
-    let mut all = vec![pattern.to_owned()];
-    let parts =
-        pattern.split_once('\\').or_else(|| pattern.rsplit_once('@').map(|(name, domain)| (domain, name)));
-    if let Some((domain, name)) = parts {
-        let domain = WildMatchPattern::<'*', '?'>::new(&folded_user(domain));
-        let matches = |name: &str| domain.matches(&folded_user(name));
-        let others = pairs.iter().filter(|(one, other)| matches(one) && !matches(other));
-        all.extend(others.map(|(_, other)| format!(r"{other}\{name}")));
-    }
-    all
 }
 
 /// Checks a pattern for the setting `field`.

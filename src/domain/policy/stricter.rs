@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::document::{PATTERNS_MAX, POLICY_MAX_BYTES, Policy, check_patterns};
 use super::latest;
-use super::patterns::{Coverage, is_of_people, under_names};
+use super::patterns::{Coverage, is_of_people};
+use super::users::NEVER_MAX;
 use crate::values::ids::Role;
 
 /// The pattern for every machine.
@@ -17,18 +18,18 @@ impl latest::Policy {
     /// requirements, and its agent would act on them.
     pub(crate) fn restricted_by(&self, lost: &Self, has_requirements: impl Fn(&str) -> bool) -> Self {
         let mut both = Self { released: self.released.with_rules_of(lost), ..self.clone() };
-        let (own_scopes, lost_scopes) = (self.for_desks().groups, lost.for_desks().groups);
-        for (name, own) in own_scopes {
-            // As in a scope, the case of a name does not matter.
-            let same = lost_scopes.iter().filter(|(other, _)| other.eq_ignore_ascii_case(&name));
-            let narrow = in_both(&own, &Vec::from_iter(same.flat_map(|(_, list)| list.clone())));
-            if narrow == own {
+        for (name, group) in &self.groups {
+            let allowed = lost.allowed_of(name, group);
+            let limit = self.added.desk_groups.get(name);
+            let own = limit.unwrap_or(group);
+            if covers_all(&allowed, group) || covers_all(&allowed, own) {
                 continue;
             }
-            if has_requirements(&name) || self.added.desk_groups.contains_key(&name) {
-                both.added.desk_groups.insert(name, narrow);
+            let narrow = in_both(own, &allowed);
+            if has_requirements(name) || limit.is_some() {
+                both.added.desk_groups.insert(name.clone(), narrow);
             } else {
-                both.released.groups.insert(name, narrow);
+                both.released.groups.insert(name.clone(), narrow);
             }
         }
         both.released.add_approvals_of(self);
@@ -37,16 +38,36 @@ impl latest::Policy {
         both
     }
 
+    /// Patterns for those machines of `group` that a desk surely reaches by the group `name` of this policy.
+    fn allowed_of(&self, name: &str, group: &[String]) -> Vec<String> {
+        // As in a scope, the case of a name does not matter.
+        let same = self.groups.iter().filter(|(own, _)| own.eq_ignore_ascii_case(name));
+        same.flat_map(|(name, own)| match self.added.desk_groups.get(name) {
+            None => own.clone(),
+            Some(limit) if covers_all(own, group) => limit.clone(),
+            Some(limit) => in_both(own, limit),
+        })
+        .collect()
+    }
+
     /// Makes the lists that differ from `own` fit into one policy, by making them stricter.
     fn shrink_to_fit(&mut self, own: &Self) {
         let max_bytes = POLICY_MAX_BYTES.max(own.to_json().len());
         let is_too_large = |policy: &Self| policy.to_json().len() > max_bytes;
-        let mut without_scopes = self.clone();
-        without_scopes.narrowed_scopes(own).for_each(Vec::clear);
+        let stays_too_large = |policy: &Self| {
+            let mut without_scopes = policy.clone();
+            without_scopes.narrowed_scopes(own).for_each(Vec::clear);
+            is_too_large(&without_scopes)
+        };
         let is_invalid = check_patterns("", &self.approval.machines).is_err();
-        if is_invalid
-            || (is_too_large(&without_scopes) && self.approval_patterns().ne(own.approval_patterns()))
+        if is_invalid || (stays_too_large(self) && self.approval_patterns().ne(own.approval_patterns())) {
+            self.released.approval.machines = vec![ALL.to_owned()];
+        }
+        while self.users.never.len() > own.users.never.len()
+            && (self.users.never.len() > NEVER_MAX || stays_too_large(self))
         {
+            // This account may become a user now, so no user gets a key without a second person.
+            self.released.users.never.pop();
             self.released.approval.machines = vec![ALL.to_owned()];
         }
         while is_too_large(self) {
@@ -70,7 +91,7 @@ impl latest::Policy {
 }
 
 impl Policy {
-    /// The stricter value of each setting that is no list of patterns. Reasons and retention stay, because they give no key.
+    /// The stricter value of each setting but groups and approvals. Reasons and retention stay, because they give no key.
     fn with_rules_of(&self, lost: &Self) -> Self {
         let mut both = self.clone();
         both.kinds.helpdesk.retain(|kind| lost.kinds.helpdesk.contains(kind));
@@ -87,9 +108,7 @@ impl Policy {
         both.without_quorum =
             std::cmp::max_by_key(self.without_quorum, lost.without_quorum, |rule| *rule as u8);
         both.domains.keep_those_in(&lost.domains);
-        if lost.users.lapse_days() < self.users.lapse_days() {
-            both.users = lost.users.clone();
-        }
+        both.users.restrict_by(&lost.users);
         if lost.invitations.need_second_person() {
             both.invitations = lost.invitations.clone();
         }
@@ -102,22 +121,30 @@ impl Policy {
         both
     }
 
-    /// Requires an approval wherever `other` does. A person is listed under each name of the domain that only `other` has.
+    /// Requires an approval wherever `other` does.
     fn add_approvals_of(&mut self, other: &Self) {
         let mut listed: BTreeSet<String> = self.approval_patterns().cloned().collect();
         if listed.contains(ALL) {
             return;
         }
-        let lacking = other.domains.pairs_not_in(&self.domains);
-        if lacking.len() > PATTERNS_MAX && other.approval_patterns().any(|pattern| is_of_people(pattern)) {
+        // A name of a domain may have led to any linked name of a person. Without it, a pattern may miss that person.
+        let names_people =
+            !other.users.never.is_empty() || other.approval_patterns().any(|pattern| is_of_people(pattern));
+        if names_people && other.domains.has_names_not_in(&self.domains) {
             self.approval.machines = vec![ALL.to_owned()];
             return;
         }
-        let patterns = other.approval_patterns().flat_map(|pattern| under_names(pattern, &lacking));
+        let patterns = other.approval_patterns().cloned();
         // One more than fits is enough to know that they do not.
         let new = patterns.filter(|pattern| listed.insert(pattern.clone())).take(PATTERNS_MAX + 1);
         self.approval.machines.extend(new);
     }
+}
+
+/// Whether `wide` surely has all that `narrow` has.
+fn covers_all(wide: &[String], narrow: &[String]) -> bool {
+    let in_wide = Coverage::of(wide);
+    narrow.iter().all(|pattern| in_wide.covers(pattern))
 }
 
 /// Patterns for what is surely in both lists.
@@ -185,17 +212,68 @@ mod tests {
     }
 
     #[test]
-    fn a_name_of_a_domain_is_dropped_and_its_people_still_need_an_approval() {
-        let with_names = policy(
-            r#"{"approval": {"machines": ["ceo@CORP", "*.example\\cfo", "bob@other"]},
-                "domains": {"corp.example": "CORP", ".": "CORP"}}"#,
-        );
-        let expected = r"ceo@CORP *.example\cfo bob@other .\ceo corp.example\ceo .\cfo CORP\cfo";
-        let expected = BTreeSet::from_iter(expected.split(' '));
-        for both in [restricted(&with_names, &policy("{}")), restricted(&policy("{}"), &with_names)] {
-            assert!(both.domains.is_empty());
-            assert_eq!(BTreeSet::from_iter(both.approval.machines.iter().map(String::as_str)), expected);
+    fn a_desk_gets_no_more_than_both_lists_of_each_policy_allow() {
+        let kiosks = |group: &[&str], limit: &[&str]| {
+            policy(&format!(
+                r#"{{"groups": {{"kiosks": {group:?}}}, "desk_groups": {{"kiosks": {limit:?}}}}}"#
+            ))
+        };
+        let whole = policy(r#"{"groups": {"kiosks": ["K-*"]}}"#);
+        // The lost limit is wider than its group.
+        let lost = kiosks(&["K-1*"], &["K-11", "K-2"]);
+        assert_eq!(restricted(&whole, &lost), kiosks(&["K-*"], &["K-11"]));
+        // Our own limit is wider than our group, which stays.
+        assert_eq!(restricted(&kiosks(&["K-?"], &["*"]), &lost), kiosks(&["K-?"], &["K-11"]));
+        assert_eq!(restricted(&kiosks(&["K-*"], &["K-2"]), &lost), kiosks(&["K-*"], &[]));
+        // No pattern can say what these two lists have in common, and none is needed.
+        let mixed = kiosks(&["K-*"], &["corp/Berlin"]);
+        assert_eq!([restricted(&mixed, &mixed), restricted(&mixed, &whole)], [mixed.clone(), mixed]);
+    }
+
+    #[test]
+    fn every_key_needs_an_approval_if_a_dropped_name_of_a_domain_may_have_led_to_a_listed_person() {
+        for (rule, expected) in [
+            (r#""approval": {"machines": ["ceo@mail.example"]}"#, ALL),
+            (r#""groups": {"board": ["CORP\\ceo"]}, "approval": {"groups": ["board"]}"#, ALL),
+            (r#""users": {"never": ["CORP\\tech"]}"#, ALL),
+            (r#""approval": {"machines": ["CEO-1"]}"#, "CEO-1"),
+        ] {
+            let with_names = policy(&format!(r#"{{{rule}, "domains": {{"corp.example": "CORP"}}}}"#));
+            for both in [restricted(&with_names, &policy("{}")), restricted(&policy("{}"), &with_names)] {
+                assert!(both.domains.is_empty());
+                assert_eq!(both.approval.machines, [expected], "{rule}");
+            }
+            assert_eq!(restricted(&with_names, &with_names), with_names);
         }
+    }
+
+    #[test]
+    fn the_accounts_that_never_become_users_are_those_of_both_policies() {
+        let own = policy(r#"{"users": {"lapse_days": 9, "never": ["a@corp", "b@corp"]}}"#);
+        let lost = policy(r#"{"users": {"lapse_days": 7, "never": ["c@corp", "b@corp"]}}"#);
+        let expected = policy(r#"{"users": {"lapse_days": 7, "never": ["a@corp", "b@corp", "c@corp"]}}"#);
+        assert_eq!(restricted(&own, &lost), expected);
+        assert_eq!(restricted(&own, &policy("{}")), own);
+    }
+
+    #[test]
+    fn every_key_needs_an_approval_if_those_accounts_do_not_fit() {
+        let names = |domain: &str, count| {
+            Vec::from_iter((0..count).map(|number| format!("{number:060}@{}", domain.repeat(60))))
+        };
+        let never = |domain, count| format!(r#""users": {{"never": {:?}}}"#, names(domain, count));
+        let lost = policy(&format!("{{{}}}", never("b", 200)));
+        let many = policy(&format!("{{{}}}", never("a", 200)));
+        let both = restricted(&many, &lost);
+        assert_eq!(both.users.never, [names("a", 200), names("b", NEVER_MAX - 200)].concat());
+        assert_eq!(both.approval.machines, [ALL]);
+
+        // They are few enough, but the policy would be too large.
+        let lost = format!(r#"{{{}, "groups": {{"people": {:?}}}}}"#, never("b", 100), names("c", 400));
+        let own = format!(r#"{{{}, "groups": {{"people": {:?}}}}}"#, never("a", 100), names("c", 400));
+        let both = restricted(&policy(&own), &policy(&lost));
+        assert!((101..200).contains(&both.users.never.len()));
+        assert_eq!(both.approval.machines, [ALL]);
     }
 
     #[test]
@@ -211,7 +289,7 @@ mod tests {
         let kiosks = |count| policy(&format!(r#"{{"groups": {{"kiosks": {:?}}}}}"#, names("K", count)));
         let both = restricted(&kiosks(1_000), &kiosks(999));
         assert_eq!((&both.groups, &both.approval), (&kiosks(1_000).groups, &Default::default()));
-        assert_eq!(both.for_desks().groups["kiosks"], names("K", 249));
+        assert_eq!(both.added.desk_groups["kiosks"], names("K", 249));
 
         // The longest list that was narrowed is also one of approvals.
         let with_board = |board, kiosks| {

@@ -218,6 +218,38 @@ fn a_lost_narrowing_of_a_group_limits_its_desk_and_releases_no_agent() {
     edited.groups.get_mut("berlin").unwrap().reverse();
     fleet.set_policy(&edited.to_json());
     assert_eq!(fleet.shown_to(&berlin), [1]);
+
+    // A machine that leaves the group leaves the desk, although the limit still matches it.
+    edited.groups.get_mut("berlin").unwrap().retain(|pattern| pattern != "BER-*");
+    fleet.set_policy(&edited.to_json());
+    assert_eq!(fleet.shown_to(&berlin), [0; 0]);
     fleet.set_policy(&edited.released.to_json());
-    assert_eq!(fleet.shown_to(&berlin), [1, 2]);
+    assert_eq!(fleet.shown_to(&berlin), [2]);
+}
+
+#[test]
+fn a_limit_holds_for_its_own_group_and_only_for_desks() {
+    let mut fleet = sites(r#", "desk_groups": {"berlin": ["BER-*", "PC-3*"]}"#);
+    assert_eq!(fleet.shown_to(&desk("bea", &["berlin"])), [1]);
+    assert_eq!(fleet.shown_to(&desk("bea", &["berlin", "all"])), [1, 2, 4]);
+    let (state, policy) = (&fleet.replica.state, lookup::policy(&fleet.replica.state).unwrap());
+    for (groups, filter, expected) in [
+        (&["berlin", "all"][..], "berlin", (false, true)),
+        (&["berlin", "all"], "all", (true, false)),
+        (&[], "berlin", (true, false)),
+    ] {
+        let members = Members::of(state, &desk("bea", groups).1).unwrap().narrowed(filter, &policy).unwrap();
+        let found = (members.has(state, &id("PC-2")).unwrap(), members.has_partial_groups());
+        assert_eq!(found, expected, "{groups:?} {filter}");
+    }
+}
+
+#[test]
+fn a_limited_desk_does_not_see_the_accounts_that_never_become_users() {
+    let fleet = sites(r#", "users": {"never": ["tech@corp.example"]}"#);
+    for (groups, is_shown) in [(&[][..], true), (&["berlin"], false)] {
+        let mut policy = lookup::policy(&fleet.replica.state).unwrap();
+        scope(groups).hide_others(&mut policy);
+        assert_eq!(policy.to_json().contains("tech@"), is_shown);
+    }
 }

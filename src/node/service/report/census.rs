@@ -100,8 +100,7 @@ impl Service {
     ) -> Result<Option<FleetPart>, ServiceError> {
         let members = self.authorize_within(caller, Operation::ReadCompliance)?;
         let (role, node) = (caller.identity.role, self.node.clone());
-        let policy = strongroom_domain::latest::Policy::in_force(&node.view()?)?;
-        let (has_desk_groups, policy) = (!policy.added.desk_groups.is_empty(), policy.released);
+        let policy = lookup::policy(&node.view()?)?;
         let FleetQuery { past, mut filter, findings, group, order, after, limit, patience } = request;
         let scope = members.scope().clone().narrowed(&group, &policy)?;
         filter.domains = policy.domains;
@@ -127,7 +126,7 @@ impl Service {
             };
             lines.retain(|line| line.matches(&filter) && is_found(line));
             if members.is_limited()
-                && (has_desk_groups || !(kept.is_current && census.position >= kept.position))
+                && (members.has_partial_groups() || !(kept.is_current && census.position >= kept.position))
             {
                 // A sort key has the id of its machine, which may be outside the caller's groups.
                 page.previous.iter_mut().for_each(Vec::clear);

@@ -23,7 +23,6 @@ use strongroom_domain::access::scope::Members;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::latest::Bundle;
-use strongroom_domain::latest::Policy;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::{Cell, Column, MachineQuery, ReportBuilder, ReportKind, lookup};
 use strongroom_domain::state::{LogPosition, StateError};
@@ -98,11 +97,10 @@ impl Service {
             ReportKind::RecoveryAudit => Operation::ReadAudit,
             _ => Operation::ReadCompliance,
         };
-        let scope = self.authorize_within(caller, operation)?.scope().clone();
-        let policy = Policy::in_force(&self.node.view()?)?;
-        let policy = if scope.is_limited() { policy.for_desks() } else { policy.released };
+        let members = self.authorize_within(caller, operation)?;
+        let policy = lookup::policy(&self.node.view()?)?;
         let group = request.filter.as_ref().map_or("", |filter| &filter.group);
-        let members = scope.narrowed(group, &policy)?.members(&policy);
+        let members = members.narrowed(group, &policy)?;
         let mut query = ReportQuery::read(kind, names_users(caller.identity.role), members, &request)?;
         query.machines.filter.domains = policy.domains;
         let (serving, answers) = Serving::begin(self, caller, self.streams.reports.take()?, BATCHES_AHEAD);
@@ -130,10 +128,7 @@ impl Service {
             }
             (_, Some(machine)) => self.one_machine(query.members.clone(), machine.clone()).await,
             (kind, None) => {
-                // The census has the groups of the policy, which may be wider than those of a desk.
-                let is_narrowed = query.members.is_limited()
-                    && !Policy::in_force(&self.node.view()?)?.added.desk_groups.is_empty();
-                if query.is_of_now && KeptCensus::has_report(kind) && !is_narrowed {
+                if query.is_of_now && KeptCensus::has_report(kind) && !query.members.has_partial_groups() {
                     let census = self.census(Effort::Report).await?;
                     if census.is_current
                         && !(census.has_too_many_combinations() && query.members.is_limited())

@@ -89,6 +89,7 @@ pub(super) fn sections_of(kind: PolicyKind) -> Vec<SettingSection> {
                 ("kinds.helpdesk", "setting.kinds_helpdesk", Means("setting.nothing"), kinds()),
                 ("kinds.helpdesk-advanced", "setting.kinds_helpdesk_advanced", Means("setting.nothing"), kinds()),
                 ("users.lapse_days", "setting.users_lapse_days", Days(LAPSE_DAYS_DEFAULT), Number),
+                ("users.never", "setting.users_never", Means("setting.none"), Lines),
                 ("without_quorum", "setting.without_quorum", Refused, One(alone)),
             ]),
             section("setting.second_person", [
@@ -288,6 +289,9 @@ impl RuleSetting {
                 "example",
                 "pilot: may_change=everything, required.fixed=false, os_protectors=tpm tpm-pin",
             ),
+            SettingControl::Lines if self.path == "users.never" => {
+                v.t("setting.hint_names").code("example", r"CORP\tech-*")
+            }
             SettingControl::Lines => v.t("setting.hint_lines"),
             _ => v.t("setting.hint_empty").nested("value", &self.if_empty(v)?),
         })
@@ -312,7 +316,8 @@ mod tests {
     fn the_forms_have_every_setting_and_lose_no_value() {
         let reveals = Policy::from_json(
             r#"{"groups": {"board": ["CEO-*", "CFO-?"], "none": []}, "desk_groups": {"board": []}, "domains": {"corp.example": "CORP"},
-                "users": {"lapse_days": 7}, "approval": {"machines": ["A"], "groups": ["board"]}, "reasons": {"listed": ["PIN: lost, again"]},
+                "users": {"lapse_days": 7, "never": ["CORP\\tech 1", "S-1-5-21-*-500"]},
+                "approval": {"machines": ["A"], "groups": ["board"]}, "reasons": {"listed": ["PIN: lost, again"]},
                 "retention": {"audit_days": 400, "purge_after_days": 0}, "invitations": {"second_person": true},
                 "limits": {"person_per_hour": 1, "person_per_day": 2, "cluster_per_hour": 3, "cluster_per_day": 4}}"#,
         );
