@@ -47,8 +47,11 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
         RoleFor(ChangeAssignments),
         &[
             r"machine user add PC-0142 'CORP\ben'",
+            "machine user add --from owners.csv --dry-run",
             r"machine user remove PC-0142 'CORP\ada'",
+            r"machine user remove --from machines.txt --user 'CORP\tech'",
             "machine device accept PC-0142 DEVICE_ID",
+            "machine device accept --from machines.txt",
             "machine device reject PC-0142 DEVICE_ID",
             "machine release PC-0142",
             r"person release 'CORP\ada'",
@@ -81,7 +84,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
     (
         RoleFor(ManageEnrolment),
         &[
-            "enrolment create --out rollout.key --devices 500 --days 30",
+            "enrolment create --known-machines --devices 500 --out rollout.key",
             "enrolment revoke ENROLMENT_ID",
             "enrolment revoke --machine PC-0142",
         ],

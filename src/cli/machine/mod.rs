@@ -1,14 +1,17 @@
 //! `strongroom machine`: the users, devices and names of a machine, and the end of its life.
 
+mod list;
 mod many;
 pub(super) mod text;
 
 use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 use strongroom_client::Client;
 use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::{AssignmentFacts, ChangeMachineRequest, Departure};
 
+use self::list::TargetColumn;
 use self::many::Machines;
 use self::text::{day, encrypted_then, print};
 use super::output::{cell, table};
@@ -105,11 +108,13 @@ pub(super) enum DeviceCommand {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct DeviceArgs {
-    /// Any name of the machine, or its serial number.
-    #[arg(value_parser = MachineId::called)]
-    machine: MachineId,
-    /// The id of the device, as `machine show` lists it.
-    device: String,
+    #[command(flatten)]
+    machines: Machines,
+    /// The id of the device, as `machine show` lists it; by default the machine's only unproved device.
+    ///
+    /// With --from, a row may have the id after its machine, or in a column `device`.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    device: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -122,50 +127,56 @@ pub(super) enum UserCommand {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct UserArgs {
-    /// Any name of the machine, or its serial number.
-    #[arg(value_parser = MachineId::called)]
-    machine: MachineId,
+    #[command(flatten)]
+    machines: Machines,
     /// DOMAIN\NAME or NAME@DOMAIN.
-    user: UserName,
+    ///
+    /// With --from, each row has the user after its machine, or in a column `user`.
+    #[arg(required_unless_present_any = ["from", "user_of_all"])]
+    user: Option<UserName>,
+    /// The one user for all machines of --from. Users in the file are then ignored.
+    #[arg(long = "user", value_name = "USER", conflicts_with = "user")]
+    user_of_all: Option<UserName>,
 }
 
 impl MachineCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let client = global.client()?;
-        let one = |machine| Machines::one(machine, false);
         let named = |OneMachine { machine, dry_run }| Machines::one(machine, dry_run);
+        let column = match &self {
+            Self::Device(_) => Some(TargetColumn::Device),
+            Self::User(UserCommand::Add(args) | UserCommand::Remove(args)) if args.user_of_all.is_none() => {
+                Some(TargetColumn::User)
+            }
+            _ => None,
+        };
         let (machines, change, target, reason) = match self {
             Self::Departed => return departed(&client, printer).await,
             Self::Lapsed => return lapsed(&client, printer).await,
             Self::Show { machine } => {
                 return print(&client.show_machine(machine.as_str()).await?, false, printer);
             }
-            Self::Device(DeviceCommand::Accept(args)) => {
-                (one(args.machine), "accept-device", Some(args.device), None)
-            }
-            Self::Device(DeviceCommand::Reject(args)) => {
-                (one(args.machine), "reject-device", Some(args.device), None)
-            }
+            Self::Device(DeviceCommand::Accept(args)) => (args.machines, "accept-device", args.device, None),
+            Self::Device(DeviceCommand::Reject(args)) => (args.machines, "reject-device", args.device, None),
             Self::Lost { machines, reason, on } => (machines, "lost", on, reason),
             Self::Merge { machine, into } => (named(machine), "merge", Some(into.into()), None),
             Self::Purge(machines) => (machines, "purge", None, None),
             Self::Reactivate(machines) => (machines, "reactivate", None, None),
-            Self::Release { machine } => (one(machine), "release", None, None),
+            Self::Release { machine } => (Machines::one(machine, false), "release", None, None),
             Self::Rename { machine, name } => (named(machine), "rename", Some(name.into()), None),
             Self::Retire { machines, reason } => (machines, "retire", None, reason),
             Self::Rotate(machines) => (machines, "rotate", None, None),
             Self::User(UserCommand::Add(args)) => {
-                (one(args.machine), "add-user", Some(args.user.into()), None)
+                (args.machines, "add-user", args.user.or(args.user_of_all).map(String::from), None)
             }
             Self::User(UserCommand::Remove(args)) => {
-                (one(args.machine), "remove-user", Some(args.user.into()), None)
+                (args.machines, "remove-user", args.user.or(args.user_of_all).map(String::from), None)
             }
         };
         let (change, target, reason) =
             (change.to_owned(), target.unwrap_or_default(), reason.unwrap_or_default());
-        machines
-            .change(&client, ChangeMachineRequest { change, target, reason, ..Default::default() }, printer)
-            .await
+        let request = ChangeMachineRequest { change, target, reason, ..Default::default() };
+        machines.change(&client, request, column, printer).await
     }
 }
 

@@ -4,6 +4,7 @@ pub(super) mod facts;
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
+use strongroom_domain::access::devices::TrustLevel;
 use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::access::scope::Members;
@@ -75,8 +76,11 @@ impl Service {
                 id = result.clone();
             }
             Action::Filing(Filing::Correct(correction), Vec::new())
+        } else if let Some(change) = self.change_of(&id, &change, &target)? {
+            Action::Access(AccessAction::Change(id.clone(), change))
         } else {
-            Action::Access(AccessAction::Change(id.clone(), self.change_of(&id, &change, &target)?))
+            let facts = self.machine_facts(Members::default(), id.clone()).await?;
+            return facts.ok_or_else(|| ServiceError::not_found(format!("no machine {id} is known")));
         };
         let command = caller.command(wire::request_id(&request_id)?, action);
         let read = self.run_or_rehearse(command, dry_run, move |state, _| {
@@ -177,18 +181,20 @@ impl Service {
         self.require_level(FeatureLevel::VERSION_0_2)
     }
 
+    /// `None` if the change was made before, and nothing is left to do.
     fn change_of(
         &self,
         machine: &MachineId,
         change: &str,
         target: &str,
-    ) -> Result<MachineChange, ServiceError> {
+    ) -> Result<Option<MachineChange>, ServiceError> {
+        let device = |wanted| self.meant_device(machine, target, wanted);
         Ok(match change {
-            "add-user" => MachineChange::AddUser(target.parse()?),
-            "remove-user" => MachineChange::RemoveUser(target.parse()?),
-            "accept-device" => MachineChange::AcceptDevice(self.meant_device(machine, target)?),
-            "reject-device" => MachineChange::RejectDevice(self.meant_device(machine, target)?),
-            "release" => MachineChange::Release,
+            "add-user" => Some(MachineChange::AddUser(target.parse()?)),
+            "remove-user" => Some(MachineChange::RemoveUser(target.parse()?)),
+            "accept-device" => device(TrustLevel::Accepted)?.map(MachineChange::AcceptDevice),
+            "reject-device" => device(TrustLevel::Rejected)?.map(MachineChange::RejectDevice),
+            "release" => Some(MachineChange::Release),
             _ => {
                 let expected = "one of add-user, remove-user, accept-device, reject-device, release";
                 return Err(Invalid::new("change", format!("{expected}, {}", CORRECTIONS.join(", "))).into());
@@ -217,8 +223,23 @@ impl Service {
         }
     }
 
-    fn meant_device(&self, machine: &MachineId, typed: &str) -> Result<DeviceId, ServiceError> {
-        let (typed, view) = (typed.trim().to_ascii_lowercase(), self.node.view()?);
+    /// The device whose id begins with `typed`, or the only unproved one if `typed` is empty. `None` if no
+    /// device is unproved and one is `wanted` already, as after a retry or in a repeated list.
+    fn meant_device(
+        &self,
+        machine: &MachineId,
+        typed: &str,
+        wanted: TrustLevel,
+    ) -> Result<Option<DeviceId>, ServiceError> {
+        let view = self.node.view()?;
+        let known = lookup::machine(&view, machine)?;
+        let access = known.map(|known| MachineAccess::read(&view, &known, now())).transpose()?;
+        let devices = access.iter().flat_map(|access| &access.devices);
+        let devices: Vec<_> = devices.map(|device| (device.id, device.standing)).collect();
+        if typed.is_empty() {
+            return only_unproved(machine, &devices, wanted);
+        }
+        let typed = typed.trim().to_ascii_lowercase();
         if typed.len() < DEVICE_ID_MIN_CHARS {
             return Err(Invalid::new(
                 "device",
@@ -226,14 +247,12 @@ impl Service {
             )
             .into());
         }
-        let known = lookup::machine(&view, machine)?;
-        let access = known.map(|known| MachineAccess::read(&view, &known, now())).transpose()?;
-        let ids = access.iter().flat_map(|access| &access.devices).map(|device| device.id);
+        let ids = devices.iter().map(|(id, _)| *id);
         match ids.filter(|id| id.to_string().starts_with(&typed)).collect::<Vec<_>>().as_slice() {
             [] => Err(ServiceError::not_found(format!(
                 "no such device has called as {machine}: `strongroom machine show {machine}` lists those that have"
             ))),
-            [only] => Ok(*only),
+            [only] => Ok(Some(*only)),
             several => Err(one_of("device", several)),
         }
     }
@@ -265,6 +284,26 @@ impl Service {
     async fn person_facts(&self, members: Members, name: UserName) -> Result<PersonFacts, NodeError> {
         self.read_state(move |view| Ok(facts::person(&members.over(view), &name, now())?)).await
     }
+}
+
+fn only_unproved(
+    machine: &MachineId,
+    devices: &[(DeviceId, TrustLevel)],
+    wanted: TrustLevel,
+) -> Result<Option<DeviceId>, ServiceError> {
+    let with = |level: TrustLevel| devices.iter().filter(move |(_, own)| *own == level).map(|(id, _)| *id);
+    let unproved: Vec<DeviceId> = with(TrustLevel::Unproved).collect();
+    let (count, candidates): (&str, Vec<String>) = match unproved.as_slice() {
+        [only] => return Ok(Some(*only)),
+        [] if with(wanted).next().is_some() => return Ok(None),
+        [] if devices.is_empty() => {
+            return Err(ServiceError::not_found(format!("no device has called as {machine}")));
+        }
+        [] => ("no unproved device", devices.iter().map(|(id, level)| format!("{id} ({level})")).collect()),
+        several => ("several unproved devices", several.iter().map(ToString::to_string).collect()),
+    };
+    let why = format!("device: {machine} has {count}; name one of {}", candidates.join(", "));
+    Err(ServiceError::invalid_argument(why).with_field("device"))
 }
 
 pub(super) fn one_of(field: &str, candidates: &[impl ToString]) -> ServiceError {
