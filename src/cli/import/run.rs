@@ -283,17 +283,14 @@ impl ImportRun {
                 }
                 ImportRecord::Key(deposit) => {
                     let key = &deposit.deposit;
-                    let surprise = self.surprises.lock().unwrap_or_else(PoisonError::into_inner).of(
-                        line,
-                        key,
-                        &written.serial,
-                        &device,
-                    );
+                    self.surprises().count_users(&key.machine, key.user.as_slice());
+                    let surprise = self.surprises().of(line, key, &written.serial, &device);
                     self.remark(line, remark, surprise);
                     let label = RecordLabel { line, machine: key.machine.clone(), key_id: key.key_id };
                     take(ImportItem::Key(label, (*deposit, written)))
                 }
                 ImportRecord::Machine(machine) => {
+                    self.surprises().count_users(&machine.machine, &machine.users);
                     self.remark(line, remark, None);
                     let label = RecordLabel { line, machine: machine.machine.clone(), key_id: None };
                     take(ImportItem::Machine(label, (*machine, written)))
@@ -417,6 +414,9 @@ impl ImportRun {
         }
         let (counts, seconds) = (state.counts.clone(), self.began.elapsed().as_secs_f64());
         self.progress.finish_and_clear();
+        if self.purpose != Purpose::Verify {
+            self.surprises().warnings().iter().for_each(|line| self.printer.note(line));
+        }
         let per_second = counts.records as f64 / seconds.max(f64::EPSILON);
         let is_sent = matches!(self.purpose, Purpose::Import { .. });
         let has_id = is_sent && counts.settled_line > 0;
@@ -450,6 +450,10 @@ impl ImportRun {
         Err(failure.with_hint(
             "--rejected-out FILE writes each with its line and the reason; the others are not touched by it",
         ))
+    }
+
+    fn surprises(&self) -> MutexGuard<'_, Surprises> {
+        self.surprises.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn state(&self) -> MutexGuard<'_, ImportState> {

@@ -1,15 +1,20 @@
 //! Remarks about imported keys that would surprise people who look for them later. The import goes on.
 
-use std::collections::HashMap;
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hasher as _};
 
 use strongroom_client::Deposit;
-use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_domain::values::typed::lower;
 
+use super::run::PRINTED_MAX;
+
 /// Most volumes and machines that are compared. Further ones in a large file are not.
 const COMPARED_MAX: usize = 1_000_000;
+/// Most machines of one account without a warning. An account with more is usually a technician's.
+const MACHINES_OF_USER_MAX: u64 = 20;
 
 /// Compares the keys of a file.
 #[derive(Default)]
@@ -18,9 +23,58 @@ pub(super) struct Surprises {
     users: HashMap<u64, (u64, u64)>,
     /// For each hashed machine, its hashed device and the line that names it.
     devices: HashMap<u64, (u64, u64)>,
+    /// The hashed pairs of a user and a machine. Their bound also bounds the next two fields.
+    pairs: HashSet<u64>,
+    /// For each hashed user, the number of machines.
+    machine_counts: HashMap<u64, u64>,
+    /// The users with too many machines.
+    frequent: Vec<UserName>,
 }
 
 impl Surprises {
+    /// Notes that the file names `users` for `machine`.
+    pub(super) fn count_users(&mut self, machine: &MachineId, users: &[UserName]) {
+        if *machine == MachineId::none() {
+            return;
+        }
+        for user in users {
+            // One row may have the domain or the serial number of a machine that the next row lacks.
+            let (account, host) = (hash(&user.folded()), lower(machine.parts().0));
+            if self.pairs.len() < COMPARED_MAX && self.pairs.insert(hash(&(account, host))) {
+                let count = self.machine_counts.entry(account).or_default();
+                *count += 1;
+                if *count == MACHINES_OF_USER_MAX + 1 {
+                    self.frequent.push(user.clone());
+                }
+            }
+        }
+    }
+
+    /// The lines that warn of the accounts with the most machines; none if no account has too many.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let count = |user: &UserName| self.machine_counts[&hash(&user.folded())];
+        let mut users: Vec<_> = self.frequent.iter().map(|user| (count(user), user)).collect();
+        users.sort_by_key(|(count, _)| Reverse(*count));
+        let about = if self.pairs.len() < COMPARED_MAX { "" } else { "at least " };
+        let mut lines: Vec<String> = users
+            .iter()
+            .take(PRINTED_MAX as usize)
+            .map(|(count, user)| format!("warning: {user} is the user of {about}{count} machines"))
+            .collect();
+        if users.len() > lines.len() {
+            let more = users.len() - lines.len();
+            lines.push(format!(
+                "warning: further accounts with more than {MACHINES_OF_USER_MAX} machines: {more}"
+            ));
+        }
+        if !lines.is_empty() {
+            let advice =
+                "a user gets the keys of a machine: list technicians in the policy's setting users.never";
+            lines.push(advice.to_owned());
+        }
+        lines
+    }
+
     /// The remark about the key on this line, if there is one. `device` is the id of the device in the file.
     pub(super) fn of(&mut self, line: u64, key: &Deposit, serial: &str, device: &str) -> Option<String> {
         // Different serial numbers make different machines.
@@ -91,6 +145,36 @@ mod tests {
         assert_eq!(told(4, "pc-1", Some(r"corp\ADA"), generic), None);
         assert_eq!(told(5, "PC-2", Some(r"CORP\ben"), generic), None);
         assert!(told(6, "PC-1", Some(r"CORP\ben"), generic).unwrap().contains("line 4"));
+    }
+
+    fn count(surprises: &mut Surprises, user: &str, machines: std::ops::Range<u32>, domain: &str) {
+        for number in machines {
+            surprises.count_users(&format!("PC-{number}{domain}").parse().unwrap(), &[user.parse().unwrap()]);
+        }
+    }
+
+    #[test]
+    fn an_account_on_more_than_20_machines_is_told_once_with_its_count() {
+        let mut surprises = Surprises::default();
+        count(&mut surprises, r"CORP\tech", 0..20, "");
+        count(&mut surprises, r"corp\TECH", 0..20, ".corp.example");
+        surprises.count_users(&MachineId::none(), &[r"CORP\tech".parse().unwrap()]);
+        assert!(surprises.warnings().is_empty());
+        count(&mut surprises, r"CORP\Tech", 20..23, "");
+        let lines = surprises.warnings();
+        assert_eq!(lines[0], r"warning: CORP\Tech is the user of 23 machines");
+        assert!(lines.len() == 2 && lines[1].contains("users.never"), "{lines:?}");
+    }
+
+    #[test]
+    fn only_the_accounts_with_the_most_machines_are_listed() {
+        let mut surprises = Surprises::default();
+        for number in 21..46 {
+            count(&mut surprises, &format!(r"CORP\tech{number}"), 0..number, "");
+        }
+        let lines = surprises.warnings();
+        assert!(lines[0].contains("tech45") && lines[20].ends_with(": 5"), "{lines:?}");
+        assert_eq!(lines.len(), 22);
     }
 
     #[test]
