@@ -110,8 +110,10 @@ test("an officer makes an enrolment key that is shown once, revokes it, and sees
   await press(page, "Make the key");
   assert.deepEqual((await cluster.ok("officer", "/api/v1/enrolments/keys")).keys, []);
   await page.goto("/enrolment");
+  assert.equal(await page.getByRole("radio", { name: "New computers" }).count(), 0);
   await page.getByLabel("Number of devices").fill("5");
   await press(page, "Make the key");
+  assert.equal((await cluster.ok("officer", "/api/v1/enrolments/keys")).keys[0].known_machines, true);
   const enrolment_key = await download(page, "Save as a file");
   await inspect(page, "enrolment-made");
   const words = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=device -keyout".split(" ");
@@ -134,4 +136,9 @@ test("an officer makes an enrolment key that is shown once, revokes it, and sees
   await page.reload();
   await says(page, "Revoked", "Enrolled: 1 of 5", "NEW-2", "Not allowed");
   await inspect(page, "enrolment");
+
+  // The form of 0.2.0 also offered a key for new names only.
+  await page.getByRole("radio", { checked: true }).evaluate((radio) => radio.setAttribute("value", "new"));
+  await press(page, "Make the key");
+  await says(page, "New enrolment key", "New computers");
 });

@@ -21,6 +21,9 @@ use super::{Failure, Global, Printer};
 #[derive(Debug, Subcommand)]
 pub(super) enum EnrolmentCommand {
     /// Make an enrolment key and write it to a file.
+    ///
+    /// For a rollout, use --known-machines. A key with neither that flag nor --machine enrols only names that the
+    /// cluster does not know, so it refuses imported and reinstalled computers.
     Create(CreateKeyArgs),
     /// List the enrolled devices.
     Devices {
@@ -57,10 +60,10 @@ pub(super) struct CreateKeyArgs {
     /// Days until it expires.
     #[arg(long, value_name = "N", default_value_t = 7)]
     days: u32,
-    /// Also enrol machines that the cluster knows, as after an import. Each device must prove its keys.
+    /// Make a rollout key: it enrols every name, also imported and reinstalled computers, and revokes no device.
     #[arg(long)]
     known_machines: bool,
-    /// Enrol only this machine, and replace an earlier device of that name.
+    /// Enrol only this machine, and trust its device. It revokes no other device.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["devices", "known_machines"], value_parser = MachineId::called)]
     machine: Option<MachineId>,
 }
@@ -124,6 +127,11 @@ impl CreateKeyArgs {
                 Failure::failed(format!("out: {error}")).with_hint("make another key; nobody has this one")
             },
         )?;
+        if !known_machines && request.machine.is_empty() {
+            printer.note(
+                "this key refuses imported and reinstalled computers: for a rollout, use --known-machines",
+            );
+        }
         printer.result(&created, || {
             format!("{}\n\nthe key is in {}; the cluster keeps no copy", key_block(&created), out.display())
         })

@@ -103,7 +103,9 @@ async fn set_policies(officer: &Client) -> Result<(), Failure> {
 async fn create_enrolment_key(officer: &Client) -> Result<(), Failure> {
     let key = DeviceKey::generate()?;
     let (id, request) = (key.enrolment_id().to_string(), key.request()?);
-    let request = CreateEnrolmentKeyRequest { id, request, devices: 50, days: 30, ..Default::default() };
+    let machine = String::new();
+    let request =
+        CreateEnrolmentKeyRequest { id, request, devices: 50, days: 30, known_machines: true, machine };
     officer.create_enrolment_key(&request).await?;
     Ok(())
 }

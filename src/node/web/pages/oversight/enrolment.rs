@@ -68,6 +68,7 @@ async fn create(v: &PageRequest) -> PageResult {
 
 fn order(v: &PageRequest) -> Result<EnrolmentKeyOrder, Invalid> {
     let number = |name| v.field(name).parse().map(Some).map_err(|_| Invalid::new(name, "a whole number"));
+    // The form offers `known` and `one`. Scripts may post another scope, which means only new names.
     let scope = v.field("scope");
     let machine = (scope == "one").then(|| MachineId::called(v.field("machine"))).transpose()?;
     Ok(EnrolmentKeyOrder {
