@@ -40,6 +40,7 @@ mod profile;
 mod receipt;
 mod report;
 mod reveal;
+mod reveal_caution;
 mod rotation;
 mod status;
 mod steps;

@@ -9,6 +9,7 @@ use serde_json::Value;
 use strongroom_client::{Client, ClientError, RecoveredKey};
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::keys::prefix::KeyIdPrefix;
+use strongroom_domain::latest::Reason;
 use strongroom_domain::policy::ticket;
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::values::secret::Secret;
@@ -16,10 +17,12 @@ use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::metadata::DENIAL_KEY;
 use strongroom_protocol::proto;
 use strongroom_protocol::proto::json::RevealDetails;
+use strongroom_protocol::proto::latest::RevealWarning;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use zeroize::Zeroizing;
 
 use super::output::{OutputFormat, facts, freshness, line};
+use super::reveal_caution::caution_text;
 use super::whole_file::{IfExists, WholeFile};
 use super::{Exit, Failure, Global, Printer, find, receipt};
 
@@ -84,8 +87,8 @@ impl RevealCommand {
         // Problems with the files must show up before the reveal is recorded.
         let package_out = self.package_out.as_deref().map(package_file).transpose()?;
         let receipt_out = self.receipt_out.as_deref().map(receipt::prepare).transpose()?;
-        let recovered = client
-            .recover_with(key_id, &reason, self.user.as_ref(), package_out.is_some())
+        let (recovered, caution) = client
+            .recover_with_warning(key_id, &reason, self.user.as_ref(), package_out.is_some())
             .await
             .map_err(|error| {
                 if self.user.is_some() { explained(cause_of(&error), error.into()) } else { error.into() }
@@ -96,7 +99,7 @@ impl RevealCommand {
         let package = package_out.map(|file| write_package(file, &recovered));
         let receipt = receipt_out.map(|file| write_receipt(file, &recovered));
         // The reveal is recorded by now: a problem with a file is no reason to withhold the secret.
-        show(&recovered, matches!(package, Some(Ok(()))), printer.format())?;
+        show(&recovered, &caution, matches!(package, Some(Ok(()))), printer.format())?;
         package.into_iter().chain(receipt).collect()
     }
 
@@ -148,8 +151,14 @@ fn cause_of(error: &ClientError) -> Option<DenialCause> {
 
 /// Adds the remedy to a denial for the wrong user. The text of a denial is part of the audit trail, and cannot change.
 fn explained(cause: Option<DenialCause>, failure: Failure) -> Failure {
-    match cause {
-        Some(DenialCause::User | DenialCause::NoUsers) => failure.with_hint(
+    match (cause, Reason::in_refusal(&failure.message)) {
+        (_, Some(reason)) if reason.is_decided() => {
+            failure.with_hint("do not give this person the key; only an officer can change this decision")
+        }
+        (_, Some(_)) => failure.with_hint(
+            "the name is known; check the key id with the caller, or ask an officer to run `strongroom machine show`",
+        ),
+        (Some(DenialCause::User | DenialCause::NoUsers), None) => failure.with_hint(
             r"a local user is named '.\NAME'; if the name is right, an officer can run `strongroom machine user add`",
         ),
         _ => failure,
@@ -198,7 +207,12 @@ fn is_package(recovered: &RecoveredKey) -> bool {
 
 /// Prints the secret, unless it is a key package that was written to a file. Apart from `key show`, no
 /// other code prints secrets.
-fn show(recovered: &RecoveredKey, package_written: bool, format: OutputFormat) -> Result<(), Failure> {
+fn show(
+    recovered: &RecoveredKey,
+    caution: &RevealWarning,
+    package_written: bool,
+    format: OutputFormat,
+) -> Result<(), Failure> {
     let secret = recovered.secret.expose_text().ok_or_else(|| {
         Failure::failed("the node answered a secret that is not text")
             .with_hint("the reveal is on record; check that client and nodes run versions that go together")
@@ -206,12 +220,13 @@ fn show(recovered: &RecoveredKey, package_written: bool, format: OutputFormat) -
     let secret = Some(secret).filter(|_| !(package_written && is_package(recovered)));
     match format {
         OutputFormat::Json => {
-            let report = RevealReport::of(recovered, package_written);
+            let mut report = RevealReport::of(recovered, package_written);
+            report.details = report.details.with(caution);
             line(&shown_json(secret, &serde_json::to_value(report).expect("names and numbers")))
         }
         OutputFormat::Table => {
             let secret = secret.unwrap_or("the key package is in the file");
-            let details = details_text(&recovered.details);
+            let details = details_text(&recovered.details, caution);
             let mut text = Zeroizing::new(String::with_capacity(secret.len() + 2 + details.len()));
             for part in [secret, "\n\n", &details] {
                 text.push_str(part);
@@ -273,7 +288,7 @@ impl<'a> RevealReport<'a> {
     }
 }
 
-fn details_text(details: &proto::RecoverResponse) -> String {
+fn details_text(details: &proto::RecoverResponse, caution: &RevealWarning) -> String {
     let state = match details.replaced_by.as_str() {
         "" if details.state == "retired" => "retired: an old key, newer ones were escrowed".to_owned(),
         _ if details.state == "disputed" => "disputed: it may be wrong".to_owned(),
@@ -294,9 +309,7 @@ fn details_text(details: &proto::RecoverResponse) -> String {
         let users: Vec<&str> = details.users.iter().rev().take(USERS_SHOWN_MAX).map(String::as_str).collect();
         rows.push(("user", users.join("\n")));
     }
-    if !details.stranger.is_empty() {
-        rows.push(("warning", format!("{} is not recorded as a user of this key", details.stranger)));
-    }
+    rows.extend(caution_text(&details.stranger, caution).map(|text| ("warning", text)));
     rows.extend([
         ("state", state),
         ("escrowed", format!("{escrowed}, {age}")),
@@ -413,13 +426,13 @@ mod tests {
     #[test]
     fn what_is_shown_beside_a_secret_says_whose_it_is_how_old_and_whether_it_is_the_current_one() {
         let mut details = retired();
-        let text = details_text(&details);
+        let text = details_text(&details, &RevealWarning::default());
         assert!(text.contains("2023-11-14T22:13:20.000Z, 3 days before"), "{text}");
         assert!(text.contains("replaced by\n          b0b1c2d3-0000-4000-8000-000000000002"), "{text}");
         assert!(text.contains(r"user5") && !text.contains("user2"), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
         details.replaced_by.clear();
-        assert!(details_text(&details).contains("newer ones were escrowed"));
+        assert!(details_text(&details, &RevealWarning::default()).contains("newer ones were escrowed"));
         assert_eq!(age(59_999), "less than a minute before");
         assert_eq!(age(3_600_000), "1 hour before");
     }

@@ -3,6 +3,7 @@
 use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::proto;
 
+use super::call::WithAdditions;
 use super::{Client, ClientError, MachineNoted};
 
 impl Client {
@@ -17,6 +18,25 @@ impl Client {
         request: &proto::ChangeMachineRequest,
     ) -> Result<proto::MachineFacts, ClientError> {
         self.call(|request_id| proto::ChangeMachineRequest { request_id, ..request.clone() }).await
+    }
+
+    /// As [`Client::show_machine`], with the reasons why people do or do not get its keys.
+    #[doc(hidden)]
+    pub async fn show_machine_with_reasons(
+        &self,
+        machine: &str,
+    ) -> Result<proto::latest::MachineFacts, ClientError> {
+        self.call(|_| WithAdditions(proto::ShowMachineRequest { machine: machine.to_owned() })).await
+    }
+
+    /// As [`Client::change_machine`], with those reasons.
+    #[doc(hidden)]
+    pub async fn change_machine_with_reasons(
+        &self,
+        request: &proto::ChangeMachineRequest,
+    ) -> Result<proto::latest::MachineFacts, ClientError> {
+        self.call(|request_id| WithAdditions(proto::ChangeMachineRequest { request_id, ..request.clone() }))
+            .await
     }
 
     /// A page of the users who have lost keys by the rules of assignments. `after` is empty for the first page.

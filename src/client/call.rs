@@ -168,7 +168,6 @@ unary! {
     }
     RecoveryServiceClient {
         custody(CustodyRequest) -> CustodyResponse;
-        recover(RecoverRequest) -> RecoverResponse;
     }
 }
 
@@ -201,13 +200,25 @@ impl UnaryRequest for latest::ShowRequirementsRequest {
 /// A released request, whose response is read with its added fields.
 pub(super) struct WithAdditions<R>(pub R);
 
-impl UnaryRequest for WithAdditions<GetComplianceRequest> {
-    type Response = latest::GetComplianceResponse;
+/// Implements [`UnaryRequest`] for [`WithAdditions`] by the generated clients.
+macro_rules! with_additions {
+    ($($module:ident::$client:ident.$method:ident($request:ident) -> $response:ident;)+) => { $(
+        impl UnaryRequest for WithAdditions<$request> {
+            type Response = latest::$response;
 
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        let request = request.map(|request| request.0);
-        latest::compliance_service_client::ComplianceServiceClient::new(channel).get(request).await
-    }
+            async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
+                latest::$module::$client::new(channel).$method(request.map(|request| request.0)).await
+            }
+        }
+    )+ };
+}
+
+with_additions! {
+    access_service_client::AccessServiceClient.change_machine(ChangeMachineRequest) -> MachineFacts;
+    access_service_client::AccessServiceClient.show_machine(ShowMachineRequest) -> MachineFacts;
+    compliance_service_client::ComplianceServiceClient.get(GetComplianceRequest) -> GetComplianceResponse;
+    correction_service_client::CorrectionServiceClient.change_key(ChangeKeyRequest) -> MachineFacts;
+    recovery_service_client::RecoveryServiceClient.recover(RecoverRequest) -> RecoverResponse;
 }
 
 impl UnaryRequest for FindRequest {

@@ -3,6 +3,7 @@
 use strongroom_protocol::proto::{self, CorrectionStep};
 use uuid::Uuid;
 
+use super::call::WithAdditions;
 use super::escrow_many::{MESSAGE_FULL_BYTES, RECORDS_PER_MESSAGE_MAX, bytes, imported_request};
 use super::{Client, ClientError, ImportedDeposit, Label};
 
@@ -13,6 +14,15 @@ impl Client {
         request: &proto::ChangeKeyRequest,
     ) -> Result<proto::MachineFacts, ClientError> {
         self.call(|request_id| proto::ChangeKeyRequest { request_id, ..request.clone() }).await
+    }
+
+    /// As [`Client::change_key`], with the reasons why people do or do not get the keys of the machine.
+    #[doc(hidden)]
+    pub async fn change_key_with_reasons(
+        &self,
+        request: &proto::ChangeKeyRequest,
+    ) -> Result<proto::latest::MachineFacts, ClientError> {
+        self.call(|request_id| WithAdditions(proto::ChangeKeyRequest { request_id, ..request.clone() })).await
     }
 
     /// A page of the machines that are retired or lost. `after` is empty for the first page.

@@ -56,7 +56,7 @@ use self::attempts::Pool;
 pub use self::attempts::{ATTEMPT_MIN, ATTEMPT_TIMEOUT};
 pub use self::audit::AuditTrail;
 pub use self::backup::BackupDownload;
-use self::call::{Budget, UnaryRequest};
+use self::call::{Budget, UnaryRequest, WithAdditions};
 pub use self::compliance::ExemptionDecision;
 // The old name. No type alias: `use Decision::Grant` does not work through one.
 #[doc(hidden)]
@@ -201,6 +201,18 @@ impl Client {
         user: Option<&UserName>,
         package: bool,
     ) -> Result<RecoveredKey, ClientError> {
+        Ok(self.recover_with_warning(key_id, reason, user, package).await?.0)
+    }
+
+    /// As [`Client::recover_with`], with the warning for the advanced help desk.
+    #[doc(hidden)]
+    pub async fn recover_with_warning(
+        &self,
+        key_id: KeyId,
+        reason: &str,
+        user: Option<&UserName>,
+        package: bool,
+    ) -> Result<(RecoveredKey, proto::latest::RevealWarning), ClientError> {
         let request = |request_id| proto::RecoverRequest {
             request_id,
             key_id: key_id.to_string(),
@@ -208,13 +220,13 @@ impl Client {
             user: user.map(ToString::to_string).unwrap_or_default(),
             package,
         };
-        let mut details = self.call(request).await?;
+        let (mut details, warning) = self.call(|id| WithAdditions(request(id))).await?.split();
         let secret = Secret::new(std::mem::take(&mut details.secret).into());
         let package = Secret::new(std::mem::take(&mut details.package).into());
         let package = Some(package).filter(|package| !package.expose().is_empty());
         // A malformed receipt is no reason to withhold the key.
         let receipt = details.receipt.take().and_then(|receipt| receipt.try_into().ok());
-        Ok(RecoveredKey { secret, package, receipt, details })
+        Ok((RecoveredKey { secret, package, receipt, details }, warning))
     }
 
     /// Challenges every member to prove that it holds this key and can open it. With `secret`, also checks

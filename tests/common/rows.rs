@@ -3,7 +3,7 @@
 use strongroom::domain::access::MachineAccess;
 use strongroom::domain::access::approval::{Approval, UsedApproval};
 use strongroom::domain::access::disclosure::tallies::{DenialTally, RevealTally};
-use strongroom::domain::access::enrolment::UsedCertificates;
+use strongroom::domain::access::enrolment::{DeviceRecord, EnrolmentKeyRecord, UsedCertificates};
 use strongroom::domain::access::invitations::{
     InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
 };
@@ -70,7 +70,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
         ExemptionTally
     );
     compare!(ComplianceRecord, ComplianceChange, HistoryIndex, Exemption, CompliancePolicyRecord);
-    compare!(ListRecord, ListPart, UsedCertificates, ReceiverRecord);
+    compare!(ListRecord, ListPart, UsedCertificates, ReceiverRecord, DeviceRecord, EnrolmentKeyRecord);
     compare!(MachineAccess, Person, PersonIndex, Lineage);
     compare!(SecretRecord, IndexProgress, KeySources, ImportLog, OfflineRecipients);
     compare!(InvitationRecord, ProfileRecord, NodeKeyRecord, KnownAuthority);
@@ -85,6 +85,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
         )*};
     }
     compare_added!(latest::AuditFields, latest::LevelFields, latest::RequestFields, latest::AgentRecord);
+    compare_added!(latest::Usage, latest::Namesakes);
     compare_added!(salvage::Decision, salvage::HandedOver, salvage::LastEnding);
     // Its table also has the added rows.
     let (has, should) = (found.row::<ReviewRecord>(ONLY_ROW).unwrap(), expected.row(ONLY_ROW).unwrap());

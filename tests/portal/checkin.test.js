@@ -354,7 +354,10 @@ test("a certificate speaks for its own machine, and names its users", async () =
     assert.equal(await reveal(serial, user), fileVault(2));
     assert.equal((await checkIn("MAC1", fileVault(2), sender)).status, 403, BROKEN);
     assert.equal((await cluster.call(sender.profile ?? null, "/verify/MAC1/recovery_key/", sender)).status, 403);
-    assert.equal((await checkIn(serial, fileVault(3))).status, 403, BROKEN);
+    // Any Mac of the fleet may have sent this key: it is stored, but it replaces nothing and goes to no user.
+    assert.equal((await checkIn(serial, fileVault(3))).status, 200, BROKEN);
+    assert.deepEqual(await states(serial), ["pending", "disclosed", "retired"], BROKEN);
+    assert.equal(await reveal(serial, user), undefined, BROKEN);
   }
   assert.equal((await checkIn("MAC1", fileVault(2), { profile: "helpdesk" })).status, 403, BROKEN);
 });
@@ -415,13 +418,14 @@ test("a pattern matches a Mac by the name in its check-in, also after a rename",
   assert.equal(await reveal(serial), undefined, BROKEN);
 });
 
-test("an enrolled machine takes neither a fleet key nor a certificate of the device CA", async () => {
+test("a device that has enrolled under the name of a machine locks no other sender out", async () => {
   await cluster.cli("officer", "enrolment", "create", "--out", file("enrolment"));
   const { stdout: request } = await openssl(`req ${EC} -subj /CN=enrolled -keyout enrolled.key`);
   const enrolment_key = fs.readFileSync(file("enrolment"), "utf8");
   await cluster.ok(null, "/api/v1/enrolments", { body: { machine: "PC-0007", request, enrolment_key } });
   for (const sender of [FLEET, await device("PC-0007")])
-    assert.equal((await checkIn("pc-0007", key(7).secret, sender)).status, 403, BROKEN);
+    assert.equal((await checkIn("pc-0007", key(7).secret, sender)).status, 200, BROKEN);
+  assert.equal(await reveal("PC-0007"), key(7).secret, BROKEN);
 });
 
 test("the device CA and fleet keys open nothing else, and a revocation needs no restart", async () => {
@@ -513,9 +517,10 @@ test("copied, altered and wrong envelopes get one answer, and are limited", asyn
   ])
     assert.match((await upload("MAC12", bytes)).json.error.message, /FileVaultPRK/);
   assert.deepEqual([await states("MAC11"), await states("MAC12")], [["active"], []]);
-  assert.equal((await checkIn("MAC16", fileVault(1), await device("MAC16"))).status, 200);
+  for (let n = 1; n <= 16; n++)
+    assert.equal((await checkIn("MAC16", fileVault(1600 + n), { ...FLEET, node: 1 + (n % 3) })).status, 200);
   for (const bytes of [unsent, flipped(unsent, PADDING)])
-    assert.equal((await upload("MAC16", bytes)).status, 403, "other refusals do not depend on the content");
+    assert.equal((await upload("MAC16", bytes)).status, 409, "other refusals do not depend on the content");
   const pcs = { headers: { "x-api-key": PCS } };
   for (let n = 0; n <= 60; n++) assert.equal((await upload("MAC12", body, pcs)).status, n < 60 ? 400 : 429);
 });

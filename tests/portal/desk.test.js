@@ -308,9 +308,9 @@ test("the advanced help desk is warned of a caller who has handed the computer o
   }
   await cluster.cli("officer", "machine", "user", "remove", key(11).machine, key(11).user);
   await ask(page, key(11));
-  await says(page, key(11).secret, "is not recorded as a user of this key");
+  await says(page, key(11).secret, "an officer has removed them", "Do not give this person the key");
   await inspect(page, "key-for-a-former-user");
-  assert.match(await reveal(key(11).user), /warning +\S+user11 is not recorded as a user of this key/);
+  assert.match(await reveal(key(11).user), /warning +\S+user11 does not get the key,\s+because an officer has removed/);
   assert.match(JSON.parse(await reveal(key(11).user, "--output", "json")).stranger, /user11$/);
 });
 

@@ -1,9 +1,10 @@
-// An officer accepts and rejects devices without their ids, by the command line and by the API.
+// Several devices under one name: an officer accepts and rejects them without their ids, and sees refused ones.
 
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
+import { says, signedIn } from "./browser.js";
 import { BROKEN, Cluster, key, run } from "./cluster.js";
 
 const cluster = new Cluster();
@@ -11,7 +12,7 @@ const [rollout, list] = [`${cluster.dir}/rollout.key`, `${cluster.dir}/list.csv`
 
 before(async () => {
   await cluster.start(1);
-  for (const n of [1, 2, 3, 4]) await cluster.escrow(key(n));
+  for (const n of [1, 2, 3, 4, 5, 6]) await cluster.escrow(key(n));
   await cluster.cli("officer", "enrolment", "create", "--known-machines", "--devices", "9", "--out", rollout);
 });
 after(() => cluster.stop());
@@ -27,6 +28,7 @@ async function claim(n, other) {
   const [der] = (await cluster.ok(null, "/api/v1/enrolments", { body })).certificates;
   const tls = { cert: new X509Certificate(Buffer.from(der, "base64")).toString(), key: fs.readFileSync(pem) };
   await cluster.ok(null, "/api/v1/keys", { tls, body: { ...key(other), machine } });
+  return tls;
 }
 
 /** @param {number} n
@@ -64,4 +66,36 @@ test("the API rejects the only unproved device without a target, and a repeat is
     assert.deepEqual(await standings(4), ["rejected"]);
   }
   await assert.rejects(accept("PC-0004"), { code: 2, stderr: /no unproved device.*\(rejected\)/s });
+});
+
+test("a repeated list does not accept a later device while the accepted one is in use", async () => {
+  const { machine } = key(5);
+  const tls = await claim(5, 105);
+  const shown = await cluster.cli("officer", "machine", "show", machine);
+  assert.ok(shown.includes(`machine device accept|reject ${machine} ${(await devices(5))[0].id.slice(0, 8)}`), shown);
+  await accept(machine);
+  await claim(5, 106);
+  await cluster.ok(null, "/api/v1/keys", { tls, body: { ...key(107), machine } });
+  await assert.rejects(accept(machine), { code: 2, stderr: /still\s+in\s+use/ });
+  assert.deepEqual(await standings(5), ["accepted", "unproved"], BROKEN);
+
+  const listed = JSON.parse(await cluster.cli("officer", "enrolment", "devices", "--output", "json")).devices;
+  assert.equal(listed.filter((/** @type {{machine: string}} */ own) => own.machine === machine).length, 2);
+});
+
+test("a refused device is a finding of its computer, until one enrols", async () => {
+  const [{ machine }, narrow] = [key(6), `${cluster.dir}/other-machine.key`];
+  await cluster.cli("officer", "enrolment", "create", "--machine", "PC-OTHER", "--out", narrow);
+  const words = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=device -keyout".split(" ");
+  const { stdout: request } = await run("openssl", [...words, `${narrow}.pem`]);
+  const body = { machine, request, enrolment_key: fs.readFileSync(narrow, "utf8") };
+  assert.equal((await cluster.call(null, "/api/v1/enrolments", { body })).status, 403);
+
+  const report = () => cluster.cli("auditor", "report", "findings", "--finding", "device-refused");
+  assert.match(await report(), /PC-0006.*device-refused/);
+  const page = await signedIn(cluster, "auditor");
+  await page.goto(`/computer?name=${machine}`);
+  await says(page, "A device was refused under this name", "strongroom enrolment refused", "a valid rollout key");
+  await claim(6, 108);
+  assert.doesNotMatch(await report(), /PC-0006/);
 });

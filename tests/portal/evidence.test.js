@@ -81,7 +81,7 @@ test("the command line and the API make evidence too, only for auditors and only
 test("the trail is filtered by event and by parts of names, and explains denials, approvals and changes", async () => {
   const page = await signedIn(cluster, "auditor");
   await page.goto("/audit");
-  await says(page, "Key denied", "Not a user of this computer");
+  await says(page, "Key denied", "The key does not go to this user");
   await inspect(page, "trail");
   assert.match(await download(page, "Download as CSV"), /"the user who was named is not on record.*"127\.0\.0\.1/);
   await page.getByLabel("Event").selectOption("Keys shown");

@@ -12,7 +12,8 @@ const POLICY = { reasons: { listed: ["Forgotten PIN"] }, approval: { machines: [
 before(async () => {
   await cluster.start();
   await cluster.setPolicy(POLICY);
-  await cluster.escrow(...[1, 2, 3, 4, 20].map(key));
+  await cluster.escrow(...[1, 2, 3, 4, 20, 33].map(key));
+  await cluster.cli("officer", "machine", "user", "remove", key(33).machine, key(33).user);
 });
 after(() => cluster.stop());
 
@@ -80,6 +81,8 @@ test("without a majority, one node signs in, shows, approves and signs out; the 
   await inspect(page, "key-alone");
   await press(page, "Recover another key");
   await says(page, "PC-0002", "Key shown");
+  await ask(page, key(33));
+  await says(page, "an officer has removed them", "Do not give this person the key");
 
   await waiting.reload();
   await inspect(waiting, "waiting-alone");

@@ -356,6 +356,7 @@ test("only an officer changes the users and devices of a computer, and releases 
   await page.getByLabel("Another user").fill("guest");
   await press(page, "Assign");
   assert.match(await page.getByRole("alert").innerText(), /DOMAIN/);
+  assert.doesNotMatch(await page.getByRole("alert").innerText(), /shell/);
   await page.getByLabel("Another user").fill("CORP\\guest");
   await press(page, "Assign");
   assert.equal(await secretFor("CORP\\guest"), key(30).secret);

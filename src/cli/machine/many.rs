@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use strongroom_client::{Client, ClientError};
 use strongroom_domain::values::ids::MachineId;
-use strongroom_protocol::proto::{ChangeMachineRequest, MachineFacts};
+use strongroom_protocol::proto::latest::{ChangeMachineRequest, MachineFacts};
 
 use super::list::{NamedInFile, TargetColumn, read};
 use super::text::print;
@@ -47,7 +47,8 @@ impl Machines {
         let of = |machine: String| ChangeMachineRequest { machine, dry_run, ..request.clone() };
         let names = match (self.machine, self.from) {
             (Some(machine), _) => {
-                return print(&client.change_machine(&of(machine.into())).await?, dry_run, printer);
+                let changed = client.change_machine_with_reasons(&of(machine.into())).await?;
+                return print(&changed, dry_run, printer);
             }
             (None, path) => read(&path.unwrap_or_default(), column)?,
         };
@@ -59,7 +60,7 @@ impl Machines {
                 if column.is_some() {
                     request.target.clone_from(&named.target);
                 }
-                client.change_machine(&request).await.map(Some)
+                client.change_machine_with_reasons(&request).await.map(Some)
             };
             (named.place, answer.await)
         };
@@ -102,7 +103,7 @@ impl NamedInFile {
         let Some(serial) = &self.serial else { return Ok(Some(self.name.to_string())) };
         let has_serial = |facts: &MachineFacts| facts.serial.eq_ignore_ascii_case(serial.as_str());
         for name in [&self.name, serial] {
-            match client.show_machine(name.as_str()).await {
+            match client.show_machine_with_reasons(name.as_str()).await {
                 Ok(facts) if has_serial(&facts) || facts.serial.is_empty() => return Ok(Some(facts.machine)),
                 Ok(_) | Err(ClientError::NotFound(_) | ClientError::Invalid { .. }) => {}
                 Err(error) => return Err(error),

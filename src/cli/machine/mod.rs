@@ -154,7 +154,7 @@ impl MachineCommand {
             Self::Departed => return departed(&client, printer).await,
             Self::Lapsed => return lapsed(&client, printer).await,
             Self::Show { machine } => {
-                return print(&client.show_machine(machine.as_str()).await?, false, printer);
+                return print(&client.show_machine_with_reasons(machine.as_str()).await?, false, printer);
             }
             Self::Device(DeviceCommand::Accept(args)) => (args.machines, "accept-device", args.device, None),
             Self::Device(DeviceCommand::Reject(args)) => (args.machines, "reject-device", args.device, None),
@@ -227,7 +227,7 @@ async fn lapsed(client: &Client, printer: Printer) -> Result<(), Failure> {
         }
     }
     let row = |own: &AssignmentFacts| {
-        let why = if own.end_cause.is_empty() { "a key is not proved" } else { &own.end_cause };
+        let why = if own.end_cause.is_empty() { "lacks a key" } else { &own.end_cause };
         vec![own.machine.clone(), own.user.clone(), day(own.last_seen_at_ms), why.to_owned()]
     };
     printer.result(&json!({ "assignments": assignments }), || match assignments.as_slice() {

@@ -1,9 +1,11 @@
 //! A machine, in words and tables.
 
 use strongroom_domain::values::ids::Timestamp;
-use strongroom_protocol::proto::{AssignmentFacts, Departure, DeviceFacts, KeyFacts, MachineFacts};
+use strongroom_protocol::proto::latest::{
+    AssignmentFacts, Departure, DeviceFacts, KeyFacts, MachineFacts, UserFacts,
+};
 
-use crate::cli::output::{facts, table};
+use crate::cli::output::{facts, table, wrapped};
 use crate::cli::{Failure, Printer};
 
 /// Prints a machine as a change has left it, or would.
@@ -29,11 +31,15 @@ fn text(machine: &MachineFacts) -> String {
     ));
     lines.retain(|(_, value)| !value.is_empty());
     let mut parts = vec![facts(&lines)];
+    if !machine.people.is_empty() {
+        parts.push(machine.people.iter().flat_map(sentences).collect::<Vec<_>>().join("\n"));
+    }
     if !machine.devices.is_empty() {
         let header = ["DEVICE", "STANDING", "FIRST SEEN", "PROVED KEYS"];
         parts.push(table(&header, &[3], machine.devices.iter().map(device_row).collect()));
     }
-    parts.push(assignments(&machine.assignments, "USER", |own| &own.user));
+    let by_person = Vec::from_iter(machine.assignments_by_person().into_iter().cloned());
+    parts.push(assignments(&by_person, "USER", |own| &own.user));
     if !machine.keys.is_empty() {
         parts.push(table(
             &["KEY", "VOLUME", "STATE", "GOES TO"],
@@ -41,15 +47,38 @@ fn text(machine: &MachineFacts) -> String {
             machine.keys.iter().map(key_row).collect(),
         ));
     }
-    if machine.keys.iter().any(|key| key.unproved) {
-        let name = &machine.machine;
-        parts.push(format!(
-            "a device has not proved every key. Find out whether it is this computer, then run\n  \
-             strongroom machine device accept|reject {name} DEVICE"
-        ));
-    }
+    parts.extend(device_advice(machine));
     parts.extend(machine.keys.iter().filter_map(|key| advice(&machine.machine, key)));
     parts.join("\n\n")
+}
+
+/// Why a person does or does not get the current key, and then each key for which the answer is another.
+fn sentences(person: &UserFacts) -> Vec<String> {
+    let main = match &person.answer {
+        Some(answer) => answer.text.as_str(),
+        None => "gets no key, because none is stored for a fixed drive",
+    };
+    let mut lines = vec![wrapped(&format!("{} ", person.user), &format!("{main}."))];
+    for other in &person.exceptions {
+        lines
+            .push(wrapped("  ", &format!("For {} (key {:.8}): {}.", other.volume, other.key_id, other.text)));
+    }
+    lines
+}
+
+/// The command that settles a device which has not proved that it is the machine, or has not proved every key.
+fn device_advice(machine: &MachineFacts) -> Option<String> {
+    let unproved = Vec::from_iter(machine.devices.iter().filter(|device| device.standing == "unproved"));
+    let (what, device) = match unproved.as_slice() {
+        [] if machine.keys.iter().all(|key| !key.unproved) => return None,
+        [] => ("a device has not proved every key", "DEVICE".to_owned()),
+        [only] => ("a device is unproved", format!("{:.8}", only.id)),
+        _ => ("several devices are unproved", "DEVICE".to_owned()),
+    };
+    Some(format!(
+        "{what}. Find out which is this computer, then run\n  strongroom machine device accept|reject {} {device}",
+        machine.machine
+    ))
 }
 
 fn departure_lines(departure: &Departure) -> Vec<(&'static str, String)> {

@@ -31,6 +31,7 @@ use uuid::Uuid;
 
 use super::authz::Caller;
 use super::enrolment::not_issued;
+use super::enrolment::page_of_devices;
 use super::{Service, ServiceError, now};
 use crate::duties::{Failure, Next};
 use crate::raft::consensus::AuthorityChange;
@@ -115,11 +116,9 @@ impl Service {
             }
             status.people_lacking.sort();
             status.people_lacking.dedup();
-            let devices: Vec<DeviceRecord> = view.rows(&[], after.as_deref(), DEVICES_PER_PAGE_MAX)?;
-            status.next = devices
-                .get(DEVICES_PER_PAGE_MAX - 1)
-                .map(|last| last.machine.to_string())
-                .unwrap_or_default();
+            let devices = page_of_devices(view, after.as_deref(), DEVICES_PER_PAGE_MAX)?;
+            let last = devices.last().filter(|_| devices.len() >= DEVICES_PER_PAGE_MAX);
+            status.next = last.map(|last| last.machine.to_string()).unwrap_or_default();
             for device in devices {
                 if device.has_access(view)? {
                     status.devices += 1;

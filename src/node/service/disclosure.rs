@@ -1,17 +1,19 @@
 //! The answer to a reveal: the secret, the users of its machine, the key package if wanted, and a signed
 //! receipt.
 
-use strongroom_domain::access::MachineAccess;
+use strongroom_domain::access::assignments::{Assignment, EndCause};
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::latest::{Reason, Rights};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{LogPosition, Rows as _};
-use strongroom_domain::values::ids::{Identity, Role, Timestamp, UserName};
-use strongroom_protocol::proto::{Freshness, RecoverResponse};
+use strongroom_domain::values::ids::{Identity, Role, Timestamp};
+use strongroom_domain::values::tally::DAY_MS;
+use strongroom_protocol::proto::latest::{Freshness, RecoverResponse, RevealWarning};
 use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,
 };
@@ -20,6 +22,9 @@ use super::authz::Caller;
 use super::recovery::SealedKey;
 use super::{Service, ServiceError, now};
 use crate::raft::{Consensus, NodeError};
+
+/// For so long after an officer has removed a user, the advanced help desk is warned if it names nobody.
+const REMOVAL_WARNS_FOR_MS: u64 = 30 * DAY_MS;
 
 /// A reveal that was allowed and is recorded.
 #[derive(Debug, Clone)]
@@ -89,29 +94,42 @@ impl Service {
         let key = sealed.key;
         let (shown, own, has_assignments) = (key.clone(), allowed.by.user(), self.has_assignments());
         // Other roles are denied a key that does not go to the user whom they name.
-        let unchecked = allowed.reveal.user.clone().filter(|_| allowed.by.role == Role::HelpdeskAdvanced);
+        let is_unchecked = allowed.by.role == Role::HelpdeskAdvanced;
+        let named = allowed.reveal.user.clone();
         let read = move |node: &Consensus| {
             let view = node.view()?;
             let machine: MachineRecord = view.required(&shown.machine.row_key())?;
             let shown = MachineKeyState { history: lookup::history(&view, shown.id)?, key: shown };
-            let access = has_assignments.then(|| MachineAccess::read(&view, &machine, now())).transpose()?;
+            let rights = has_assignments.then(|| Rights::read(&view, &machine, now())).transpose()?;
             // The help desk checks its caller against these.
-            let holders = access.as_ref().map(|access| access.holders_of_any(&view, &shown)).transpose()?;
-            let gets_it = |user: &UserName| {
-                holders.as_ref().is_none_or(|holders| holders.iter().any(|one| one.user == *user))
-            };
-            let is_shown = |user: &&UserName| gets_it(user) && own.as_ref().is_none_or(|own| own == *user);
-            let users: Vec<_> = machine.users.iter().filter(is_shown).cloned().collect();
-            let is_stranger = |named: &UserName| {
-                let since = lookup::policy(&view)
-                    .and_then(|policy| rules::assigned_since(&view, &policy, &shown.key, named, now()));
-                // The reveal is on record, so a row that cannot be read must not withhold the key.
-                since.map_or_else(|_| !users.contains(named), |since| since.is_none())
-            };
-            let stranger = unchecked.filter(is_stranger);
-            Ok((users, stranger, shown.history))
+            let mut users = machine.users;
+            if let Some(rights) = &rights {
+                let holders = rights.holders(&view, &shown)?.into_iter();
+                let names = Vec::from_iter(holders.flat_map(|one| [&one.user, rights.shown_name(&one.user)]));
+                users.retain(|user| names.contains(&user));
+            }
+            if let Some(own) = &own {
+                let listed_as = rights.as_ref().map_or(own, |rights| rights.shown_name(own));
+                users.retain(|user| user == own || user == listed_as);
+            }
+            let (mut stranger, mut warning) = (None, RevealWarning::default());
+            match named {
+                _ if !is_unchecked => {}
+                None => warning.removed_at_ms = rights.as_ref().and_then(last_removal).map(|at| at.0),
+                Some(named) => {
+                    // The reveal is on record, so a row that cannot be read must not withhold the key.
+                    let reason = lookup::policy(&view)
+                        .and_then(|policy| rules::reason_for(&view, &policy, &shown.key, &named, now()))
+                        .ok();
+                    if !reason.map_or_else(|| users.contains(&named), Reason::gives_key) {
+                        warning.reason = reason.map(Reason::code).unwrap_or_default().into();
+                        stranger = Some(named);
+                    }
+                }
+            }
+            Ok((users, stranger, warning, shown.history))
         };
-        let (users, stranger, history) = self.node.read_briefly(read).await?;
+        let (users, stranger, warning, history) = self.node.read_briefly(read).await?;
         let (audit_sequence, journal, journal_sequence) = match allowed.on_record {
             OnRecord::Audit(sequence) => (sequence, String::new(), 0),
             OnRecord::Journal(place) => (0, place.journal.to_string(), place.sequence),
@@ -130,6 +148,7 @@ impl Service {
             journal_sequence,
             users: users.iter().map(ToString::to_string).collect(),
             stranger: stranger.map(|user| user.to_string()).unwrap_or_default(),
+            warning: Some(warning),
             package,
             revealed_at_ms: allowed.at.0,
             replaced_by: history.replaced_by.map(|id| id.to_string()).unwrap_or_default(),
@@ -172,4 +191,18 @@ impl Service {
             ServiceError::internal(format!("signing the receipt: {}", strongroom_util::error::chain(&error)))
         })
     }
+}
+
+/// When an officer last removed somebody who is no user again, if that was recently.
+fn last_removal(rights: &Rights) -> Option<Timestamp> {
+    let removed_at = |own: &Assignment| {
+        let (at, cause) = own.end?;
+        let is_recent = now().0.saturating_sub(at.0) < REMOVAL_WARNS_FOR_MS;
+        if !is_recent || !matches!(cause, EndCause::Removed | EndCause::Released) {
+            return None;
+        }
+        let name = rights.shown_name(&own.user);
+        rights.current().all(|other| other.user != own.user && other.user != *name).then_some(at)
+    };
+    rights.assignments.iter().filter_map(removed_at).max()
 }

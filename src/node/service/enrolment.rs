@@ -8,8 +8,8 @@ use strongroom_domain::access::enrolment::{
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{DeviceId, EnrolmentKeyId, Identity, Invalid, MachineId, Role};
 use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::values::secret::Secret;
@@ -129,7 +129,7 @@ impl Service {
                     enrolled_at_ms: device.enrolled_at.0,
                 })
             };
-            view.rows(&[], after.as_deref(), PAGE_ROWS_MAX)?.into_iter().map(listed).collect()
+            page_of_devices(view, after.as_deref(), PAGE_ROWS_MAX)?.into_iter().map(listed).collect()
         });
         Ok(ListDevicesResponse { devices: devices.await? })
     }
@@ -345,4 +345,21 @@ fn key_facts(key: EnrolmentKeyRecord) -> EnrolmentKeyFacts {
         created_by: key.created_by.to_string(),
         expires_at_ms: key.expires_at.0,
     }
+}
+
+/// The devices in use after the row key `after`. The next page begins after the name of the last one, so a page has all devices
+/// of that name, even beyond `limit`. Only the last page has fewer than `limit`.
+pub(super) fn page_of_devices<R: Rows>(
+    rows: &R,
+    after: Option<&[u8]>,
+    limit: usize,
+) -> Result<Vec<DeviceRecord>, StateError> {
+    let mut devices = Vec::new();
+    for newest in rows.rows::<DeviceRecord>(&[], after, limit)? {
+        if devices.len() >= limit {
+            break;
+        }
+        devices.extend(newest.with_others_in_use(rows)?);
+    }
+    Ok(devices)
 }

@@ -1,12 +1,12 @@
 //! Serial numbers and further names that come with keys and reports. They are committed first, since they decide which
 //! machine an importer means. A label that says nothing new costs no log entry.
 
-use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::{domain_by, resolve};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::Action;
+use strongroom_domain::latest::Rights;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, Role};
@@ -70,7 +70,7 @@ fn place_one<R: Rows>(
     };
     let id = id.id();
     let is_news = match lookup::machine(rows, &id)? {
-        Some(machine) => MachineAccess::read(rows, &machine, now())?.is_new_label(device, label),
+        Some(machine) => Rights::read(rows, &machine, now())?.is_new_label(device, label),
         None => true,
     };
     Ok((id, is_news))

@@ -6,6 +6,7 @@ use serde_json::Value;
 use strongroom_domain::values::ids::Timestamp;
 use utoipa::ToSchema;
 
+use super::latest::RevealWarning;
 use super::{Freshness, RecoverResponse, ReportColumn};
 
 /// A reveal without its secret. Scripts rely on the names.
@@ -18,6 +19,13 @@ pub struct RevealDetails<'a> {
     /// The user whom the advanced help desk has named, if the key does not go to that person.
     #[serde(skip_serializing_if = "Option::is_none")]
     stranger: Option<&'a str>,
+    /// Why it does not, as in `KeyAnswer`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stranger_reason: Option<&'a str>,
+    /// When an officer removed a user from the machine, if that was within 30 days and the advanced help desk names nobody.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime)]
+    user_removed_at: Option<String>,
     kind: &'a str,
     state: &'a str,
     replaced_by: Option<&'a str>,
@@ -40,6 +48,8 @@ impl<'a> RevealDetails<'a> {
             volume: &details.volume,
             users: &details.users,
             stranger: known(&details.stranger),
+            stranger_reason: None,
+            user_removed_at: None,
             kind: &details.kind,
             state: &details.state,
             replaced_by: known(&details.replaced_by),
@@ -49,6 +59,14 @@ impl<'a> RevealDetails<'a> {
             journal: JournalReport::of(&details.journal, details.journal_sequence),
             freshness: details.freshness.as_ref(),
         }
+    }
+
+    /// These details, with the warning of the answer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with(self, warning: &'a RevealWarning) -> Self {
+        let user_removed_at = warning.removed_at_ms.map(|at| Timestamp(at).to_string());
+        Self { stranger_reason: known(&warning.reason), user_removed_at, ..self }
     }
 }
 

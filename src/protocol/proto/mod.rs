@@ -47,7 +47,7 @@ pub const METHODS: &[(&str, &str, &str, bool)] = include!(concat!(env!("OUT_DIR"
 
 /// `Debug` for messages with plaintext, in place of a derived one. It shows only the fields named here.
 macro_rules! debug_without_secrets {
-    ($message:ident: $($field:ident),+) => {
+    ($message:ty: $($field:ident),+) => {
         impl fmt::Debug for $message {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.debug_struct(stringify!($message))$(.field(stringify!($field), &self.$field))+.finish_non_exhaustive()
@@ -68,6 +68,51 @@ debug_without_secrets!(
     RecoverResponse: key_id, machine, volume, kind, state, escrowed_at_ms, audit_sequence, freshness, journal,
     journal_sequence, users, receipt, revealed_at_ms, replaced_by, stranger
 );
+debug_without_secrets!(latest::RecoverResponse: key_id, machine, volume, audit_sequence, journal, stranger, warning);
+
+impl latest::RecoverResponse {
+    /// The released message, and what was added to it.
+    pub fn split(self) -> (RecoverResponse, latest::RevealWarning) {
+        let released = RecoverResponse {
+            secret: self.secret,
+            key_id: self.key_id,
+            machine: self.machine,
+            volume: self.volume,
+            kind: self.kind,
+            state: self.state,
+            escrowed_at_ms: self.escrowed_at_ms,
+            audit_sequence: self.audit_sequence,
+            freshness: self.freshness,
+            users: self.users,
+            package: self.package,
+            receipt: self.receipt,
+            revealed_at_ms: self.revealed_at_ms,
+            replaced_by: self.replaced_by,
+            stranger: self.stranger,
+            journal: self.journal,
+            journal_sequence: self.journal_sequence,
+        };
+        (released, self.warning.unwrap_or_default())
+    }
+}
+
+impl latest::MachineFacts {
+    /// The assignments, without those that only repeat one under another name of the person.
+    pub fn assignments_by_person(&self) -> Vec<&AssignmentFacts> {
+        let mut shown_names = std::collections::BTreeMap::new();
+        for person in &self.people {
+            shown_names.extend(person.other_names.iter().map(|other| (other.to_lowercase(), &person.user)));
+        }
+        let is_repeated = |own: &AssignmentFacts| {
+            let Some(shown) = shown_names.get(&own.user.to_lowercase()) else { return false };
+            self.assignments.iter().any(|other| {
+                (&other.source, &other.by, other.ended_at_ms) == (&own.source, &own.by, own.ended_at_ms)
+                    && other.user.to_lowercase() == shown.to_lowercase()
+            })
+        };
+        self.assignments.iter().filter(|own| !is_repeated(own)).collect()
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -103,7 +148,12 @@ mod tests {
             ..RecoverResponse::default()
         };
         let custody = CustodyRequest { key_id: "PC-1".to_owned(), secret: hidden.clone() };
-        for text in [format!("{request:?}"), format!("{response:?}"), format!("{custody:?}")] {
+        let twin = <latest::RecoverResponse as prost::Message>::decode(
+            &prost::Message::encode_to_vec(&response)[..],
+        );
+        for text in
+            [format!("{request:?}"), format!("{response:?}"), format!("{custody:?}"), format!("{twin:?}")]
+        {
             assert!(shown.iter().all(|secret| !text.contains(secret)), "{text}");
             assert!(text.contains("PC-1"), "{text}");
         }

@@ -1,7 +1,7 @@
 //! The answers about machines and people, read from one view of the state.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::assignments::{AssignedBy, Assignment, EndCause};
@@ -10,16 +10,19 @@ use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyRecord, KeyState};
+use strongroom_domain::latest::{Reason, Rights};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
-use strongroom_protocol::proto::{
+use strongroom_protocol::proto::latest::{
     AssignmentFacts, Departure, DeviceFacts, KeyFacts, ListLapsedResponse, MachineFacts, NameFacts,
     PersonFacts,
 };
+
+use super::reasons::{self, Assignee};
 
 /// Most keys of a machine, and most machines of a person, in one answer.
 const LISTED_MAX: usize = 100;
@@ -35,14 +38,22 @@ pub(in crate::service) fn machine<R: Rows>(
     at: Timestamp,
 ) -> Result<Option<MachineFacts>, StateError> {
     let Some(machine) = lookup::machine(rows, id)? else { return Ok(None) };
-    let (access, policy) = (MachineAccess::read(rows, &machine, at)?, lookup::policy(rows)?);
+    let (access, policy) = (Rights::read(rows, &machine, at)?, lookup::policy(rows)?);
     let mut keys = recent_keys_of(rows, id)?;
     keys.sort_by_key(|known| Reverse(known.key.position));
     let unproved = access.unproved_keys(&keys);
+    let people = Assignee::all(&access);
+    let mut shown_names = BTreeMap::new();
+    for person in &people {
+        shown_names.extend(person.other_names.iter().map(|other| (other.folded(), person.name)));
+        shown_names.insert(person.name.folded(), person.name);
+    }
     let key_facts = |known: &MachineKeyState| -> Result<KeyFacts, StateError> {
         let id = known.key.id;
         let stands_for = KeySources::read(rows, id)?.stands_for;
-        let users: BTreeSet<String> = access.holders(known).map(|own| own.user.to_string()).collect();
+        let holders = access.holders(rows, known)?.into_iter();
+        let users: BTreeSet<String> =
+            holders.filter_map(|own| shown_names.get(&own.user.folded())).map(ToString::to_string).collect();
         Ok(KeyFacts {
             key_id: known.key.id.to_string(),
             volume: known.key.volume.to_string(),
@@ -68,12 +79,13 @@ pub(in crate::service) fn machine<R: Rows>(
         serial: access.serial.clone().map(String::from).unwrap_or_default(),
         tpm: access.known_tpm().unwrap_or_default().to_owned(),
         needs_approval: access.life.loss.is_some()
-            || guarded.lists(rows, &policy, &access, oldest_key.unwrap_or(at))?,
+            || guarded.lists(rows, &policy, &access.released, oldest_key.unwrap_or(at))?,
         devices: devices(rows, &access)?,
         assignments: access.assignments.iter().map(|own| assignment(id, own)).collect(),
         keys: keys.iter().take(LISTED_MAX).map(key_facts).collect::<Result<_, _>>()?,
         departure: departure(&access, &policy, at),
         is_gone: false,
+        people: reasons::facts(rows, (&access, &policy.domains), &people, &keys)?,
         rotation_owed_since_ms: machine.rotation_owed_since.map(|since| since.0),
     }))
 }
@@ -144,8 +156,10 @@ pub(super) fn person<R: Rows>(rows: &R, name: &UserName, at: Timestamp) -> Resul
     }
     let mut assignments = Vec::new();
     for id in machines.iter().take(LISTED_MAX) {
-        let access = MachineAccess::read(rows, &rows.required(&id.row_key())?, at)?;
-        assignments.extend(access.current().filter(|own| names.have(own)).map(|own| assignment(id, own)));
+        let rights = Rights::read(rows, &rows.required(&id.row_key())?, at)?;
+        if rights.has_user(&names) {
+            assignments.extend(rights.current().filter(|own| names.have(own)).map(|own| assignment(id, own)));
+        }
     }
     let name_facts = |other: &UserName| {
         let linked = person.iter().flat_map(|person| &person.names).find(|own| own.name == *other);
@@ -175,23 +189,37 @@ pub(super) fn lapsed<R: Rows>(
     at: Timestamp,
 ) -> Result<ListLapsedResponse, StateError> {
     let page: Vec<MachineRecord> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
-    let mut assignments = Vec::new();
+    let (mut assignments, domains) = (Vec::new(), lookup::policy(rows)?.domains);
     for machine in page.iter().filter(|machine| !machine.users.is_empty()) {
-        let (access, keys) = (MachineAccess::read(rows, machine, at)?, keys_of(rows, machine)?);
-        let lacks_key = |own: &Assignment| {
-            access.current_keys(&keys).any(|key| access.holders(key).all(|holder| holder.user != own.user))
-        };
-        let is_listed = |own: &&Assignment| match own.end {
-            None => lacks_key(own),
-            Some((_, cause)) => {
-                cause == EndCause::Lapsed && access.current().all(|other| other.user != own.user)
+        let (rights, keys) = (Rights::read(rows, machine, at)?, keys_of(rows, machine)?);
+        let keys = Vec::from_iter(rights.current_keys(&keys));
+        for person in Assignee::all(&rights) {
+            let mut own = Vec::from_iter(rights.assignments.iter().filter(|own| person.is_called(&own.user)));
+            if own.iter().all(|own| own.end.is_some()) {
+                own.retain(|own| matches!(own.end, Some((_, EndCause::Lapsed))));
+            } else {
+                let is_listed = lacks_key(&person.answers(rows, (&rights, &domains), &keys)?);
+                own.retain(|own| is_listed && own.end.is_none());
             }
-        };
-        assignments
-            .extend(access.assignments.iter().filter(is_listed).map(|own| assignment(&machine.id, own)));
+            // Each name of an account has an assignment of its own.
+            if own.iter().any(|own| own.user == *person.name) {
+                own.retain(|own| own.user == *person.name);
+            }
+            assignments.extend(own.into_iter().map(|own| assignment(&machine.id, own)));
+        }
     }
     let next = page.last().filter(|_| page.len() == PAGE_MACHINES).map(|last| last.id.to_string());
     Ok(ListLapsedResponse { assignments, next: next.unwrap_or_default() })
+}
+
+/// Whether a current user lacks a key that they may need.
+fn lacks_key(answers: &[(&MachineKeyState, Reason)]) -> bool {
+    let has_own = answers.iter().any(|(_, reason)| reason.gives_key());
+    answers.iter().any(|(_, reason)| match reason {
+        Reason::OtherInstallation => !has_own,
+        Reason::NeverUser | Reason::Removable => false,
+        other => !other.gives_key(),
+    })
 }
 
 fn assignment(machine: &MachineId, assignment: &Assignment) -> AssignmentFacts {

@@ -1,8 +1,8 @@
 //! The users and devices of machines, and the names of people: showing them, and an officer's changes.
 
 pub(super) mod facts;
+mod reasons;
 
-use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::devices::TrustLevel;
 use strongroom_domain::access::names::find_by_name;
@@ -11,12 +11,12 @@ use strongroom_domain::access::scope::Members;
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::latest::Command;
+use strongroom_domain::latest::{Command, Reason, Rights};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{DeviceId, Invalid, LOCAL_DOMAIN, MachineId, UserName};
-use strongroom_protocol::proto::{
+use strongroom_protocol::proto::latest::{
     ChangeMachineRequest, Consistency, ImportPeopleRequest, ImportPeopleResponse, ListLapsedRequest,
     ListLapsedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
     ShowPersonRequest,
@@ -77,7 +77,9 @@ impl Service {
             }
             Action::Filing(Filing::Correct(correction), Vec::new())
         } else if let Some(change) = self.change_of(&id, &change, &target)? {
-            Action::Access(AccessAction::Change(id.clone(), change))
+            let is_added = matches!(change, MachineChange::AddUser(_));
+            let name = if is_added { self.name_as_typed(&machine, &id)? } else { id.clone() };
+            Action::Access(AccessAction::Change(name, change))
         } else {
             let facts = self.machine_facts(Members::default(), id.clone()).await?;
             return facts.ok_or_else(|| ServiceError::not_found(format!("no machine {id} is known")));
@@ -102,6 +104,15 @@ impl Service {
             self.catch_up().await;
         }
         Ok(self.read_state(move |view| Ok(facts::lapsed(view, &after, now())?)).await?)
+    }
+
+    /// Why `user` does or does not get the current key of `machine`. The caller must have found the machine by that user.
+    pub(crate) async fn reason_on(
+        &self,
+        machine: MachineId,
+        user: UserName,
+    ) -> Result<Option<Reason>, ServiceError> {
+        Ok(self.read_state(move |view| Ok(reasons::of_user(view, &machine, &user, now())?)).await?)
     }
 
     /// Returns the names and machines of a person.
@@ -189,9 +200,12 @@ impl Service {
         target: &str,
     ) -> Result<Option<MachineChange>, ServiceError> {
         let device = |wanted| self.meant_device(machine, target, wanted);
+        // The error of the parser has advice for a shell, and the command line never sends such a name.
+        let expected = r"DOMAIN\NAME, NAME@DOMAIN, or .\NAME for a local user";
+        let user = || target.parse::<UserName>().map_err(|_| Invalid::new("user", expected));
         Ok(match change {
-            "add-user" => Some(MachineChange::AddUser(target.parse()?)),
-            "remove-user" => Some(MachineChange::RemoveUser(target.parse()?)),
+            "add-user" => Some(MachineChange::AddUser(user()?)),
+            "remove-user" => Some(MachineChange::RemoveUser(user()?)),
             "accept-device" => device(TrustLevel::Accepted)?.map(MachineChange::AcceptDevice),
             "reject-device" => device(TrustLevel::Rejected)?.map(MachineChange::RejectDevice),
             "release" => Some(MachineChange::Release),
@@ -223,6 +237,15 @@ impl Service {
         }
     }
 
+    /// `typed` if apply finds exactly the machine `id` by it, and otherwise `id`. The typed name tells which of two computers
+    /// of one machine an officer means.
+    fn name_as_typed(&self, typed: &str, id: &MachineId) -> Result<MachineId, ServiceError> {
+        let (typed, view) = (MachineId::called(typed)?, self.node.view()?);
+        let is_found = lookup::feature_level(&view)? >= FeatureLevel::VERSION_0_3
+            && matches!(find_by_name(&view, &typed)?.as_slice(), [only] if only == id);
+        Ok(if is_found { typed } else { id.clone() })
+    }
+
     /// The device whose id begins with `typed`, or the only unproved one if `typed` is empty. `None` if no
     /// device is unproved and one is `wanted` already, as after a retry or in a repeated list.
     fn meant_device(
@@ -233,11 +256,15 @@ impl Service {
     ) -> Result<Option<DeviceId>, ServiceError> {
         let view = self.node.view()?;
         let known = lookup::machine(&view, machine)?;
-        let access = known.map(|known| MachineAccess::read(&view, &known, now())).transpose()?;
+        let access = known.map(|known| Rights::read(&view, &known, now())).transpose()?;
         let devices = access.iter().flat_map(|access| &access.devices);
         let devices: Vec<_> = devices.map(|device| (device.id, device.standing)).collect();
         if typed.is_empty() {
-            return only_unproved(machine, &devices, wanted);
+            let only = only_unproved(machine, &devices, wanted)?;
+            if let Some((rights, id)) = access.as_ref().zip(only).filter(|_| wanted == TrustLevel::Accepted) {
+                check_has_no_rival(rights, id)?;
+            }
+            return Ok(only);
         }
         let typed = typed.trim().to_ascii_lowercase();
         if typed.len() < DEVICE_ID_MIN_CHARS {
@@ -303,6 +330,23 @@ fn only_unproved(
         several => ("several unproved devices", several.iter().map(ToString::to_string).collect()),
     };
     let why = format!("device: {machine} has {count}; name one of {}", candidates.join(", "));
+    Err(ServiceError::invalid_argument(why).with_field("device"))
+}
+
+/// Refuses to accept the unproved device `id` unnamed while a vouched-for one is still in use. It may be a stranger's, and a
+/// repeated list would accept it unseen.
+fn check_has_no_rival(rights: &Rights, id: DeviceId) -> Result<(), ServiceError> {
+    let came_at = rights.device(id).map(|own| own.first_seen).unwrap_or_default();
+    let since = rights.usage.installations.iter().filter(|own| own.heard_at >= came_at);
+    let mut callers = since.filter_map(|own| rights.device(own.device?));
+    let Some(rival) = callers.find(|own| matches!(own.standing, TrustLevel::Accepted | TrustLevel::Proved))
+    else {
+        return Ok(());
+    };
+    let why = format!(
+        "device: the {} device {} of {} is still in use, so the unproved one may be a stranger's; to accept it, name it: {id}",
+        rival.standing, rival.id, rights.machine
+    );
     Err(ServiceError::invalid_argument(why).with_field("device"))
 }
 

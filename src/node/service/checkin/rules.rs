@@ -1,10 +1,10 @@
 //! The rules of a check-in: the changes that a sender may make to the keys of a machine.
 
-use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::enrolment::{DeviceRecord, devices_of};
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
 use strongroom_domain::keys::{KeyRecord, KeyState};
+use strongroom_domain::latest::Rights;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::contact::is_contact_due;
 use strongroom_domain::reports::lookup;
@@ -31,20 +31,25 @@ pub(super) struct MachineHoldings {
     pub keys: Vec<MachineKeyState>,
     last_contact: Option<Timestamp>,
     /// `None` for an unknown machine, and below the feature level of assignments.
-    access: Option<MachineAccess>,
+    access: Option<Rights>,
     /// The sender, unless its certificate was issued by hand.
     device: Option<DeviceId>,
-    /// A device has enrolled as this machine. It may be revoked.
+    /// The cluster is below feature level 13, where the keys of a weaker sender could reach the machine's users.
+    refuses_weaker_proofs: bool,
+    /// A device has enrolled as this machine. It may be revoked. It is only read if weaker proofs are refused.
     has_enrolled: bool,
 }
 
 impl MachineHoldings {
     pub fn read<R: Rows>(rows: &R, id: &MachineId, sender: &Caller) -> Result<Self, StateError> {
         let machine = lookup::machine(rows, id)?;
-        let has_assignments = lookup::feature_level(rows)? >= FeatureLevel::VERSION_0_2;
+        let level = lookup::feature_level(rows)?;
+        let (has_assignments, refuses_weaker_proofs) =
+            (level >= FeatureLevel::VERSION_0_2, level < FeatureLevel::VERSION_0_3);
         let access =
-            machine.as_ref().filter(|_| has_assignments).map(|known| MachineAccess::read(rows, known, now()));
+            machine.as_ref().filter(|_| has_assignments).map(|known| Rights::read(rows, known, now()));
         let devices: Vec<DeviceRecord> = match has_assignments {
+            _ if !refuses_weaker_proofs => Vec::new(),
             true => devices_of(rows, id)?,
             false => rows.rows(&DeviceRecord::prefix(id), None, 1)?,
         };
@@ -54,12 +59,17 @@ impl MachineHoldings {
             device: sender.source.device(),
             machine,
             last_contact: lookup::last_contact(rows, id)?.map(|contact| contact.at),
+            refuses_weaker_proofs,
             has_enrolled: !devices.is_empty(),
         })
     }
 
-    /// Refuses a weaker proof than the machine is known to have.
+    /// Below feature level 13, refuses a weaker proof than the machine is known to have. From then on the key is stored, and
+    /// withheld if it is in doubt: a stranger with the rollout key must not lock a Mac out.
     pub fn check_proof(&self, proof: CheckinProof) -> Result<(), ServiceError> {
+        if !self.refuses_weaker_proofs {
+            return Ok(());
+        }
         if proof != CheckinProof::ClusterCertificate && self.has_enrolled {
             return Err(ServiceError::permission_denied(
                 "this machine has enrolled: show its certificate of the cluster, or have an officer run \
@@ -179,7 +189,7 @@ impl MachineHoldings {
 
     /// Whether to tell the cluster that `current` is in use although it is or was replaced. That is how it finds clones.
     pub fn is_used_again(&self, sender: &CheckinSender, current: &MachineKeyState, now: Timestamp) -> bool {
-        let is_of_clone = |access: &MachineAccess| {
+        let is_of_clone = |access: &Rights| {
             access.used_again(now).any(|key| key == current.key.id) && is_contact_due(self.last_contact, now)
         };
         // Any laptop of a fleet may know an old key, and must not put it back into use.
@@ -217,5 +227,27 @@ impl MachineHoldings {
 
     fn is_owed(&self, known: &MachineKeyState) -> bool {
         self.machine.as_ref().is_some_and(|machine| known.owes_since(machine).is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_enrolled_namesake_refuses_a_check_in_only_below_level_13() {
+        for refuses_weaker_proofs in [true, false] {
+            let held = MachineHoldings {
+                machine: None,
+                keys: Vec::new(),
+                last_contact: None,
+                access: None,
+                device: None,
+                refuses_weaker_proofs,
+                has_enrolled: true,
+            };
+            assert_eq!(held.check_proof(CheckinProof::FleetKey).is_err(), refuses_weaker_proofs);
+            assert!(held.check_proof(CheckinProof::ClusterCertificate).is_ok());
+        }
     }
 }

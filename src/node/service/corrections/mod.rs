@@ -16,7 +16,7 @@ use strongroom_domain::reports::lookup::{self, Query};
 use strongroom_domain::state::{Row as _, Rows, StateError};
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
 use strongroom_domain::values::secrets::check_is_none;
-use strongroom_protocol::proto::{
+use strongroom_protocol::proto::latest::{
     ChangeKeyRequest, CorrectionStep, ForgetPersonRequest, ImportFacts, ListDeparturesRequest,
     ListDeparturesResponse, ListImportsRequest, ListImportsResponse, MachineFacts, UndoImportRequest,
     VerifyKeysRequest, VerifyKeysResponse,

@@ -17,7 +17,7 @@ use strongroom_domain::reports::lookup::{self, FoundKeys, Query};
 use strongroom_domain::values::ids::KeyId;
 use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::values::secret::Secret;
-use strongroom_protocol::proto::{
+use strongroom_protocol::proto::latest::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
 use strongroom_protocol::signed::receipt::disclosure::OnRecord;

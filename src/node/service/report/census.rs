@@ -132,7 +132,10 @@ impl Service {
                 page.previous.iter_mut().for_each(Vec::clear);
                 page.next = page.next.and(lines.last()).map(|last| last.sort_key(order));
             }
-            lines.iter_mut().filter(|_| !names_users(role)).for_each(|line| line.released.users.clear());
+            for line in lines.iter_mut().filter(|_| !names_users(role)) {
+                line.released.users.clear();
+                line.user_names.clear();
+            }
             let (at, figures, course) = (selection.at(), selection.all_figures(), selection.trend());
             let groups = selection.all_by_group(members.scope());
             Ok(Some(FleetPart { census: census.clone(), at, figures, course, groups, page, lines }))

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use strongroom_domain::policy::Operation;
-use strongroom_protocol::proto::{
+use strongroom_protocol::proto::latest::{
     ChangeMachineRequest, ListLapsedRequest, ListLapsedResponse, MachineFacts, PersonFacts,
     ReleasePersonRequest, ShowMachineRequest, ShowPersonRequest,
 };

@@ -160,14 +160,14 @@ pub(super) async fn reveal(call: ApiCall) -> ApiResult {
     let (request_id, key_id, user) = (call.request_id(), call.http.id.clone(), user.unwrap_or_default());
     let caller = call.caller(Operation::Recover);
     let request = RecoverRequest { request_id, key_id, reason, user, package };
-    let revealed = call.service().recover(&caller, request).await?;
+    let (revealed, warning) = call.service().recover(&caller, request).await?.split();
     let secret =
         str::from_utf8(&revealed.secret).map_err(|_| ServiceError::internal("the secret is not text"))?;
     let package = Zeroizing::new(BASE64.encode(&revealed.package));
     let answer = RevealAnswer {
         secret,
         package: Some(package.as_str()).filter(|package| !package.is_empty()),
-        details: RevealDetails::of(&revealed),
+        details: RevealDetails::of(&revealed).with(&warning),
         receipt: revealed.receipt.clone().and_then(|receipt| receipt.try_into().ok()),
     };
     // At full size from the start: a buffer that grows leaves copies of the secret that nobody wipes.

@@ -1,7 +1,7 @@
 //! The users and devices of a computer, and the names of a person.
 
 use strongroom_domain::policy::Operation;
-use strongroom_protocol::proto::{
+use strongroom_protocol::proto::latest::{
     ChangeKeyRequest, ChangeMachineRequest, MachineFacts, PersonFacts, ReleasePersonRequest,
     ShowMachineRequest, ShowPersonRequest,
 };

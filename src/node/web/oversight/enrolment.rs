@@ -26,7 +26,7 @@ pub struct EnrolmentKeyOrder {
     /// It also enrols machines that the cluster knows.
     #[serde(default)]
     pub known_machines: bool,
-    /// It enrols only this machine, and replaces an earlier device of that name.
+    /// It enrols only this machine, and its device is trusted at once. It revokes no other device.
     pub machine: Option<String>,
 }
 

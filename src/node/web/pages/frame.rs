@@ -42,6 +42,12 @@ impl PageRequest {
         self.language.word(section, value)
     }
 
+    /// The sentence that says why `user` does or does not get a key. `reason` is the code of a reason.
+    pub fn why(&self, user: impl Display, gets_key: bool, reason: &str) -> Text {
+        let text = if gets_key { "common.gets_key" } else { "common.gets_no_key" };
+        self.t(text).code("user", user).nested("why", &self.word("key_reason", reason))
+    }
+
     /// Path and name of each page for the visitor's roles.
     pub fn pages(&self) -> Vec<(&'static str, Text)> {
         let all = [

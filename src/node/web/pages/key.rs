@@ -9,10 +9,12 @@ use data_encoding::BASE64;
 use qrcodegen::{QrCode, QrCodeEcc};
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::command::Reveal;
+use strongroom_domain::latest::Reason;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::SecretKind;
+use strongroom_protocol::proto::latest::RevealWarning;
 use strongroom_protocol::proto::{FindRequest, RecoverRequest, RecoverResponse};
 use zeroize::Zeroizing;
 
@@ -42,6 +44,7 @@ struct KeyPage<'a> {
     to: &'a Identity,
     asked: &'a Reveal,
     key: &'a RecoverResponse,
+    warning: RevealWarning,
     kind: SecretKind,
     secret: &'a str,
     has_package: bool,
@@ -56,7 +59,11 @@ struct DeniedPage<'a> {
     is_end_user: bool,
     /// Whether the advanced help desk would get the key.
     is_for_advanced: bool,
-    /// The query of the form, if another user name may help.
+    /// The cluster knows the user who was named, so the spelling is right.
+    is_name_known: bool,
+    /// Somebody has decided that this user must not get the key.
+    is_decided: bool,
+    /// The query of the form, if another user name or key may help.
     again: Option<String>,
 }
 
@@ -70,14 +77,14 @@ pub(super) async fn reveal(v: &PageRequest, to: &Identity, asked: Reveal) -> Pag
     let (reason, package) = (asked.reason.clone(), v.field("save") == "package");
     let caller = v.http.caller(to);
     let request = RecoverRequest { request_id, key_id, reason, user, package };
-    let key = match v.service().recover(&caller, request).await {
-        Ok(key) => key,
+    let (key, warning) = match v.service().recover(&caller, request).await {
+        Ok(key) => key.split(),
         Err(error) => return denied(v, to, &asked, error),
     };
     let secret = str::from_utf8(&key.secret).map_err(|_| ServiceError::internal("the secret is not text"))?;
     let kind = key.kind.parse()?;
     let has_package = kind == SecretKind::BitlockerPackage || stores_package(v, to, asked.key_id).await;
-    let page = KeyPage { v, to, asked: &asked, key: &key, kind, secret, has_package };
+    let page = KeyPage { v, to, asked: &asked, key: &key, warning, kind, secret, has_package };
     match v.field("save") {
         "" => page.show(),
         "package" if page.kind == SecretKind::BitlockerPackage => {
@@ -107,14 +114,18 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
         return Ok(redirect(&format!("/requests/{approval}")));
     }
     let (is_end_user, mut again) = (to.role == Role::SelfService, None);
+    let reason = Reason::in_refusal(error.message()).filter(|_| !is_end_user);
+    let is_decided = reason.is_some_and(Reason::is_decided);
     let why = match (error.kind(), error.denial_cause()) {
         (ErrorKind::PermissionDenied, Some(DenialCause::User)) if is_end_user => v.t("denied.not_yours"),
         (ErrorKind::PermissionDenied, Some(DenialCause::User)) => {
-            again = Some(form_encoded(
-                &["user", "reason", "words", "ticket", "q"].map(|name| (name, v.field(name))),
-            ));
+            let fields = ["user", "reason", "words", "ticket", "q"].map(|name| (name, v.field(name)));
+            again = (!is_decided).then(|| form_encoded(&fields));
             // As it was typed: the help desk is not told the domain of a name.
-            v.t("denied.user").code("user", v.echo("user"))
+            match reason {
+                Some(reason) => v.why(v.echo("user"), false, reason.code()),
+                None => v.t("denied.user").code("user", v.echo("user")),
+            }
         }
         (ErrorKind::PermissionDenied, Some(DenialCause::Limit(until))) => v.t("denied.limit").time(until),
         (ErrorKind::PermissionDenied, Some(DenialCause::NoUsers)) => v.t("denied.no_users"),
@@ -129,10 +140,9 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
     let is_for_advanced = to.role == Role::Helpdesk
         && !matches!(error.denial_cause(), None | Some(DenialCause::Limit(_) | DenialCause::Scope))
         && key.is_some_and(|key| policy.allows_kind(Role::HelpdeskAdvanced, key.kind));
-    Ok(failed(
-        render(&DeniedPage { v, key_id: asked.key_id, why, is_end_user, is_for_advanced, again })?,
-        &error,
-    ))
+    let (key_id, is_name_known) = (asked.key_id, reason.is_some());
+    let page = DeniedPage { v, key_id, why, is_end_user, is_for_advanced, is_name_known, is_decided, again };
+    Ok(failed(render(&page)?, &error))
 }
 
 /// Whether a locked screen shows the id of such a key.
@@ -154,6 +164,22 @@ impl KeyPage<'_> {
         let head =
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\r\n<tpmOwnerData version=\"1.0\">\r\n<ownerAuth>";
         Secret::from([head, self.secret, "</ownerAuth>\r\n</tpmOwnerData>\r\n"].concat()).into_bytes()
+    }
+
+    /// The sentences that the advanced help desk must read before the key.
+    fn warnings(&self) -> Vec<Text> {
+        let (v, stranger) = (self.v, &self.key.stranger);
+        if let Some(at) = self.warning.removed_at_ms {
+            return vec![v.t("key.user_removed").date(Timestamp(at))];
+        }
+        match Reason::from_code(&self.warning.reason) {
+            _ if stranger.is_empty() => Vec::new(),
+            None | Some(Reason::NoUser) => vec![v.t("key.stranger").code("user", stranger)],
+            Some(reason) => {
+                let advice = if reason.is_decided() { "denied.do_not_give" } else { "key.check_first" };
+                vec![v.why(stranger, false, reason.code()), v.t(advice)]
+            }
+        }
     }
 
     fn tpm_command(&self) -> String {

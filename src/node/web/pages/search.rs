@@ -1,6 +1,7 @@
 //! The search: one field that takes whatever the caller says. [`strongroom_domain::reports::search`] has the rules.
 
 use askama::Template;
+use strongroom_domain::latest::Reason;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::search::FoundBy;
 use strongroom_domain::reports::search::summary::NoKey;
@@ -40,6 +41,8 @@ struct FoundComputer {
     about: FoundMachine,
     current: Vec<KeyCandidate>,
     older: Vec<KeyCandidate>,
+    /// Why the user by whom it was found gets none of its keys.
+    reason: Option<Reason>,
 }
 
 /// A key that the caller may mean.
@@ -95,6 +98,16 @@ pub(super) async fn page(v: &PageRequest) -> PageResult {
     }
     let listed = |machine| FoundComputer::new(machine, search);
     page.computers = found.machines.into_iter().map(listed).collect();
+    for computer in &mut page.computers {
+        let FoundMachine { machine, found_as, no_key, .. } = &computer.about;
+        if no_key == NoKey::NotForUser.as_str()
+            && let (Ok(machine), Ok(user)) = (machine.parse(), found_as.parse())
+        {
+            // The search may have been answered by a node that is ahead of this one.
+            let reason = v.service().reason_on(machine, user).await?;
+            computer.reason = reason.filter(|reason| !reason.gives_key() && *reason != Reason::NoUser);
+        }
+    }
     page.suggestions = found.suggestions.into_iter().map(listed).collect();
     render(&page)
 }
@@ -144,7 +157,7 @@ impl FoundComputer {
         });
         let (older, mut current): (_, Vec<_>) = candidates.partition(|candidate| candidate.key.is_older());
         current.sort_by_key(|candidate| candidate.key.is_unconfirmed());
-        Self { about, current, older }
+        Self { about, current, older, reason: None }
     }
 
     /// The id of a Mac is its serial number, so the name comes first.
@@ -184,6 +197,10 @@ impl FoundComputer {
 
     /// Why it has no key, or which current keys are missing.
     fn warnings(&self, v: &PageRequest) -> Vec<Text> {
+        if let Some(reason) = self.reason {
+            let order = reason.is_decided().then(|| v.t("denied.do_not_give"));
+            return [v.why(&self.about.found_as, false, reason.code())].into_iter().chain(order).collect();
+        }
         let reason = match NoKey::ALL.into_iter().find(|reason| reason.as_str() == self.about.no_key) {
             _ if self.about.no_key.is_empty() => {
                 let missing = |disk| v.t("found.current_missing").with("disk", disk);
@@ -200,6 +217,8 @@ impl FoundComputer {
 
     /// Whether the help desk can do no more for a locked disk.
     fn lacks_key(&self) -> bool {
-        !self.about.no_key.is_empty() && self.about.no_key != NoKey::NotEncrypted.as_str()
+        !self.about.no_key.is_empty()
+            && self.about.no_key != NoKey::NotEncrypted.as_str()
+            && !self.reason.is_some_and(Reason::is_decided)
     }
 }

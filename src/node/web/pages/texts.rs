@@ -25,7 +25,7 @@ const PAGE_TEXTS: &str = files! {
     "machine", "policy", "search", "sign_in"
 };
 /// The texts for [`Language::word`].
-const WORDS: &str = files!("words", "words_audit");
+const WORDS: &str = files!("words", "words_audit", "words_reasons");
 
 /// By section, name and language.
 pub(super) static TEXTS: LazyLock<toml::Table> =
@@ -228,6 +228,14 @@ mod tests {
         }
         let known: BTreeSet<String> = texts().into_keys().filter(|key| is_of_pages(key)).collect();
         assert_eq!(used.symmetric_difference(&known).collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
+    fn every_reason_has_its_words_and_the_english_ones_are_those_of_the_command_line() {
+        for reason in strongroom_domain::latest::Reason::all() {
+            let words = Language::ENGLISH.find("key_reason", reason.code()).unwrap_or("nothing");
+            assert!(reason.to_string().ends_with(&format!("because {words}")), "{reason}");
+        }
     }
 
     #[test]

@@ -81,10 +81,9 @@ fn the_reports_and_recoveries_of_agents_keep_their_bytes() {
         secure_boot_binding: latest::SecureBootBinding::Bound,
         hardware_test: latest::HardwareTest::Failed,
     };
-    let action: latest::AnyAction = Grown::Added(latest::AddedAction::ReportAgent {
-        report: Box::new(report.unwrap()),
-        own: own.clone(),
-    });
+    let report = report.unwrap();
+    let action: latest::AnyAction =
+        Grown::Added(latest::AddedAction::ReportAgent { report: Box::new(report.clone()), own: own.clone() });
     let event: latest::Event = Grown::Added(latest::AddedEvent::UnusualRecovery {
         machine: machine(),
         cause: latest::RecoveryCause::AfterChange,
@@ -99,11 +98,72 @@ fn the_reports_and_recoveries_of_agents_keep_their_bytes() {
         audited_at: Some(at),
         recovery: Some(latest::Recovery { first_at: at, last_at: at, key_id: key_id() }),
         unusual_at: Some(at),
+        refused_at: Some(at),
+        other_reports: vec![latest::OtherReport { device: DeviceId(Uuid::from_u128(7)), report, at }],
     }
     .put(&mut written, &[1]);
     let change: latest::Event =
         Grown::Added(latest::AddedEvent::DriveChanged { machine: machine(), changed_at: at });
     check("agents", &(action, event, change, written.0));
+}
+
+#[test]
+fn the_reasons_of_denials_keep_their_bytes() {
+    use strongroom_domain::access::assignments::EndCause;
+
+    let ended = latest::Reason::Ended(EndCause::Removed, Timestamp(3));
+    let denials =
+        latest::Reason::all().chain([ended]).map(|reason| Denial::NotTheirs(Role::Helpdesk, reason));
+    check("denials with reasons", &Vec::from_iter(denials));
+}
+
+#[test]
+fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
+    use strongroom_domain::values::ids::{UserName, VolumeId};
+
+    let (device, at) = (DeviceId(Uuid::from_u128(7)), Timestamp(3));
+    let (user, volume): (UserName, VolumeId) = (r"CORP\ada".parse().unwrap(), "D:".parse().unwrap());
+    let account = latest::Account {
+        names: vec![user.clone()],
+        last: at,
+        days: vec![20_000],
+        never_opened: Some(vec![volume.clone()]),
+        is_from_importer: true,
+    };
+    let installation = latest::Installation {
+        device: Some(device),
+        heard_at: at,
+        began_at: Some(at),
+        successor: Some(DeviceId(Uuid::from_u128(8))),
+        has_certificate: true,
+        is_revoked: true,
+        learnt: vec![key_id()],
+        name: "pc-0001".to_owned(),
+        serial: Some("SERIAL-1".parse().unwrap()),
+        settled_at: Some(at),
+        accounts: vec![account],
+    };
+    let mut written = Written(Vec::new());
+    latest::Usage {
+        machine: machine(),
+        installations: vec![installation],
+        locked: vec![latest::LockedKey { key_id: key_id(), volume, since: at }],
+        orders: vec![latest::Order { user, devices: vec![device] }],
+        listed_serial: Some("SERIAL-2".parse().unwrap()),
+    }
+    .put(&mut written, &[1]);
+    check("usage", &written.0);
+
+    let earlier = DeviceRecord {
+        machine: machine(),
+        public_key: [5; 32],
+        enrolment_key: ENROLMENT_KEY,
+        enrolled_at: at,
+        is_revoked: true,
+    };
+    let mut written = Written(Vec::new());
+    latest::Namesakes { earlier: vec![earlier], vouched: vec![device] }.put(&mut written, &[1]);
+    check("namesakes", &written.0);
 }
 
 /// The table, key and value of each row that was put.

@@ -1,7 +1,7 @@
 //! The users of a computer, and the computers of a person. Each source makes an assignment of its own, but an officer
 //! removes them together, so the pages list them together.
 
-use strongroom_protocol::proto::AssignmentFacts;
+use strongroom_protocol::proto::latest::{AssignmentFacts, MachineFacts};
 
 /// The assignments of one user to one computer that are current, or that ended together.
 pub(super) struct AssignmentRow<'a> {
@@ -13,8 +13,9 @@ pub(super) struct AssignmentRow<'a> {
 
 impl<'a> AssignmentRow<'a> {
     /// The rows of a computer, the newest first.
-    pub fn of_machine(all: &'a [AssignmentFacts]) -> Vec<Self> {
-        Self::group(all.iter().rev(), |own| (own.user.to_lowercase(), own.ended_at_ms, &own.end_cause))
+    pub fn of_machine(machine: &'a MachineFacts) -> Vec<Self> {
+        let key = |own: &'a AssignmentFacts| (own.user.to_lowercase(), own.ended_at_ms, &own.end_cause);
+        Self::group(machine.assignments_by_person().into_iter().rev(), key)
     }
 
     /// The rows of a person, under whichever name a source knows them.

@@ -4,6 +4,7 @@ use askama::Template;
 use serde_json::Value;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::kind::EventKind;
+use strongroom_domain::latest::Reason;
 use strongroom_domain::values::ids::{Identity, Timestamp};
 
 use super::settings::settings_of;
@@ -151,7 +152,12 @@ impl PageRequest {
     /// The cause of a denial in short, if it is a known one. A page shows the stored text of any other.
     pub(super) fn short_denial(&self, record: &RecordAnswer) -> Option<Text> {
         match record.cause? {
-            DenialCause::User => Some(self.t("trail.denied_user")),
+            DenialCause::User => Some(match record.denial.as_deref().and_then(Reason::in_refusal) {
+                Some(reason) => {
+                    self.t("trail.denied_because").nested("why", &self.word("key_reason", reason.code()))
+                }
+                None => self.t("trail.denied_user"),
+            }),
             DenialCause::NoUsers => Some(self.t("trail.denied_no_users")),
             DenialCause::Scope => Some(self.t("trail.denied_scope")),
             DenialCause::Limit(_) => Some(self.t("trail.denied_limit")),

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use strongroom_domain::policy::Operation;
-use strongroom_protocol::proto::{Exemption, KeyFacts, MachineFacts};
+use strongroom_protocol::proto::latest::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
 
 use super::assignments::AssignmentRow;
 use super::{answer, or_problem, shell_word};
@@ -149,6 +149,21 @@ impl MachinePage<'_> {
     /// The keys whose findings an officer settles here.
     fn keys_in_doubt<'k>(&self, access: &'k MachineFacts) -> Vec<&'k KeyFacts> {
         access.keys.iter().filter(|key| key.state == "disputed" || !key.shared_with.is_empty()).collect()
+    }
+
+    /// The sentence about a person.
+    fn sentence(&self, person: &UserFacts) -> Text {
+        match &person.answer {
+            Some(answer) => self.v.why(&person.user, answer.gets_key, &answer.reason),
+            None => self.v.t("machine.no_key_for").code("user", &person.user),
+        }
+    }
+
+    /// The sentence about a key for which the answer is another.
+    fn exception(&self, answer: &KeyAnswer) -> Text {
+        let text = if answer.gets_key { "machine.but_gets" } else { "machine.but_gets_not" };
+        let text = self.v.t(text).with("disk", &answer.volume).code("key_id", self.v.short(&answer.key_id));
+        text.nested("why", &self.v.word("key_reason", &answer.reason))
     }
 
     fn is_retired(&self, access: &MachineFacts) -> bool {

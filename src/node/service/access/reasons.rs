@@ -1,0 +1,135 @@
+//! Why the people of a machine do or do not get its keys. [`Rights::reason`] decides; this module chooses the keys to ask about.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use strongroom_domain::access::people::UserNames;
+use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
+use strongroom_domain::latest::{Reason, Rights, is_data_drive};
+use strongroom_domain::policy::Domains;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
+use strongroom_protocol::proto::latest::{KeyAnswer, UserFacts};
+
+/// Most people in the facts of a machine: the users of a shared computer, and some former ones.
+const PEOPLE_MAX: usize = 320;
+/// Most keys of one person for which the answer differs from the main one.
+const EXCEPTIONS_MAX: usize = 8;
+
+/// One person in the assignments of a machine.
+pub(super) struct Assignee<'a> {
+    /// The name that lists show.
+    pub name: &'a UserName,
+    pub other_names: Vec<&'a UserName>,
+}
+
+/// The reason for one key.
+type Answer<'k> = (&'k MachineKeyState, Reason);
+
+impl<'a> Assignee<'a> {
+    /// Each person once: the current users first, and then those who were seen last.
+    pub fn all(rights: &'a Rights) -> Vec<Self> {
+        let mut assignments = Vec::from_iter(&rights.assignments);
+        assignments.sort_by_key(|own| (own.end.is_some(), Reverse(own.last)));
+        let (mut people, mut places) = (Vec::<Self>::new(), BTreeMap::new());
+        for own in assignments {
+            let name = rights.shown_name(&own.user);
+            let place = *places.entry(name.folded()).or_insert_with(|| {
+                people.push(Self { name, other_names: Vec::new() });
+                people.len() - 1
+            });
+            if !people[place].is_called(&own.user) {
+                people[place].other_names.push(&own.user);
+            }
+        }
+        people
+    }
+
+    pub fn is_called(&self, user: &UserName) -> bool {
+        self.name == user || self.other_names.contains(&user)
+    }
+
+    /// The answer for each of `keys`. The person gets a key that goes to any of their names.
+    pub fn answers<'k, R: Rows>(
+        &self,
+        rows: &R,
+        (rights, domains): (&Rights, &Domains),
+        keys: &[&'k MachineKeyState],
+    ) -> Result<Vec<Answer<'k>>, StateError> {
+        let mut answers = Vec::from_iter(keys.iter().map(|key| (*key, Reason::NoUser)));
+        for name in [self.name].into_iter().chain(self.other_names.iter().copied()) {
+            let names = UserNames::of(rows, domains, name)?;
+            for (key, known) in answers.iter_mut().filter(|(_, known)| !known.gives_key()) {
+                let reason = rights.reason(rows, &names, key)?;
+                if reason.gives_key() || *known == Reason::NoUser {
+                    *known = reason;
+                }
+            }
+        }
+        Ok(answers)
+    }
+}
+
+/// The facts about `people`. `keys` are those of their machine.
+pub(super) fn facts<R: Rows>(
+    rows: &R,
+    (rights, domains): (&Rights, &Domains),
+    people: &[Assignee<'_>],
+    keys: &[MachineKeyState],
+) -> Result<Vec<UserFacts>, StateError> {
+    let keys = keys_to_explain(rights, keys);
+    let message = |(known, reason): Answer<'_>| KeyAnswer {
+        key_id: known.key.id.to_string(),
+        volume: known.key.volume.to_string(),
+        gets_key: reason.gives_key(),
+        reason: reason.code().to_owned(),
+        text: reason.to_string(),
+    };
+    let facts = |person: &Assignee<'_>| -> Result<UserFacts, StateError> {
+        let answers = person.answers(rows, (rights, domains), &keys)?;
+        let main = main_answer(&answers);
+        let gets_key = main.is_some_and(|(_, reason)| reason.gives_key());
+        let exceptions = answers.into_iter().filter(|(_, reason)| reason.gives_key() != gets_key);
+        Ok(UserFacts {
+            user: person.name.to_string(),
+            other_names: person.other_names.iter().map(ToString::to_string).collect(),
+            answer: main.map(message),
+            exceptions: exceptions.take(EXCEPTIONS_MAX).map(message).collect(),
+        })
+    };
+    people.iter().take(PEOPLE_MAX).map(facts).collect()
+}
+
+/// Why `user` does or does not get the current key of a machine; `None` if it has no key of a fixed drive.
+pub(in crate::service) fn of_user<R: Rows>(
+    rows: &R,
+    machine: &MachineId,
+    user: &UserName,
+    at: Timestamp,
+) -> Result<Option<Reason>, StateError> {
+    let Some(machine) = lookup::machine(rows, machine)? else { return Ok(None) };
+    let (rights, keys) = (Rights::read(rows, &machine, at)?, recent_keys_of(rows, &machine.id)?);
+    let (person, domains) = (Assignee { name: user, other_names: Vec::new() }, lookup::policy(rows)?.domains);
+    let answers = person.answers(rows, (&rights, &domains), &keys_to_explain(&rights, &keys))?;
+    Ok(main_answer(&answers).map(|(_, reason)| reason))
+}
+
+/// The current keys of fixed drives. If there is none, the newest key of such a drive stands in.
+fn keys_to_explain<'k>(rights: &Rights, keys: &'k [MachineKeyState]) -> Vec<&'k MachineKeyState> {
+    let is_fixed =
+        |known: &&MachineKeyState| known.key.kind.opens_volume() && !known.key.volume.is_removable();
+    let current = Vec::from_iter(rights.current_keys(keys).filter(is_fixed));
+    if current.is_empty() {
+        return Vec::from_iter(keys.iter().filter(is_fixed).max_by_key(|known| known.key.position));
+    }
+    current
+}
+
+/// The answer for the system drive. Of several installations, the person's own counts, and otherwise the newest.
+fn main_answer<'k>(answers: &[Answer<'k>]) -> Option<Answer<'k>> {
+    let all = answers.iter().copied();
+    all.max_by_key(|(known, reason)| {
+        (!is_data_drive(&known.key.volume), reason.gives_key(), known.key.position)
+    })
+}
