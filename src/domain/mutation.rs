@@ -53,8 +53,12 @@ mutations! {
     AcknowledgeBeforeFsync = "acknowledge-before-fsync",
     /// An escrow that contradicts a stored key gets a receipt, as if it were that key.
     AcknowledgeConflict = "acknowledge-conflict",
+    /// The policy's `users.never` has no effect.
+    AdmitNeverUsers = "admit-never-users",
     /// What a device that has proved nothing says ends the assignments of others.
     BelieveAnyDevice = "believe-any-device",
+    /// A revealed secret shows that a second device has the disk.
+    BelieveRevealedKeys = "believe-revealed-keys",
     /// A node ignores what it had acknowledged, according to the leader.
     ForgetAcknowledged = "forget-acknowledged",
     /// A node votes although its log has lost entries that it acknowledged.
@@ -67,6 +71,10 @@ mutations! {
     ForgetVote = "forget-vote",
     /// The users of a new disk get the keys of the one before.
     GiveKeysOfOldDisks = "give-keys-of-old-disks",
+    /// An import or an officer gives the keys of every later installation.
+    GiveLaterInstallations = "give-later-installations",
+    /// A user gets the key of a drive that was locked whenever they had the machine.
+    GiveLockedDrives = "give-locked-drives",
     /// A new machine of another domain takes the name without a domain.
     GiveNameToNewcomer = "give-name-to-newcomer",
     /// A user gets keys that were retired before the assignment began.
@@ -79,20 +87,34 @@ mutations! {
     GuessKnownNames = "guess-known-names",
     /// Two machines of one name are one, whatever their serial numbers.
     IgnoreSerials = "ignore-serials",
+    /// A name decides who somebody is, whatever the SIDs say.
+    IgnoreSids = "ignore-sids",
     /// A node accepts calls for another disk, such as its previous one.
     IgnoreStorageId = "ignore-storage-id",
     /// Any account with a name is the person of that name.
     IgnoreSubjects = "ignore-subjects",
     /// A reveal without a quorum reaches the journal only with the next change, after the key was shown.
     JournalAfterShowing = "journal-after-showing",
+    /// Keys that the real computer no longer has still owe a rotation.
+    KeepHistoryDue = "keep-history-due",
     /// A released name keeps its assignments.
     KeepLeaversMachines = "keep-leavers-machines",
     /// A newer import leaves the users of older ones.
     KeepOlderImports = "keep-older-imports",
+    /// The newest report of any device is that of its machine.
+    KeepOneReport = "keep-one-report",
     /// An officer's removal ends no assignment.
     KeepRemovedUsers = "keep-removed-users",
+    /// A removed person never gets the computer again by signing in.
+    KeepRemovedUsersOut = "keep-removed-users-out",
     /// A local read is labelled as a quorum read.
     LabelLocalQuorum = "label-local-quorum",
+    /// The main user lapses like a visitor.
+    LapseMainUser = "lapse-main-user",
+    /// An officer's assignment gives no key of an unproved device.
+    LetOfficersWait = "let-officers-wait",
+    /// Any later device replaces a silent one.
+    LetStrangersReplace = "let-strangers-replace",
     /// An installed snapshot does not remove the rows that were there before (openraft's sledstore).
     MergeSnapshot = "merge-snapshot",
     /// A new system volume ends no assignment.
@@ -103,6 +125,10 @@ mutations! {
     NeverLapse = "never-lapse",
     /// The applied position is written separately from the rows, and before them (etcd 3.5.0 to 3.5.2).
     PositionApart = "position-apart",
+    /// No sign-in ends an imported assignment.
+    PreferImports = "prefer-imports",
+    /// A device that has enrolled under a name keeps all others out.
+    RefuseNamesakes = "refuse-namesakes",
     /// A reveal can be repeated without a limit.
     RepeatForEver = "repeat-for-ever",
     /// A small file is replaced without a sync.
@@ -115,6 +141,10 @@ mutations! {
     SkipReadIndex = "skip-read-index",
     /// The log is purged before the snapshot that replaces it is synced.
     SnapshotUnsynced = "snapshot-unsynced",
+    /// An import makes a second machine of a renamed computer.
+    SplitRenamedMachines = "split-renamed-machines",
+    /// The help desk is not told why a user gets no key.
+    WithholdReasons = "withhold-reasons",
 }
 
 impl Mutation {

@@ -3,27 +3,18 @@
 //! An assignment that has ended does not come back when its source repeats old information. Otherwise a nightly import
 //! of a stale directory would undo every lapse, and the next report would undo an officer's removal.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
-use crate::machines::USERS_PER_MACHINE_MAX;
-use crate::machines::reported::facts::USERS_MAX;
+use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::mutation::Mutation;
-use crate::policy::document::UserRules;
-use crate::policy::lookup;
-use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
 use crate::values::named::named;
-use crate::values::tally::DAY_MS;
 
-/// Most assignments of a machine, the ended ones included.
+/// Most assignments of a machine up to feature level 12, the ended ones included.
 pub const ASSIGNMENTS_MAX: usize = USERS_PER_MACHINE_MAX;
-/// Most assignments from devices that chose their own names. Such a device must not push the other assignments out.
-const SELF_NAMED_MAX: usize = ASSIGNMENTS_MAX / 2;
-/// The users of one report are a millisecond apart, to keep their order. They count as seen together.
-const SAME_REPORT_MS: u64 = USERS_MAX as u64;
-/// Most names under which a Windows agent reports one user: the account name, the UPN and the SID.
-const ACCOUNT_NAMES_MAX: usize = 3;
 
 /// The link between a person and a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +54,7 @@ pub enum AssignedBy {
 /// Why an assignment ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndCause {
-    /// The user was not seen for long, and the device has reported another.
+    /// The user was not seen for long, and is not the main user.
     Lapsed,
     /// The machine got a new system volume.
     NewVolume,
@@ -120,6 +111,10 @@ impl AssignedBy {
         }
     }
 
+    pub(crate) fn is_officer(&self) -> bool {
+        matches!(self, Self::Officer(_))
+    }
+
     pub(super) fn is_import(&self) -> bool {
         matches!(self, Self::Import { .. })
     }
@@ -144,7 +139,7 @@ impl Assignment {
     }
 
     /// Whether an officer ended it, and its source still names the user.
-    fn is_blocked_by_officer(&self) -> bool {
+    pub(super) fn is_blocked_by_officer(&self) -> bool {
         self.is_still_named && self.ended_by_officer().is_some()
     }
 
@@ -171,70 +166,19 @@ impl Assignment {
         self.is_dated() || (self.source.is_import() && self.first < self.rights_from)
     }
 
-    fn extend_to(&mut self, seen: Timestamp) {
+    pub(super) fn extend_to(&mut self, seen: Timestamp) {
         (self.first, self.last) = (self.first.min(seen), self.last.max(seen));
     }
 }
 
 impl MachineAccess {
-    /// Notes that `device` saw `user` at the time `seen`. The cluster learns of it at the time `now`.
-    pub(crate) fn note_user(
-        &mut self,
-        device: Option<DeviceId>,
-        user: &UserName,
-        seen: Timestamp,
-        now: Timestamp,
-    ) {
-        if !self.may_assign(device, user) {
-            return;
-        }
-        let source = AssignedBy::Device(device);
-        match self.assignments.iter_mut().rfind(|own| own.user == *user && own.source == source) {
-            Some(own) if own.end.is_none() => {
-                own.extend_to(seen);
-                (own.user, own.is_still_named) = (user.clone(), true);
-            }
-            // The device only repeats what was known when the assignment ended.
-            Some(own) if seen <= own.last && !matches!(own.end, Some((_, EndCause::DeviceGone))) => {}
-            _ => self.assignments.push(Assignment::new(user.clone(), source, seen, now)),
-        }
-    }
-
-    /// As [`MachineAccess::note_user`], for a report that arrives after a newer one. It assigns no user whose
-    /// assignment has ended..
-    pub(crate) fn note_user_of_late_report(
-        &mut self,
-        device: Option<DeviceId>,
-        user: &UserName,
-        seen: Timestamp,
-        now: Timestamp,
-    ) {
-        let latest = self.assignments.iter().rfind(|own| own.user == *user && !own.is_undone());
-        if seen >= self.new_volume_at && latest.is_none_or(|own| own.end.is_none()) {
-            self.note_user(device, user, seen, now);
-        }
-    }
-
-    /// Notes that `device` has left out everybody but `users`. If it names one of the others later, an earlier removal
-    /// no longer blocks that.
-    pub(crate) fn note_omitted_users(&mut self, device: Option<DeviceId>, users: &[UserName]) {
-        let is_authoritative = self.is_authoritative(device);
-        for other in
-            self.assignments.iter_mut().filter(|other| !users.is_empty() && !users.contains(&other.user))
-        {
-            if other.source == AssignedBy::Device(device) || (is_authoritative && !other.source.is_import()) {
-                other.is_still_named = false;
-            }
-        }
-    }
-
     /// Whether a call of `device` that names `user` would make an assignment.
     pub fn is_new_user(&self, device: Option<DeviceId>, user: &UserName) -> bool {
         let is_known = |own: &Assignment| own.user == *user && own.source == AssignedBy::Device(device);
         self.may_assign(device, user) && !self.current().any(is_known)
     }
 
-    fn may_assign(&self, device: Option<DeviceId>, user: &UserName) -> bool {
+    pub(super) fn may_assign(&self, device: Option<DeviceId>, user: &UserName) -> bool {
         let blocks_reassignment =
             |old: &Assignment| old.user == *user && old.blocks_reassignment(&AssignedBy::Device(device));
         !self.is_rejected(device) && !self.assignments.iter().any(blocks_reassignment)
@@ -328,99 +272,32 @@ impl MachineAccess {
         users
     }
 
-    /// As [`MachineAccess::end`], and also ends the other names under which a device last reported the same Windows
-    /// account. Otherwise a removed user would keep the keys under a UPN or SID that is not linked yet. This links
-    /// no names: it only takes rights away, so a device gains nothing by it.
-    pub(crate) fn end_with_other_names(
-        &mut self,
-        at: Timestamp,
-        cause: EndCause,
-        ends: impl Fn(&Assignment) -> bool,
-    ) {
-        let mut others: Vec<Assignment> = Vec::new();
-        for own in self.current().filter(|own| matches!(own.source, AssignedBy::Device(_)) && ends(own)) {
-            let is_beside = |other: &&Assignment| {
-                other.source == own.source && other.last.0.abs_diff(own.last.0) <= SAME_REPORT_MS
-            };
-            let reported: Vec<&Assignment> = self.current().filter(is_beside).collect();
-            let sids = reported.iter().filter(|one| one.user.is_sid()).count();
-            if sids == 1 && reported.len() <= ACCOUNT_NAMES_MAX {
-                others.extend(reported.into_iter().cloned());
-            }
-        }
-        self.end(at, cause, |own| ends(own) || others.contains(own));
-    }
-
-    /// Ends the assignments that have lapsed by the time `at`. The policy is read only if one could have.
-    pub(crate) fn end_lapsed<R: Rows>(&mut self, rows: &R, at: Timestamp) -> Result<(), StateError> {
-        let lapse_times: Vec<_> =
-            self.assignments.iter().map(|assignment| self.lapse_times(assignment)).collect();
-        if lapse_times.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {
-            return Ok(());
-        }
-        let rules =
-            lookup::policy_record(rows)?.map(|record| UserRules::stored(&record.policy)).transpose()?;
-        let period = u64::from(rules.unwrap_or_default().lapse_days()) * DAY_MS;
-        for (assignment, lapse_times) in self.assignments.iter_mut().zip(lapse_times) {
-            if let Some((last, next)) = lapse_times.filter(|(last, _)| last.0.saturating_add(period) < at.0) {
-                assignment.end = Some((Timestamp(last.0 + period).max(next).min(at), EndCause::Lapsed));
-            }
-        }
-        Ok(())
-    }
-
-    /// When the user of `assignment` was last seen, and when a device first saw a later user. `None` if the assignment
-    /// cannot lapse.
-    fn lapse_times(&self, assignment: &Assignment) -> Option<(Timestamp, Timestamp)> {
-        if assignment.end.is_some() || matches!(assignment.source, AssignedBy::Officer(_)) {
-            return None;
-        }
-        let counts = |other: &&Assignment| matches!(other.source, AssignedBy::Device(device) if self.may_end_assignment(device, assignment));
-        let reported = || self.assignments.iter().filter(counts);
-        let own = reported().filter(|other| other.user == assignment.user);
-        let last = own.map(|other| other.last).fold(assignment.last, Timestamp::max);
-        let later = reported().filter(|other| other.last.0 > last.0.saturating_add(SAME_REPORT_MS));
-        later.map(|other| (last, other.first)).min()
-    }
-
-    /// Drops assignments beyond the bounds: the least important first, and of those the oldest.
-    pub(crate) fn bound_assignments(&mut self) {
-        let is_self_named = |access: &Self, own: &Assignment| !access.is_trusted(own.source.device());
-        while self.assignments.len() > SELF_NAMED_MAX {
-            let only_self_named =
-                self.assignments.iter().filter(|own| is_self_named(self, own)).count() > SELF_NAMED_MAX;
-            if !only_self_named && self.assignments.len() <= ASSIGNMENTS_MAX {
-                return;
-            }
-            let weight = |own: &Assignment| match &own.source {
-                AssignedBy::Officer(_) if own.end.is_none() => 3,
-                _ if own.is_blocked_by_officer() => 2,
-                _ if own.end.is_some() || is_self_named(self, own) => 0,
-                _ => 1,
-            };
-            let all = self.assignments.iter().enumerate();
-            let least = all
-                .filter(|(_, own)| !only_self_named || is_self_named(self, own))
-                .min_by_key(|(_, own)| (weight(own), own.end.is_none(), own.last, own.user.folded()));
-            let Some((place, _)) = least else { return };
-            self.assignments.remove(place);
-        }
-    }
-
     /// The users of the current assignments, each once, with the time at which they were last seen. The most recent
     /// user is last. Users from an import without dates come first, because nobody has seen them.
     pub fn users(&self) -> Vec<(UserName, Timestamp)> {
-        let mut newest_first: Vec<&Assignment> = self.current().collect();
-        newest_first.sort_by_cached_key(|own| {
-            std::cmp::Reverse((!own.source.is_import() || own.is_dated(), own.last, own.user.folded()))
-        });
-        let mut users: Vec<(UserName, Timestamp)> = Vec::new();
-        for own in newest_first {
-            if users.iter().all(|(user, _)| *user != own.user) {
-                users.push((own.user.clone(), own.last));
-            }
-        }
+        let mut seen = BTreeSet::new();
+        let newest = self.newest_first().into_iter().filter(|own| seen.insert(own.user.folded()));
+        let mut users = Vec::from_iter(newest.map(|own| (own.user.clone(), own.last)));
         users.reverse();
         users
+    }
+
+    /// The current assignments, in the reverse order of [`MachineAccess::users`].
+    pub(super) fn newest_first(&self) -> Vec<&Assignment> {
+        let mut current: Vec<&Assignment> = self.current().collect();
+        current.sort_by_cached_key(|own| {
+            std::cmp::Reverse((!own.source.is_import() || own.is_dated(), own.last, own.user.folded()))
+        });
+        current
+    }
+}
+
+impl MachineRecord {
+    /// Every name by which its users are found: the other names in its stored `access`, and then those that it lists.
+    #[doc(hidden)]
+    pub fn user_names(&self, access: Option<&MachineAccess>) -> Vec<UserName> {
+        let mut seen = BTreeSet::from_iter(self.users.iter().map(UserName::folded));
+        let others = access.into_iter().flat_map(MachineAccess::current).map(|own| &own.user);
+        others.filter(|user| seen.insert(user.folded())).chain(&self.users).cloned().collect()
     }
 }

@@ -23,7 +23,7 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, Identity, KeyId, MachineId, Role, Timestamp};
 use crate::values::named::named;
 
-/// Most devices of a machine. The one that has not called for longest loses its slot, and can prove its keys again.
+/// Most devices of a machine. One that loses its place can prove its keys again.
 pub const DEVICES_MAX: usize = 16;
 /// Most keys that are remembered of one device; the oldest is forgotten first.
 pub const PROVED_KEYS_MAX: usize = 256;
@@ -52,7 +52,7 @@ pub enum TrustLevel {
     Unproved,
     /// It is the sole device: nobody else has stored a current key of the machine.
     Alone,
-    /// It has sent the secret of a current key that somebody else stored.
+    /// It has sent the secret of a current key that somebody else stored, or has enrolled with a computer certificate.
     Proved,
     /// An officer named it, or has accepted it. It is trusted like a device with a certificate that was issued by hand.
     Accepted,
@@ -101,21 +101,6 @@ impl MachineAccess {
 
     pub(crate) fn is_rejected(&self, device: Option<DeviceId>) -> bool {
         self.trust_level(device) == TrustLevel::Rejected
-    }
-
-    /// Whether the users that `source` names get `key`.
-    pub(super) fn source_grants_key(&self, source: &AssignedBy, key: KeyId) -> bool {
-        let device = source.device();
-        // While the keys of an accepted device are withheld, it has not reported which disk it has.
-        let waits = || self.withheld.iter().any(|key| self.has_proved(device, *key));
-        if (!self.is_trusted(device) || waits()) && !Mutation::GiveUnprovedKeys.is_active() {
-            return self.has_proved(device, key);
-        }
-        // A fleet key names no users, so its keys go to the users whom an officer has assigned.
-        let is_of_fleet = |device: &KnownDevice| device.is_fleet() && device.proved.contains(&key);
-        !self.withheld.contains(&key)
-            || (matches!(source, AssignedBy::Officer(_)) && self.devices.iter().any(is_of_fleet))
-            || Mutation::GiveWithheldKeys.is_active()
     }
 
     pub(super) fn has_proved(&self, device: Option<DeviceId>, key: KeyId) -> bool {
@@ -190,19 +175,20 @@ impl MachineAccess {
         place.map(|place| self.devices[place..].rotate_left(1)).is_some()
     }
 
-    /// Adds a device at its first call. `keys` are the keys of the machine.
-    pub(crate) fn add_device<R: Rows>(
-        &mut self,
+    /// A device at its first call, and whether no other source has a key in use. `keys` are the keys of the machine.
+    pub(super) fn first_call<R: Rows>(
+        &self,
         rows: &R,
         (id, identity): (DeviceId, &Identity),
         keys: &[MachineKeyState],
         now: Timestamp,
-    ) -> Result<(), StateError> {
+    ) -> Result<(KnownDevice, bool), StateError> {
         let enrolled = match MachineId::try_from(identity.name.clone()) {
-            Ok(name) => rows.row::<DeviceRecord>(&DeviceRecord::row_key(&name))?,
+            Ok(name) => {
+                DeviceRecord::all_named(rows, &name)?.into_iter().find(|enrolled| enrolled.id() == id)
+            }
             Err(_) => None,
         };
-        let enrolled = enrolled.filter(|enrolled| enrolled.id() == id);
         let mut proved = keys_stored_before_proofs(rows, identity, enrolled.as_ref(), keys)?;
         // A salvaged key may belong to a later owner.
         proved.retain(|key| !self.is_withheld_without_sender(*key));
@@ -219,32 +205,35 @@ impl MachineAccess {
             (_, true) => TrustLevel::Alone,
             _ => TrustLevel::Unproved,
         };
-        let identity = identity.clone();
-        self.devices.push(KnownDevice { id, identity, standing, first_seen: now, proved });
-        while self.devices.len() > DEVICES_MAX {
-            let earlier = &self.devices[..DEVICES_MAX];
-            let place = earlier.iter().position(|device| device.standing != TrustLevel::Accepted);
-            let gone = self.devices.remove(place.unwrap_or(0)).id;
-            self.end(now, EndCause::DeviceGone, |own| own.source.device() == Some(gone));
-        }
-        Ok(())
+        Ok((KnownDevice { id, identity: identity.clone(), standing, first_seen: now, proved }, is_alone))
     }
 
-    /// Notes that `device` has stored a new key.
-    pub(crate) fn note_new_key(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
-        let is_authoritative = self.is_authoritative(device);
-        if let Some(known) = self.devices.iter_mut().find(|known| Some(known.id) == device) {
-            // A fleet key calls under a serial number. If one of its keys already goes to the users, this is their Mac.
-            let is_known = known.is_fleet() && known.proved.iter().any(|own| !self.withheld.contains(own));
-            remember_key(&mut known.proved, key.id);
-            if !is_authoritative && !is_known {
-                self.withhold(&[key.id]);
-            }
+    /// Whether the secret of `key`, which is one of the stored `keys`, shows that `device` has the machine's disk.
+    pub(super) fn is_evidence<R: Rows>(
+        &self,
+        rows: &R,
+        device: Option<DeviceId>,
+        key: &KeyRecord,
+        keys: &[MachineKeyState],
+    ) -> Result<bool, StateError> {
+        let is_trusted = self.is_trusted(device);
+        let mut copies = keys.iter().filter(|known| known.key.fingerprint == key.fingerprint);
+        // Only a current key that is not withheld is evidence: a former user may know an old secret, and a stranger
+        // knows a secret that they have made up.
+        let mut is_evidence = self.current_keys(keys).any(|known| known.key.fingerprint == key.fingerprint)
+            && (is_trusted || copies.all(|copy| !self.withheld.contains(&copy.key.id)));
+        let made = made_at(rows, key)?;
+        for other in self.current_keys(keys).filter(|other| other.key.volume.is_same(&key.volume)) {
+            let is_own = self.has_proved(device, other.key.id) || other.key.fingerprint == key.fingerprint;
+            let is_rival = !is_trusted && !is_own && !self.withheld.contains(&other.key.id);
+            is_evidence &= !is_rival || made_at(rows, &other.key)? <= made;
         }
-        if is_authoritative && key.kind.opens_volume() {
-            self.demote_sole_devices(|other| !other.proved.contains(&key.id));
-        }
-        self.request_volume_check();
+        Ok(is_evidence)
+    }
+
+    /// Whether a key of `device` is withheld.
+    pub(super) fn has_withheld_keys(&self, device: Option<DeviceId>) -> bool {
+        self.withheld.iter().any(|key| self.has_proved(device, *key))
     }
 
     /// Demotes the sole devices that `is_doubted` selects. Such a device may have taken the name before the real
@@ -273,54 +262,6 @@ impl MachineAccess {
             || (self.is_trusted(device) && (self.withheld.contains(&key) || self.devices.iter().any(doubts)))
     }
 
-    /// Notes that `device` has sent the secret of `key`, which is one of the stored `keys`.
-    pub(crate) fn note_resent_key<R: Rows>(
-        &mut self,
-        rows: &R,
-        device: Option<DeviceId>,
-        key: &KeyRecord,
-        keys: &[MachineKeyState],
-    ) -> Result<(), StateError> {
-        let (is_trusted, copies) = (self.is_trusted(device), || {
-            keys.iter().filter(|known| known.key.fingerprint == key.fingerprint)
-        });
-        // Only a current key that is not withheld is evidence: a former user may know an old secret, and a stranger
-        // knows a secret that they have made up.
-        let mut is_evidence = self.current_keys(keys).any(|known| known.key.fingerprint == key.fingerprint)
-            && (is_trusted || copies().all(|copy| !self.withheld.contains(&copy.key.id)));
-        let made = made_at(rows, key)?;
-        for other in self.current_keys(keys).filter(|other| other.key.volume.is_same(&key.volume)) {
-            let is_own = self.has_proved(device, other.key.id) || other.key.fingerprint == key.fingerprint;
-            let is_rival = !is_trusted && !is_own && !self.withheld.contains(&other.key.id);
-            is_evidence &= !is_rival || made_at(rows, &other.key)? <= made;
-        }
-        // If another device has proved the key, it stays withheld until all keys of that device are released.
-        let is_awaited = |known: &KnownDevice| {
-            Some(known.id) != device
-                && known.standing != TrustLevel::Rejected
-                && known.proved.contains(&key.id)
-        };
-        if is_trusted && !self.devices.iter().any(is_awaited) {
-            self.withheld.retain(|withheld| copies().all(|copy| copy.key.id != *withheld));
-        }
-        let mut confirmed = Vec::new();
-        for known in &mut self.devices {
-            let is_sender = Some(known.id) == device;
-            if is_sender {
-                copies().for_each(|copy| remember_key(&mut known.proved, copy.key.id));
-            }
-            let is_confirmed = is_sender || (is_trusted && known.proved.contains(&key.id));
-            if is_confirmed && is_evidence && known.standing.can_be_promoted() {
-                confirmed.push(known.id);
-            }
-        }
-        for id in confirmed {
-            self.promote_device(id, TrustLevel::Proved);
-        }
-        self.demote_sole_devices(|other| is_evidence && !other.proved.contains(&key.id));
-        Ok(())
-    }
-
     /// The current keys that the last self-named caller has not proved. Each is a finding.
     pub fn unproved_keys<'a>(&'a self, keys: &'a [MachineKeyState]) -> Vec<&'a KeyRecord> {
         let last = self.devices.iter().rfind(|device| device.standing != TrustLevel::Rejected);
@@ -333,6 +274,12 @@ impl MachineAccess {
                 let mut holders = self.devices.iter().filter(|other| other.proved.contains(&key.id));
                 return holders.all(|other| other.standing == TrustLevel::Rejected);
             }
+            // The key of another computer of this name, or of a drive that the installation before has left locked.
+            if device.standing != TrustLevel::Unproved
+                && self.devices.iter().any(|other| other.proved.contains(&key.id))
+            {
+                return true;
+            }
             // Imports bring the earlier keys of a volume too.
             device.standing == TrustLevel::Proved && proved().any(|own| own.key.volume.is_same(&key.volume))
         };
@@ -343,13 +290,13 @@ impl MachineAccess {
 
 impl KnownDevice {
     /// Whether it is a fleet key that nobody has rejected.
-    fn is_fleet(&self) -> bool {
+    pub(super) fn is_fleet(&self) -> bool {
         self.identity.role == Role::Importer && self.standing != TrustLevel::Rejected
     }
 }
 
 impl TrustLevel {
-    fn can_be_promoted(self) -> bool {
+    pub(super) fn can_be_promoted(self) -> bool {
         matches!(self, Self::Unproved | Self::Alone)
     }
 }

@@ -1,7 +1,8 @@
 //! The system volume of a machine, and the keys of its earlier disks.
 //!
-//! Windows calls every system volume `C:`, so a volume is recognised by its keys. It is new if it has none of its
-//! former keys, and no rotation explains that. The keys of the old disk are then *closed*: later users do not get them.
+//! The keys of an old disk are *closed*: later users do not get them. A device with its own key pair is one installation. For any
+//! other caller, and for imports, only the keys can tell of a new disk, because Windows calls every system volume `C:`. It is new
+//! if it has none of its former keys, and no rotation explains that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -162,15 +163,6 @@ impl MachineAccess {
         if let Some((_, noted_at)) = &mut self.reporter {
             *noted_at = Timestamp(0);
         }
-    }
-
-    /// Notes that a new computer has taken the machine's name. Closes the `keys` of the old one, and ends all
-    /// assignments.
-    pub(crate) fn replace_computer(&mut self, keys: Vec<KeyId>, now: Timestamp) {
-        let system = self.system_volume.take().map(|system| system.keys).unwrap_or_default();
-        keys.into_iter().chain(system).for_each(|key| self.close(key, now));
-        self.end(now, EndCause::NewVolume, |_| true);
-        (self.new_volume_at, self.reporter) = (now, None);
     }
 
     /// Compares the system volume in `report` with the stored keys. If the volume is new, this closes the old keys and
@@ -392,7 +384,7 @@ impl MachineAccess {
         self.new_volume_at = self.new_volume_at.max(old.end);
     }
 
-    fn close(&mut self, key_id: KeyId, at: Timestamp) {
+    pub(super) fn close(&mut self, key_id: KeyId, at: Timestamp) {
         self.add_closed_key(ClosedKey { key_id, at, by_import: false });
     }
 

@@ -4,10 +4,10 @@
 //! revocation needs no list of certificates, and a removed node, which could still sign a certificate, cannot
 //! pose as a device.
 //!
-//! Enrolling under a name gives no key: the device must [prove its disk](super::devices). But it blocks the real
-//! device, so only an enrolment key with a wider [`EnrolmentScope`] may take the name of a known machine.
+//! Enrolling under a name gives no key: the device must [prove its disk](super::devices). So a name refuses no device and
+//! revokes none. The row of a name has its newest device, and its added fields have the earlier ones.
 //!
-//! A [`ComputerCertificate`] does the work of an enrolment key for the one name in it. Its device must prove its disk too:
+//! A [`ComputerCertificate`] does the work of an enrolment key for the one name in it. Its device must prove each key too:
 //! in many companies, more people can get a certificate for a name than may see the keys of that machine.
 
 use std::collections::BTreeSet;
@@ -17,8 +17,10 @@ use uuid::Uuid;
 
 use super::lookup;
 use super::names::{CALLED_MAX, resolve};
+use super::usage::Usage;
+use crate::state::growth::AddedRow;
 use crate::state::rows::row;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, State, StateError, Table};
 use crate::values::digest::Canonical;
 use crate::values::ids::{
     ClusterName, DeviceId, EnrolmentKeyId, Identity, MachineId, RequestId, Role, Timestamp,
@@ -31,6 +33,8 @@ pub const DEVICES_PER_KEY_MAX: u32 = 1_000_000;
 pub const KEY_DAYS_MAX: u32 = 365;
 /// Most computer certificates of one name and one second that enrol a device.
 const CERTIFICATES_PER_SECOND_MAX: usize = 16;
+/// Most earlier devices of one name. The oldest that its machine no longer knows is forgotten first.
+const EARLIER_DEVICES_MAX: usize = 64;
 
 /// The commands of enrolment. Repeating one changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,9 +46,9 @@ pub enum EnrolmentAction {
     RevokeKey { id: EnrolmentKeyId, with_devices: bool },
     /// Register the key pair of a device. The proposer has seen the enrolment key.
     Enrol { enrolment_key: EnrolmentKeyId, machine: MachineId, public_key: PublicKeyHash },
-    /// End the access of one device.
+    /// End the access of the devices that have enrolled under this name.
     RevokeDevice { machine: MachineId },
-    /// Register the key pair of a device in the place of the machine's former one. The proposer has verified the certificate.
+    /// Register the key pair of a computer. The proposer has verified the certificate.
     EnrolComputer { certificate: ComputerCertificate, public_key: PublicKeyHash },
 }
 
@@ -61,8 +65,8 @@ pub struct ComputerCertificate {
     pub name: String,
 }
 
-/// The newest computer certificates that have enrolled a name. Neither they nor older ones enrol it again, so a disk
-/// that was replaced cannot take the machine back. The row outlasts a release or a purge, so it holds only a digest of
+/// The newest computer certificates that have enrolled a name. Neither they nor older ones vouch for another device, so a
+/// disk that was replaced cannot take the machine back. The row outlasts a release or a purge, so it holds only a digest of
 /// the name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsedCertificates {
@@ -83,9 +87,9 @@ pub type PublicKeyHash = [u8; 32];
 pub enum EnrolmentScope {
     /// Names that the cluster does not know.
     NewMachines,
-    /// Also those of known machines that never enrolled, as after an import.
+    /// Every name: also those of imported and reinstalled machines.
     KnownMachines,
-    /// This name only. The device replaces any other of that name.
+    /// This name only. The device is trusted at once.
     Machine(MachineId),
 }
 
@@ -121,8 +125,39 @@ pub struct DeviceRecord {
     pub enrolment_key: EnrolmentKeyId,
     /// When that was.
     pub enrolled_at: Timestamp,
-    /// It was revoked on its own, or replaced under another form of its name.
+    /// It was revoked on its own.
     pub is_revoked: bool,
+}
+
+/// The added fields of the [`DeviceRecord`] of a name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[doc(hidden)]
+pub struct Namesakes {
+    /// The devices that have enrolled under the name before, the oldest first.
+    pub earlier: Vec<DeviceRecord>,
+    /// The devices of the name for which a computer certificate vouches.
+    pub vouched: Vec<DeviceId>,
+}
+
+impl AddedRow for Namesakes {
+    const TABLE: u8 = Table::Device as u8;
+}
+
+impl Namesakes {
+    fn of<S: Rows>(rows: &S, name: &MachineId) -> Result<Self, StateError> {
+        Ok(Self::read(rows, &DeviceRecord::row_key(name))?.unwrap_or_default())
+    }
+
+    /// Whether a computer certificate vouches for the device `id`, which calls as `identity`.
+    pub(super) fn vouch_for<S: Rows>(
+        rows: &S,
+        identity: &Identity,
+        id: DeviceId,
+    ) -> Result<bool, StateError> {
+        let Ok(name) = MachineId::try_from(identity.name.clone()) else { return Ok(false) };
+        Ok(Self::of(rows, &name)?.vouched.contains(&id))
+    }
 }
 
 impl UsedCertificates {
@@ -195,6 +230,60 @@ impl DeviceRecord {
         Ok(!self.is_revoked && !self.enrolled_with(rows)?.is_some_and(|key| key.revokes_devices))
     }
 
+    /// The devices that have enrolled as `machine`, the newest last.
+    pub(crate) fn all_named<S: Rows>(rows: &S, machine: &MachineId) -> Result<Vec<Self>, StateError> {
+        rows.row::<Self>(&Self::row_key(machine))?.map_or(Ok(Vec::new()), |newest| newest.with_earlier(rows))
+    }
+
+    /// The earlier devices of the name whose row this is, and then this one.
+    pub(crate) fn with_earlier<S: Rows>(self, rows: &S) -> Result<Vec<Self>, StateError> {
+        let mut all = Namesakes::of(rows, &self.machine)?.earlier;
+        all.push(self);
+        Ok(all)
+    }
+
+    /// The earlier devices of the name whose row this is that have called since this one enrolled, and then this one. The others
+    /// are most often of wiped disks.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    #[doc(hidden)]
+    pub fn with_others_in_use<S: Rows>(self, rows: &S) -> Result<Vec<Self>, StateError> {
+        let mut all = Namesakes::of(rows, &self.machine)?.earlier;
+        if !all.is_empty() {
+            let usage = Usage::read(rows, &resolve(rows, &self.machine, "")?.id().row_key())?;
+            let heard_at = |own: &Self| Some(usage.as_ref()?.of(Some(own.id()))?.heard_at);
+            all.retain(|own| heard_at(own) > Some(self.enrolled_at));
+        }
+        all.push(self);
+        Ok(all)
+    }
+
+    /// Stores the device beside the others of its name, or in the place of its own record.
+    pub(crate) fn store<S: State>(self, state: &mut S, is_vouched_for: bool) -> Result<(), StateError> {
+        let (name, id) = (self.machine.clone(), self.id());
+        let (before, mut all) = (Namesakes::of(state, &name)?, Self::all_named(state, &name)?);
+        match all.iter().position(|own| own.id() == id) {
+            Some(place) => all[place] = self,
+            None => all.insert(all.partition_point(|own| own.enrolled_at <= self.enrolled_at), self),
+        }
+        all.pop().inspect(|newest| state.put(newest));
+        if all.len() > EARLIER_DEVICES_MAX {
+            let access = lookup::access(state, &resolve(state, &name, "")?.id())?;
+            let is_known =
+                |own: &Self| access.as_ref().is_some_and(|access| access.device(own.id()).is_some());
+            all.remove(all.iter().position(|own| !is_known(own)).unwrap_or(0));
+        }
+        let mut vouched = before.vouched.clone();
+        vouched.extend((is_vouched_for && !vouched.contains(&id)).then_some(id));
+        vouched.drain(..vouched.len().saturating_sub(EARLIER_DEVICES_MAX));
+        let after = Namesakes { earlier: all, vouched };
+        if after != before {
+            after.put(state, &Self::row_key(&name));
+        }
+        Ok(())
+    }
+
     /// The enrolment key of the device, if it had one.
     pub(crate) fn enrolled_with<S: Rows>(&self, rows: &S) -> Result<Option<EnrolmentKeyRecord>, StateError> {
         let id = Some(self.enrolment_key).filter(|id| *id != EnrolmentKeyId::NONE);
@@ -203,7 +292,7 @@ impl DeviceRecord {
 }
 
 /// The devices that have enrolled under the name, a former id or the serial number of `machine`, including revoked
-/// ones.
+/// ones. The newest of each name comes after the others.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -222,7 +311,7 @@ pub fn devices_of<S: Rows>(rows: &S, machine: &MachineId) -> Result<Vec<DeviceRe
             let named = resolve(rows, &device.machine, "")?.id();
             // Before the machine has a record, its names are not joined yet.
             if named == *machine || DeviceRecord::row_key(&named) == DeviceRecord::row_key(machine) {
-                devices.push(device);
+                devices.extend(device.with_earlier(rows)?);
             }
         }
     }
@@ -238,12 +327,14 @@ pub fn is_enrolled<S: Rows>(
     machine: &MachineId,
     public_key: &PublicKeyHash,
 ) -> Result<bool, StateError> {
-    match rows.row::<DeviceRecord>(&DeviceRecord::row_key(machine))? {
-        Some(device) if device.machine == *machine && device.public_key == *public_key => {
-            device.has_access(rows)
+    let is_meant = |device: &DeviceRecord| device.machine == *machine && device.public_key == *public_key;
+    let device = match rows.row::<DeviceRecord>(&DeviceRecord::row_key(machine))? {
+        Some(newest) if !is_meant(&newest) => {
+            Namesakes::of(rows, machine)?.earlier.into_iter().find(is_meant)
         }
-        _ => Ok(false),
-    }
+        newest => newest,
+    };
+    device.map_or(Ok(false), |device| device.has_access(rows))
 }
 
 row!(DeviceRecord, Device, |device| Self::row_key(&device.machine));

@@ -1,18 +1,24 @@
 //! The serial number of a machine, the state of its TPM, its organisational unit, and every name that it has had.
 //!
-//! A serial number tells two machines of one name apart. It never joins two names: cloned virtual machines and cheap
+//! A serial number tells two machines of one name apart. It alone never joins two names: cloned virtual machines and cheap
 //! boards share their serial numbers.
 
 use serde::{Deserialize, Serialize};
 
-use super::names::{NamedMachine, names_of, resolve};
+use super::enrolment::devices_of;
+use super::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, is_same_domain, names_of, resolve};
+use super::rights::Rights;
+use super::usage::Usage;
 use super::{MachineAccess, lookup};
+use crate::keys::rotation::first_keys_of;
+use crate::machines;
 use crate::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
 use crate::machines::reported::words::TpmState;
 use crate::mutation::Mutation;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{self, PatternSet, PatternTargets};
 pub use crate::released::paths::access::of_labels::*;
+use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, Invalid, MachineId};
 use crate::values::secrets::check_is_none;
@@ -85,9 +91,18 @@ impl MachineLabel {
             return Ok(named);
         };
         let is_new = matches!(named, NamedMachine::New(_));
+        if let Some(renamed) = self.renamed_machine(rows)? {
+            return Ok(NamedMachine::Known(renamed));
+        }
         if !is_new {
-            let known = lookup::access(rows, &named.clone().id())?.and_then(|access| access.serial);
-            if known.is_none_or(|known| is_same(&known, serial)) {
+            let id = named.clone().id();
+            let known = lookup::access(rows, &id)?.and_then(|access| access.serial);
+            let listed = || {
+                Ok::<_, StateError>(Usage::read(rows, &id.row_key())?.and_then(|usage| usage.listed_serial))
+            };
+            if known.is_none_or(|known| is_same(&known, serial))
+                || listed()?.is_some_and(|old| is_same(&old, serial))
+            {
                 return Ok(named);
             }
         }
@@ -98,6 +113,87 @@ impl MachineLabel {
             // A machine of another name has this serial number too.
             _ => resolve(rows, &serial.joined_to(self.machine.parts().0), ""),
         }
+    }
+
+    /// The machine whose believed device has taken this label's name, if it has this serial number too. A serial number that the
+    /// device has changed does not count: with both, any device could draw the keys of a computer that is not imported yet.
+    ///
+    /// The name must mean no other machine, or one that an import has made before the device told of its new name.
+    pub(crate) fn renamed_machine<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
+        let (host, domain) = self.machine.parts();
+        let domain = if domain.is_empty() { &self.domain } else { domain };
+        let told: Vec<MachineName> = rows.rows(&MachineName::prefix(host, true), None, CALLED_MAX)?;
+        for id in told.into_iter().map(|row| row.machine) {
+            let Some((access, usage)) = lookup::access(rows, &id)?.zip(Usage::read(rows, &id.row_key())?)
+            else {
+                continue;
+            };
+            let rights = Rights::of(rows, access, Some(usage))?;
+            let serials =
+                rights.usage.listed_serial.as_ref().or(rights.serial.as_ref()).zip(self.serial.as_ref());
+            let own = domain_of(rows, &id)?;
+            if serials.is_some_and(|(known, stated)| is_same(known, stated))
+                && rights.is_called(host)
+                && (own.is_empty()
+                    || domain.is_empty()
+                    || is_same_domain(&crate::policy::lookup::policy(rows)?.domains, &own, domain))
+                && !Mutation::SplitRenamedMachines.is_active()
+                && self.is_unused(rows, &id)?
+            {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the name means no machine, or an empty record of this computer beside `renamed`.
+    fn is_unused<R: Rows>(&self, rows: &R, renamed: &MachineId) -> Result<bool, StateError> {
+        let id = resolve(rows, &self.machine, &self.domain)?.id();
+        let serial = lookup::access(rows, &id)?.and_then(|access| access.serial);
+        Ok(id != *renamed
+            && serial.zip(self.serial.as_ref()).is_none_or(|(known, stated)| is_same(&known, stated))
+            && machines::lookup::last_contact(rows, &id)?.is_none()
+            && first_keys_of(rows, &id, 1)?.is_empty()
+            && devices_of(rows, &id)?.is_empty())
+    }
+}
+
+impl Rights {
+    /// Whether a `label` from `device` would change anything.
+    pub fn is_new_label(&self, device: Option<DeviceId>, label: &MachineLabel) -> bool {
+        let stated = self.usage.of(device).filter(|_| device.is_some()).map(|own| &own.serial);
+        let is_own_name =
+            self.former_ids.iter().chain([&self.machine]).any(|id| id.has_host_of(&label.machine));
+        self.released.is_new_label(device, label)
+            || (device.is_none() && !is_own_name && self.is_called(label.machine.as_str()))
+            || (label.serial.is_some() && stated.is_some_and(|stated| *stated != label.serial))
+    }
+
+    /// Notes the `serial` that `device` or an import states. Returns whether it replaces the machine's.
+    pub(crate) fn note_serial(
+        &mut self,
+        device: Option<DeviceId>,
+        serial: &MachineId,
+        is_import: bool,
+    ) -> bool {
+        if self.is_by_name {
+            return self.accepts_serial(device, serial);
+        }
+        if device.is_some() {
+            self.usage.entry(device).serial = Some(serial.clone());
+        }
+        let is_new = self.serial.as_ref().is_none_or(|known| !is_same(known, serial));
+        if is_import {
+            // An inventory may have the old mainboard for a long time.
+            self.usage.listed_serial.take_if(|_| !is_new);
+            return is_new && self.usage.listed_serial.is_none();
+        }
+        let is_second = self.second_computers().any(|second| second.device == device);
+        let replaces = is_new && self.is_authoritative(device) && !is_second;
+        if replaces && self.usage.listed_serial.is_none() {
+            self.usage.listed_serial = self.serial.clone();
+        }
+        replaces
     }
 }
 

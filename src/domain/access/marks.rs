@@ -37,13 +37,18 @@ impl MachineAccess {
     /// reach that level. So it is enough to have proved any imported key that is active, and therefore was never
     /// revealed.
     pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
+        matches!(self.trust_level(device), TrustLevel::Accepted | TrustLevel::Proved)
+            || self.has_proved_import(device, keys)
+    }
+
+    /// Whether `device` has sent an imported secret that was never revealed.
+    pub(super) fn has_proved_import(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
         let is_proof = |key: &KeyRecord| {
             key.escrowed_by.role == Role::Importer
                 && key.state == KeyState::Active
                 && self.has_proved(device, key.id)
         };
-        matches!(self.trust_level(device), TrustLevel::Accepted | TrustLevel::Proved)
-            || (!self.is_rejected(device) && keys.iter().any(|known| is_proof(&known.key)))
+        !self.is_rejected(device) && keys.iter().any(|known| is_proof(&known.key))
     }
 
     /// Notes that `device` has sent the secret of `key`.

@@ -7,9 +7,9 @@
 //! 3. **A reveal is judged,** by the caller's role and scope, the user, the limits and perhaps a second person.
 //!
 //! Self-service and the role `helpdesk` get a key only for a user who is *assigned* to its machine. Devices, imports and
-//! officers make assignments. Even then, a user does not get a key that may belong to another disk or an earlier owner:
-//! such a key is *withheld* or *closed*. One row for each machine, [`MachineAccess`], has all these facts. Reveals and
-//! the search by user both ask [`MachineAccess::grants`].
+//! officers make assignments. A sign-in gives the keys of that device's open drives. An import or an officer gives those of the
+//! installation that the machine had then. One row for each machine, [`MachineAccess`], and its added fields have all these
+//! facts. One function decides, and gives its reason: `Rights::reason`.
 //!
 //! | callers | contents |
 //! |---|---|
@@ -26,14 +26,17 @@
 //!
 //! | [`MachineAccess`] | contents |
 //! |---|---|
-//! | [`assignments`] | the links between people and the machine, and how they end |
+//! | `rights`, `reason` | the decision |
+//! | `usage` | the added fields: what each device has seen |
+//! | [`assignments`], `sign_ins`, `lapse` | the links between people and the machine, how devices make them, and how they end |
 //! | [`devices`] | devices that chose their own names, the keys that they have proved, and withheld keys |
-//! | [`disks`] | the system volume, and the closed keys of earlier disks |
+//! | `installations` | how the devices of one name are related |
+//! | `drives`, [`disks`] | locked drives, and the keys of earlier disks |
 //! | [`imports`] | what each import has said about the users |
 //! | [`labels`] | the serial number, the unit, and every name that the machine has had |
 //! | [`life`] | retirement and loss |
 //! | `marks` | the marks on single keys, and how they follow a key that moves |
-//! | `earlier` | the users that older releases stored, as assignments |
+//! | `earlier` | the rules and rows of older releases |
 //!
 //! [`changes`] has the commands of officers, importers and the sign-in. [`lookup`] reads the rows.
 
@@ -44,11 +47,14 @@ pub mod credential;
 pub mod devices;
 pub mod disclosure;
 pub mod disks;
+pub(crate) mod drives;
 mod earlier;
 pub mod enrolment;
 pub mod imports;
+pub(crate) mod installations;
 pub mod invitations;
 pub mod labels;
+mod lapse;
 #[doc(hidden)]
 pub mod latest;
 pub mod life;
@@ -56,9 +62,13 @@ pub mod lookup;
 mod marks;
 pub mod names;
 pub mod people;
+pub(crate) mod reason;
 pub mod revocation;
+pub(crate) mod rights;
 pub mod scope;
+pub(crate) mod sign_ins;
 mod targets;
+pub(crate) mod usage;
 
 use serde::{Deserialize, Serialize};
 
@@ -68,18 +78,14 @@ use self::disks::{ClosedKey, SystemVolume};
 use self::imports::ImportStatement;
 use self::life::MachineLife;
 pub(crate) use self::marks::counts_as_clone_until;
-use self::people::UserNames;
-use crate::keys::KeyState;
-use crate::keys::rotation::{MachineKeyState, is_archived};
 use crate::machines::MachineRecord;
 use crate::machines::reported::words::TpmState;
-use crate::mutation::Mutation;
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp};
 
 /// Most former ids that are remembered of a machine; the oldest is forgotten first.
-const FORMER_IDS_MAX: usize = 8;
+pub(crate) const FORMER_IDS_MAX: usize = 8;
 
 /// The people and devices of a machine, and its names. A machine without any has no row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,72 +173,7 @@ impl MachineAccess {
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn read<R: Rows>(rows: &R, machine: &MachineRecord, at: Timestamp) -> Result<Self, StateError> {
-        Self::from_stored(rows, lookup::access(rows, &machine.id)?, machine, at)
-    }
-
-    /// As [`MachineAccess::read`], for a caller that has read the row.
-    pub(super) fn from_stored<R: Rows>(
-        rows: &R,
-        stored: Option<Self>,
-        machine: &MachineRecord,
-        at: Timestamp,
-    ) -> Result<Self, StateError> {
-        let mut access = stored.map_or_else(|| earlier::convert(rows, machine), Ok)?;
-        access.end_lapsed(rows, at)?;
-        Ok(access)
-    }
-
-    /// The assignments that give `key` to the person with these `names`.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn grants<'a, R: Rows>(
-        &'a self,
-        rows: &R,
-        names: &UserNames,
-        key: &'a MachineKeyState,
-    ) -> Result<Vec<&'a Assignment>, StateError> {
-        let mut holders = self.holders_of_any(rows, key)?;
-        holders.retain(|assignment| names.have(assignment));
-        Ok(holders)
-    }
-
-    /// As [`MachineAccess::holders`], for a key that may be archived. A change of owner does not close archived keys,
-    /// so such a key goes only to users who had the machine when the key was made.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn holders_of_any<'a, R: Rows>(
-        &'a self,
-        rows: &R,
-        known: &'a MachineKeyState,
-    ) -> Result<Vec<&'a Assignment>, StateError> {
-        let (mut holders, key): (Vec<_>, _) = (self.holders(known).collect(), &known.key);
-        if !holders.is_empty() && is_archived(rows, key)? {
-            let made = disks::made_at(rows, key)?;
-            holders.retain(|assignment| assignment.held_since() <= made);
-        }
-        Ok(holders)
-    }
-
-    /// The assignments that give `key` to their users. The key must not be archived.
-    pub fn holders<'a>(&'a self, key: &'a MachineKeyState) -> impl Iterator<Item = &'a Assignment> {
-        // A key that was retired without a successor was never confirmed, and may be in use.
-        let retired_at = key.history.replaced_by.and(key.history.retired_at);
-        let retired_at = retired_at.filter(|_| !Mutation::GiveRetiredKeys.is_active());
-        let closed_at = self.closed_at(key.key.id);
-        self.current().filter(move |assignment| {
-            retired_at.is_none_or(|retired_at| assignment.rights_from < retired_at)
-                && closed_at.is_none_or(|closed_at| assignment.held_since() < closed_at)
-                && match key.key.state {
-                    KeyState::Withdrawn => false,
-                    // It may be the drive of a colleague, or of the last user.
-                    _ if key.key.volume.is_removable() => false,
-                    // It may be the key of another machine, unless their own device has sent it.
-                    KeyState::Disputed => self.has_proved(assignment.source.device(), key.key.id),
-                    _ => self.source_grants_key(&assignment.source, key.key.id),
-                }
-        })
+        Ok(rights::Rights::read(rows, machine, at)?.released)
     }
 
     /// The assignments that have not ended.

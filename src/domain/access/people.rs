@@ -129,6 +129,12 @@ impl UserNames {
         self.iter().any(|name| name == user)
     }
 
+    /// Whether the person is known not to have `sid`: they have another one of the same domain.
+    pub(crate) fn lack_sid(&self, sid: &UserName) -> bool {
+        let is_of_same_domain = |own: &UserName| own.is_sid() && own.sid_domain() == sid.sid_domain();
+        self.iter().any(is_of_same_domain) && !self.contains(sid)
+    }
+
     /// Whether `assignment` is this person's.
     pub fn have(&self, assignment: &Assignment) -> bool {
         self.0.iter().any(|(name, until)| {

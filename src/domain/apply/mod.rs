@@ -22,7 +22,7 @@ mod requests;
 mod salvage;
 pub mod unapplied;
 
-pub use self::access::computers::CERTIFICATE_NAME_MAX_BYTES;
+pub use self::access::enrolment::computers::CERTIFICATE_NAME_MAX_BYTES;
 pub use self::access::people::PEOPLE_PER_ENTRY_MAX;
 pub use self::access::reveal::{REASON_MAX_BYTES, check_reason};
 pub use self::access::revocation::check_list_fits;

@@ -12,6 +12,7 @@
 //! | [`verdict`](mod@verdict) | the status of a machine, with the reasons |
 //! | [`findings`](mod@findings) | conflicts between keys and compliance |
 
+pub(crate) mod devices;
 pub mod exemption;
 pub mod findings;
 pub mod groups;

@@ -2,14 +2,19 @@
 //! uses these. They are no part of the library's promise, so they can change with any release; their bytes cannot.
 
 pub use crate::access::disclosure::denial::Denial;
+pub use crate::access::enrolment::Namesakes;
+pub use crate::access::installations::is_data_drive;
 pub use crate::access::latest::{Credential, Source};
+pub use crate::access::reason::Reason;
+pub use crate::access::rights::Rights;
+pub use crate::access::usage::{Account, Installation, LockedKey, Order, Usage};
 pub use crate::audit::latest::{AddedEvent, AuditFields, AuditRecord, Event};
 pub use crate::command::latest::{AddedAction, Answer, AnyAction, Command, NodePlace, StoredCommand};
 pub use crate::command::requests::RequestFields;
 pub(crate) use crate::compliance::latest::Noted;
 pub use crate::compliance::latest::{
-    AgentRecord, AgentReport, CompliancePolicy, HardwareTest, MayChange, Recovery, RecoveryCause,
-    Requirements, SecureBootBinding,
+    AgentRecord, AgentReport, CompliancePolicy, HardwareTest, MayChange, OtherReport, Recovery,
+    RecoveryCause, Requirements, SecureBootBinding,
 };
 pub use crate::policy::latest::Policy;
 pub use crate::reports::latest::{Bundle, Figures, Finding, FindingKind, MachineLine, MachinePortrait};

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::rows::{joined, row, terminated};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 
-/// Most users stored for a machine. Beyond it, the one seen longest ago is forgotten.
+/// Most users stored for a machine up to feature level 12. Beyond it, the one seen longest ago is forgotten.
 pub const USERS_PER_MACHINE_MAX: usize = 64;
 
 /// A computer. Over time, several [devices](crate::access::devices) may call under its name.
@@ -23,8 +23,8 @@ pub const USERS_PER_MACHINE_MAX: usize = 64;
 pub struct MachineRecord {
     /// Its stable id.
     pub id: MachineId,
-    /// Its users, each once, the one seen last at the end; at most [`USERS_PER_MACHINE_MAX`]. This is a list to show
-    /// and to search: the [access](crate::access) of the machine decides who gets a key.
+    /// Its users, each person once, the one seen last at the end. This is a list to show: the [access](crate::access) of the
+    /// machine has their other names, and decides who gets a key.
     pub users: Vec<UserName>,
     /// When each of them was last seen, in the same order.
     pub users_seen_at: Vec<Timestamp>,

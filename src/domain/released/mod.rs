@@ -4,6 +4,7 @@
 //! [`paths`] has what has moved, and [`names`] what was renamed. `legacy` is the counterpart for behaviour: it names
 //! the rules of earlier feature levels.
 
+mod access;
 pub mod audit;
 pub mod command;
 pub mod disclosure;

@@ -13,6 +13,7 @@ use crate::machines::reported::history::CHANGES_MAX;
 use crate::machines::reported::{ComplianceChange, ComplianceRecord, LastContact};
 use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
+use crate::values::ids::UserName;
 use crate::values::sealed::{Fingerprint, Sealed};
 
 /// Everything known of one machine.
@@ -66,6 +67,11 @@ impl Bundle {
         said.iter().for_each(|said| said.add_repeats_to(&mut self.changes));
         self.compliance = self.compliance.map(|record| record.with_times_of(said));
         self
+    }
+
+    /// Every name by which its users are found.
+    pub(crate) fn user_names(&self) -> Vec<UserName> {
+        self.machine.user_names(self.access.as_ref())
     }
 
     /// What decides about the groups of the machine.

@@ -189,7 +189,12 @@ impl latest::MachineLine {
             reported_at: judged.state_at.reported_at,
             told_later: judged.state_at.told_later,
         };
-        Self { released, kinds }
+        Self { released, kinds, user_names: judged.bundle.user_names() }
+    }
+
+    /// As [`MachineLine::matches`], by any name of a user.
+    pub fn matches(&self, filter: &MachineFilter) -> bool {
+        self.released.matches_but_for_users(filter) && filter.admits_users(&self.user_names)
     }
 
     /// As [`MachineLine::sort_key`].
@@ -211,13 +216,16 @@ impl MachineLine {
 
     /// Whether it has the status, reason, finding, name and user of `filter`.
     pub fn matches(&self, filter: &MachineFilter) -> bool {
+        self.matches_but_for_users(filter) && filter.admits_users(&self.users)
+    }
+
+    fn matches_but_for_users(&self, filter: &MachineFilter) -> bool {
         let MachineFilter { findings, machine, .. } = filter;
         filter.admits_verdict(&self.verdict)
             && (findings.is_empty() || findings.iter().any(|kind| self.has(*kind)))
             && machine
                 .as_ref()
                 .is_none_or(|pattern| pattern.matches(self.machine.as_str()) || pattern.matches(&self.name))
-            && filter.admits_users(&self.users)
     }
 
     /// Bytes that sort in `order`. No two machines have the same.

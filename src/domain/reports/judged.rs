@@ -3,6 +3,7 @@
 use super::latest::{Bundle, Finding, FindingKind};
 use super::query::{MachineFilter, MachineQuery};
 use super::row::Cell;
+use crate::compliance::devices;
 use crate::compliance::findings::{findings_of_keys, findings_with_errors};
 use crate::compliance::latest::AgentRecord;
 use crate::compliance::{
@@ -62,19 +63,26 @@ impl<'a> JudgedMachine<'a> {
         // Only the newest report of the agent, and the last recovery, are kept.
         let agent = bundle.agent.as_ref().filter(|_| !as_of);
         let errors = agent.and_then(|agent| agent.report.as_ref()).map_or(&[][..], |own| &own.errors);
-        let (verdict, mut findings) = (verdict(&evidence), findings_with_errors(&evidence, errors));
+        let (verdict, mut findings) = match bundle.access.as_ref().filter(|_| !as_of) {
+            Some(access) => devices::judge(&evidence, errors, access, agent),
+            None => (verdict(&evidence), findings_with_errors(&evidence, errors)),
+        };
         // Which keys were disputed or unproved in the past is not known.
         if !as_of {
-            findings.extend(findings_of_keys(bundle.access.as_ref(), &bundle.keys, at));
+            let of_keys = findings_of_keys(bundle.access.as_ref(), &bundle.keys, at);
+            // The finding of a key says more than that of a device.
+            findings.retain(|own| of_keys.iter().all(|of_key| of_key.kind != own.kind));
+            findings.extend(of_keys);
         }
-        let unusual =
-            agent.and_then(AgentRecord::finding).filter(|period| at < period.end).map(|period| Finding {
-                kind: FindingKind::UnusualRecovery,
-                volume: None,
-                key_id: None,
-                since: Some(period.start),
-            });
-        let findings = findings.into_iter().map(Finding::from).chain(unusual).collect();
+        let periods = [
+            (FindingKind::UnusualRecovery, agent.and_then(AgentRecord::finding)),
+            (FindingKind::DeviceRefused, agent.and_then(AgentRecord::refusal)),
+        ];
+        let added = periods.into_iter().filter_map(|(kind, period)| {
+            let since = Some(period.filter(|period| at < period.end)?.start);
+            Some(Finding { kind, volume: None, key_id: None, since })
+        });
+        let findings = findings.into_iter().map(Finding::from).chain(added).collect();
         let description = description(bundle);
         Some(Self { bundle, query, description, at, state_at, rotation_owed_since, keys, verdict, findings })
     }
@@ -99,7 +107,7 @@ impl<'a> JudgedMachine<'a> {
         filter.admits_verdict(&self.verdict)
             && (findings.is_empty() || self.kinds().any(|kind| findings.contains(&kind)))
             && filter.admits_names(self.bundle.machine.id.as_str(), name, domain)
-            && filter.admits_users(&self.bundle.machine.users)
+            && (filter.user.is_none() || filter.admits_users(&self.bundle.user_names()))
     }
 
     pub fn state(&self) -> Option<&MachineState> {
@@ -142,7 +150,10 @@ impl<'a> JudgedMachine<'a> {
     }
 
     pub fn users_cell(&self) -> Cell {
-        self.query.users_cell(&self.bundle.machine.users)
+        match self.query.names_users {
+            true => self.query.users_cell(&self.bundle.machine.users),
+            false => self.query.users_cell(&self.bundle.user_names()),
+        }
     }
 
     pub fn reasons_cell(&self) -> Cell {

@@ -17,7 +17,7 @@ use crate::machines::reported::MachineState;
 use crate::reports;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, KeyId, Timestamp, VolumeId};
+use crate::values::ids::{Invalid, KeyId, Timestamp, UserName, VolumeId};
 use crate::values::typed::letters;
 
 /// A kind of finding.
@@ -28,12 +28,17 @@ pub enum FindingKind {
     Released(compliance::FindingKind),
     /// The machine was recovered soon after its agent had changed it, or twice in a week.
     UnusualRecovery,
+    /// A device was refused under the machine's name, so its keys may not be in escrow.
+    DeviceRefused,
 }
 
 impl FindingKind {
-    /// Every kind, the most urgent first. An unusual recovery leads: it may be the first of many.
+    /// An unusual recovery leads: it may be the first of many.
+    const ADDED: [Self; 2] = [Self::UnusualRecovery, Self::DeviceRefused];
+
+    /// Every kind, the most urgent first.
     pub fn by_urgency() -> impl Iterator<Item = Self> {
-        [Self::UnusualRecovery].into_iter().chain(census::BY_URGENCY.map(Self::Released))
+        Self::ADDED.into_iter().chain(census::BY_URGENCY.map(Self::Released))
     }
 
     /// Its name.
@@ -41,6 +46,7 @@ impl FindingKind {
         match self {
             Self::Released(kind) => kind.as_str(),
             Self::UnusualRecovery => "unusual-recovery",
+            Self::DeviceRefused => "device-refused",
         }
     }
 
@@ -48,7 +54,7 @@ impl FindingKind {
     pub fn released(self) -> Option<compliance::FindingKind> {
         match self {
             Self::Released(kind) => Some(kind),
-            Self::UnusualRecovery => None,
+            Self::UnusualRecovery | Self::DeviceRefused => None,
         }
     }
 }
@@ -56,10 +62,10 @@ impl FindingKind {
 impl FromStr for FindingKind {
     type Err = Invalid;
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let added = Self::UnusualRecovery;
-        if letters(text) == letters(added.as_str()) {
+        if let Some(added) = Self::ADDED.into_iter().find(|added| letters(text) == letters(added.as_str())) {
             return Ok(added);
         }
+        let added = Self::ADDED.map(Self::as_str).join(", ");
         let with_added = |error: Invalid| Invalid::new(error.field, format!("{}, {added}", error.expected));
         text.parse().map(Self::Released).map_err(with_added)
     }
@@ -150,6 +156,8 @@ pub struct MachineLine {
     pub released: census::MachineLine,
     /// The kinds of all its findings, the most urgent first.
     pub kinds: Vec<FindingKind>,
+    /// Every name by which its users are found.
+    pub user_names: Vec<UserName>,
 }
 
 impl Deref for MachineLine {

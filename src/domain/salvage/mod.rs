@@ -74,9 +74,9 @@ pub enum Change {
     ApprovalUsed { approval: RequestId },
     /// These keys count as seen.
     RotationDue { machine: MachineId, keys: Vec<KeyId> },
-    /// The last device of a name, enrolled or revoked, with the key that enrolled it.
+    /// A device, enrolled or revoked, with the key that enrolled it.
     Device { device: DeviceRecord, key: Option<Box<EnrolmentKeyRecord>> },
-    /// The device that had the name at that time was revoked.
+    /// The devices that had the name at that time were revoked.
     DeviceRevoked { machine: MachineId },
     /// An officer rejected a device.
     DeviceRejected { machine: MachineId, device: DeviceId },

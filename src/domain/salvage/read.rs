@@ -4,6 +4,7 @@
 //! and found again gives no change. A refused command has left no such record. Assignments also end without a record, so they
 //! are read from the machines. So do sessions.
 
+use data_encoding::HEXLOWER;
 use uuid::Uuid;
 
 use super::{Change, LostChange, RETURNED_PART_BYTES};
@@ -219,12 +220,19 @@ fn of_event<R: Rows>(
         RotationRequested { machine, to_rotate } | UserRemoved { machine, to_rotate, .. } => {
             Some(Change::RotationDue { machine, keys: to_rotate })
         }
-        DeviceEnrolled { machine, denied: None, .. } | ComputerEnrolled { machine, denied: None, .. } => {
-            last_device(rows, &machine, at)?
+        DeviceEnrolled { machine, public_key, denied: None, .. }
+        | ComputerEnrolled { machine, public_key, denied: None, .. } => {
+            let mut all = DeviceRecord::all_named(rows, &machine)?.into_iter();
+            let device =
+                all.find(|own| HEXLOWER.encode(&own.public_key) == public_key && own.enrolled_at <= at);
+            device.map(|device| of_device(rows, device)).transpose()?
         }
-        DeviceRevoked { machine } => last_device(rows, &machine, at)?
-            .filter(|last| matches!(last, Change::Device { device, .. } if device.is_revoked))
-            .or(Some(Change::DeviceRevoked { machine })),
+        DeviceRevoked { machine } => match DeviceRecord::all_named(rows, &machine)?.as_slice() {
+            [only] if only.is_revoked && only.enrolled_at <= at => Some(of_device(rows, only.clone())?),
+            // One of several was rejected, which is a change of its own.
+            all if all.iter().any(|own| !own.is_revoked && own.enrolled_at < at) => None,
+            _ => Some(Change::DeviceRevoked { machine }),
+        },
         DeviceSettled { machine, device, accepted: false } => access(&machine)?
             .filter(|access| access.device(device).is_none_or(|own| own.standing == TrustLevel::Rejected))
             .map(|_| Change::DeviceRejected { machine, device }),
@@ -281,11 +289,8 @@ fn of_event<R: Rows>(
     })
 }
 
-/// The device that has the name at the end, if it had enrolled by the time `at`.
-fn last_device<R: Rows>(rows: &R, machine: &MachineId, at: Timestamp) -> Result<Option<Change>, StateError> {
-    let device: Option<DeviceRecord> = rows.row(&DeviceRecord::row_key(machine))?;
-    let Some(device) = device.filter(|device| device.enrolled_at <= at) else { return Ok(None) };
-    Ok(Some(Change::Device { key: device.enrolled_with(rows)?.map(Box::new), device }))
+fn of_device<R: Rows>(rows: &R, device: DeviceRecord) -> Result<Change, StateError> {
+    Ok(Change::Device { key: device.enrolled_with(rows)?.map(Box::new), device })
 }
 
 /// Turns the audit record of a reveal into a journal entry; `None` for other records. The same record always

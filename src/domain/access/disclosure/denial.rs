@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::DENIALS_PER_HOUR_MAX;
+use crate::access::reason::Reason;
 use crate::values::ids::{Role, Timestamp};
 use crate::values::refusal::Refusal;
 use crate::values::secrets::SecretKind;
@@ -34,6 +35,8 @@ pub enum Denial {
     NoUserNamed(Role),
     #[error("the user who was named is not on record for this machine: {}", Self::NeedsUser(*.0))]
     WrongUser(Role),
+    #[error("the user who was named {}: {}", .1, Self::NeedsUser(*.0))]
+    NotTheirs(Role, Reason),
     #[error(
         "no user is on record for this machine yet, so role helpdesk cannot reveal its keys: ask somebody with the \
          role helpdesk-advanced, or import the machine's users"
@@ -78,9 +81,11 @@ impl Denial {
     pub fn cause(self) -> Option<DenialCause> {
         Some(match self {
             Self::Role(_) | Self::Kind(..) | Self::Lost => DenialCause::Role,
-            Self::NotYourMachine | Self::NeedsUser(_) | Self::NoUserNamed(_) | Self::WrongUser(_) => {
-                DenialCause::User
-            }
+            Self::NotYourMachine
+            | Self::NeedsUser(_)
+            | Self::NoUserNamed(_)
+            | Self::WrongUser(_)
+            | Self::NotTheirs(..) => DenialCause::User,
             Self::NoUsers => DenialCause::NoUsers,
             Self::NotInGroups | Self::AlsoOutsideGroups => DenialCause::Scope,
             Self::Limit { again, .. } | Self::TooManyDenials { again } => DenialCause::Limit(again),
@@ -150,6 +155,7 @@ mod tests {
             (Denial::NeedsUser(role), DenialCause::User),
             (Denial::NoUserNamed(role), DenialCause::User),
             (Denial::WrongUser(role), DenialCause::User),
+            (Denial::NotTheirs(role, Reason::Locked), DenialCause::User),
             (Denial::NotInGroups, DenialCause::Scope),
             (Denial::AlsoOutsideGroups, DenialCause::Scope),
             (Denial::NoUsers, DenialCause::NoUsers),

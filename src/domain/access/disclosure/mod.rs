@@ -18,6 +18,8 @@ use self::denial::{Denial, Limit};
 use self::tallies::RevealTally;
 use super::approval::Approval;
 use super::people::UserNames;
+use super::reason::Reason;
+use super::rights::Rights;
 use super::scope::Members;
 use super::{MachineAccess, lookup};
 use crate::keys::rotation::MachineKeyState;
@@ -178,9 +180,31 @@ pub fn assigned_since<R: Rows>(
     if legacy::NO_ASSIGNMENTS.holds(rows)? {
         return Ok(earlier::assigned_since(policy, &machine, user));
     }
-    let (access, key) = (MachineAccess::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
+    let (rights, key) = (Rights::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
     let names = UserNames::of(rows, &policy.domains, user)?;
-    Ok(access.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
+    Ok(rights.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
+}
+
+/// Why `user` does or does not get `key`.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+#[doc(hidden)]
+pub fn reason_for<R: Rows>(
+    rows: &R,
+    policy: &Policy,
+    key: &KeyRecord,
+    user: &UserName,
+    at: Timestamp,
+) -> Result<Reason, StateError> {
+    let machine: MachineRecord = rows.required(&key.machine.row_key())?;
+    if legacy::NO_ASSIGNMENTS.holds(rows)? {
+        return Ok(
+            earlier::assigned_since(policy, &machine, user).map_or(Reason::NoUser, |_| Reason::SignedIn)
+        );
+    }
+    let (names, key) = (UserNames::of(rows, &policy.domains, user)?, MachineKeyState::of(rows, key.clone())?);
+    Rights::read(rows, &machine, at)?.reason(rows, &names, &key)
 }
 
 /// Decides about a reveal. A denial comes with its rule, unless the key does not exist.
@@ -215,11 +239,11 @@ pub fn judge<R: Rows>(
         return denied(denial, Some(key.machine));
     }
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-    let assigned =
-        asked.beneficiary().map(|user| assigned_since(rows, grounds.policy, &key, &user, asked.at));
-    let is_assigned = assigned.transpose()?.flatten().is_some();
-    if may && must_name_user(role) && (machine.users.is_empty() || !is_assigned) {
-        return denied(deny_named_user(grounds.level, &machine, asked), Some(machine.id));
+    let reason = asked.beneficiary().map(|user| reason_for(rows, grounds.policy, &key, &user, asked.at));
+    let reason = reason.transpose()?.unwrap_or(Reason::NoUser);
+    let is_assigned = reason.gives_key();
+    if may && must_name_user(role) && !is_assigned {
+        return denied(deny_named_user(grounds.level, &machine, asked, reason), Some(machine.id));
     }
     // Naming another user does not help an end user.
     let names_another = asked.user.is_some_and(|user| Some(user) != asked.by.user().as_ref());
@@ -343,11 +367,22 @@ pub(crate) fn approval_matches(approval: &Approval, asked: &RevealRequest<'_>) -
         && approval.reason == asked.reason
 }
 
-/// Denies a request that names no user who gets the key. The refusal must not say which users the machine has.
-fn deny_named_user(level: FeatureLevel, machine: &MachineRecord, asked: &RevealRequest<'_>) -> Denial {
+/// Denies a request that names no user who gets the key. The refusal says why the named user does not, and nothing of others.
+fn deny_named_user(
+    level: FeatureLevel,
+    machine: &MachineRecord,
+    asked: &RevealRequest<'_>,
+    reason: Reason,
+) -> Denial {
     let role = asked.by.role;
     match asked.user {
         _ if legacy::ONE_REFUSAL_OF_USERS.holds_at(level) => Denial::NeedsUser(role),
+        _ if reason != Reason::NoUser
+            && !legacy::RIGHTS_BY_NAME.holds_at(level)
+            && !Mutation::WithholdReasons.is_active() =>
+        {
+            Denial::NotTheirs(role, reason)
+        }
         _ if machine.users.is_empty() => Denial::NoUsers,
         None => Denial::NoUserNamed(role),
         Some(_) => Denial::WrongUser(role),

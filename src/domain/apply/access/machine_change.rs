@@ -1,14 +1,15 @@
 //! An officer's changes to a machine: its users, and the devices under its name. Each leaves an audit record, unless it
 //! changes nothing.
 
-use super::{edit, enrolment};
+use super::{AccessEdit, edit, enrolment};
 use crate::access::MachineAccess;
 use crate::access::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
 use crate::access::changes::MachineChange;
 use crate::access::devices::TrustLevel;
 use crate::access::enrolment::{DeviceRecord, devices_of};
-use crate::access::names::MachineName;
+use crate::access::names::{MachineName, find_by_name};
 use crate::access::people::UserNames;
+use crate::apply::compliance::others;
 use crate::apply::keys::copies;
 use crate::apply::machines::labels;
 use crate::apply::{ApplyContext, ApplyError, requests};
@@ -16,11 +17,12 @@ use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
+use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::state::{Row, State};
+use crate::state::{Row, State, StateError};
 use crate::values::ids::{DeviceId, MachineId, UserName};
 use crate::values::refusal::Refusal;
 
@@ -36,10 +38,10 @@ pub(crate) fn apply<S: State>(
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let machine = lookup::machine(context.state, id)?;
+    let machine = meant(context, id)?;
     let machine = || machine.ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")));
     match change {
-        MachineChange::AddUser(user) => add_user(context, &machine()?, user)?,
+        MachineChange::AddUser(user) => add_user(context, &machine()?, user, id)?,
         MachineChange::RemoveUser(user) => remove_user(context, &machine()?, user)?,
         MachineChange::AcceptDevice(device) => {
             set_trust_level(context, &machine()?, *device, TrustLevel::Accepted)?
@@ -53,14 +55,41 @@ pub(crate) fn apply<S: State>(
     requests::remember(context, Reply::AccessChanged)
 }
 
+/// The machine with the id `name`, or else the only one that has this name. The name tells which of two computers is meant.
+fn meant<S: State>(
+    context: &ApplyContext<'_, S>,
+    name: &MachineId,
+) -> Result<Option<MachineRecord>, StateError> {
+    let known = lookup::machine(context.state, name)?;
+    if known.is_some() || legacy::RIGHTS_BY_NAME.holds(context.state)? {
+        return Ok(known);
+    }
+    match find_by_name(context.state, name)?.as_slice() {
+        [only] => lookup::machine(context.state, only),
+        _ => Ok(None),
+    }
+}
+
 fn add_user<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
     user: &UserName,
+    typed: &MachineId,
 ) -> Result<(), ApplyError> {
-    let access = MachineAccess::read(context.state, machine, context.at)?;
-    let added = || access.current().filter(|own| matches!(own.source, AssignedBy::Officer(_)));
-    if added().any(|own| own.user == *user) {
+    let mut edit = AccessEdit::without_caller(context, machine)?;
+    let (access, at) = (&mut edit.access, context.at);
+    let is_added = |own: &Assignment| own.end.is_none() && own.source.is_officer();
+    let has_other_devices = !access.is_by_name && access.note_order(user, typed);
+    if let Some(place) = access.assignments.iter().position(|own| is_added(own) && own.user == *user) {
+        // The name may mean a successor by now.
+        let names = UserNames::of(context.state, &lookup::policy(context.state)?.domains, user)?;
+        if has_other_devices
+            || access.sid_of(&access.assignments[place]).is_some_and(|sid| names.lack_sid(sid))
+        {
+            access.assignments[place].last = at;
+            edit.finish(context)?;
+            context.audit(AuditEvent::UserAdded { machine: machine.id.clone(), user: user.clone() });
+        }
         return Ok(());
     }
     if access.life.retirement().is_some() || machine.id.is_stand_in() {
@@ -70,19 +99,15 @@ fn add_user<S: State>(
         );
         return Err(Refusal::Conflict(why).into());
     }
-    if added().count() >= ADDED_MAX {
+    if access.assignments.iter().filter(|own| is_added(own)).count() >= ADDED_MAX {
         let why = format!("officers have assigned {ADDED_MAX} users to {}, which is the most", machine.id);
         return Err(Refusal::Conflict(why + ": remove one with `strongroom machine user remove`").into());
     }
-    let new =
-        Assignment::new(user.clone(), AssignedBy::Officer(context.by().clone()), context.at, context.at);
-    edit(context, machine, |access| {
-        // This overrules an earlier removal.
-        access.assignments.iter_mut().filter(|old| old.user == *user && old.end.is_some()).for_each(|old| {
-            old.is_still_named = false;
-        });
-        access.assignments.push(new);
-    })?;
+    // This overrules an earlier removal.
+    let ended = access.assignments.iter_mut().filter(|old| old.user == *user && old.end.is_some());
+    ended.for_each(|old| old.is_still_named = false);
+    access.assignments.push(Assignment::new(user.clone(), AssignedBy::Officer(context.by().clone()), at, at));
+    edit.finish(context)?;
     context.audit(AuditEvent::UserAdded { machine: machine.id.clone(), user: user.clone() });
     Ok(())
 }
@@ -140,13 +165,20 @@ pub(crate) fn set_trust_level<S: State>(
     edit(context, machine, |access| {
         if accepted {
             access.promote_device(id, standing);
-            access.demote_sole_devices(|_| true);
+            // A silent one is replaced instead, so that its users keep a drive that it has left locked.
+            let devices = access.devices.iter().map(|own| own.id);
+            let rivals =
+                Vec::from_iter(devices.filter(|own| access.is_by_name || access.is_in_use(Some(*own))));
+            access.doubt_sole_devices(|own| rivals.contains(&own.id));
         } else {
             access.reject(id, own, at);
         }
         access.request_volume_check();
     })?;
     context.audit(AuditEvent::DeviceSettled { machine: machine.id.clone(), device: id, accepted });
+    if accepted {
+        others::reconsider(context, &context.state.required(&machine.id.row_key())?, id)?;
+    }
     for enrolled in
         devices_of(context.state, &machine.id)?.into_iter().filter(|own| !accepted && own.id() == id)
     {

@@ -1,10 +1,10 @@
 //! Keeps the [access](crate::access) of a machine up to date as its keys and reports arrive.
 //!
-//! The users in the machine's own record are a copy of the current assignments, for lists and for the search by user.
+//! The machine's own record lists the people with a current assignment, and an index has all their names.
 
 pub(super) mod approval;
-pub(super) mod computers;
 pub(super) mod denials;
+mod earlier;
 pub(super) mod enrolment;
 pub(super) mod invitations;
 pub(super) mod machine_change;
@@ -15,22 +15,30 @@ pub(super) mod revocation;
 pub(super) mod sign_in;
 pub(super) mod sign_out;
 
+use std::collections::BTreeMap;
+
 use super::ApplyContext;
+use super::compliance::others;
 use super::keys::copies;
 use crate::access::MachineAccess;
 use crate::access::assignments::EndCause;
+use crate::access::drives::{History, locked_in};
 use crate::access::labels::NAMES_MAX;
 use crate::access::names::{MachineName, reported_names};
+use crate::access::rights::Rights;
+use crate::access::sign_ins::{Call, Sighting};
+use crate::access::usage::Usage;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
 use crate::legacy;
 use crate::machines::reported::MachineReport;
-use crate::machines::reported::record::in_order;
+use crate::machines::reported::record::credible_time;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
-use crate::state::{Row, State, StateError};
-use crate::values::ids::{DeviceId, MachineId, Role, Timestamp};
+use crate::state::growth::AddedRow as _;
+use crate::state::{Row, Rows, State, StateError};
+use crate::values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
 use crate::values::sealed::Fingerprint;
 
 /// Most keys of a machine that are marked as shared; the oldest mark goes first. Every change of the machine reads them.
@@ -39,10 +47,14 @@ const SHARED_MAX: usize = 16;
 /// The access of a machine while a command changes it. Open it before the command writes other rows of the machine,
 /// because the access of a machine from an older release is derived from those rows.
 pub(crate) struct AccessEdit {
-    pub access: MachineAccess,
+    pub access: Rights,
     /// The caller, if it is a device that the cluster can tell from others.
     pub device: Option<DeviceId>,
-    stored: Option<MachineAccess>,
+    /// The report that is noted has come before, so it is no new sign-in.
+    pub is_repeated: bool,
+    /// The keys that the last noted report has left behind.
+    pub history: Option<History>,
+    stored: (Option<MachineAccess>, Option<Usage>),
 }
 
 impl AccessEdit {
@@ -64,19 +76,16 @@ impl AccessEdit {
         id: &MachineId,
         known: Option<&MachineRecord>,
     ) -> Result<Self, StateError> {
-        let (stored, mut access) = match known {
-            Some(machine) => {
-                let stored = lookup::access(context.state, id)?;
-                (stored.clone(), MachineAccess::from_stored(context.state, stored, machine, context.at)?)
-            }
-            None => (None, MachineAccess::none(id.clone())),
+        let mut edit = match known {
+            Some(machine) => Self::without_caller(context, machine)?,
+            None => Self::with(Rights::none(context.state, id.clone())?, (None, None)),
         };
-        let device = context.command.source.device();
-        if let Some(device) = device.filter(|device| !access.note_known_caller(*device)) {
+        edit.device = context.command.source.device();
+        if let Some(device) = edit.device.filter(|device| !edit.access.note_caller(*device, context.at)) {
             let keys = known.map(|machine| keys_of(context.state, machine)).transpose()?.unwrap_or_default();
-            access.add_device(context.state, (device, context.by()), &keys, context.at)?;
+            edit.access.add_device(context.state, (device, context.by()), &keys, context.at)?;
         }
-        Ok(Self { access, device, stored })
+        Ok(edit)
     }
 
     /// Opens the access of a machine without noting the caller as one of its devices.
@@ -84,24 +93,28 @@ impl AccessEdit {
         context: &ApplyContext<'_, S>,
         machine: &MachineRecord,
     ) -> Result<Self, StateError> {
-        let stored = lookup::access(context.state, &machine.id)?;
-        let access = MachineAccess::from_stored(context.state, stored.clone(), machine, context.at)?;
-        Ok(Self { access, device: None, stored })
+        let stored =
+            (lookup::access(context.state, &machine.id)?, Usage::read(context.state, &machine.id.row_key())?);
+        Ok(Self::with(Rights::from_stored(context.state, stored.clone(), machine, context.at)?, stored))
     }
 
-    /// Notes that the caller has sent the secret of `key`, which was stored before.
+    fn with(access: Rights, stored: (Option<MachineAccess>, Option<Usage>)) -> Self {
+        Self { access, device: None, is_repeated: false, history: None, stored }
+    }
+
+    /// Notes that the caller has sent the secret of `key`, which was stored before, for its drive `volume`.
     pub fn note_resent_key<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
         machine: &MachineRecord,
-        key: &KeyRecord,
+        (key, volume): (&KeyRecord, &VolumeId),
     ) -> Result<(), StateError> {
         let is_import = self.device.is_none() && context.by().role == Role::Importer;
         if !(is_import && self.access.waits_for_device(key)) && self.access.is_new_proof(self.device, key.id)
         {
             self.access.note_resent_key(
                 context.state,
-                self.device,
+                (self.device, volume),
                 key,
                 &keys_of(context.state, machine)?,
             )?;
@@ -114,61 +127,82 @@ impl AccessEdit {
         self.access.reporter.is_some_and(|(device, _)| device == self.device)
     }
 
-    /// Notes the users, the name and the system volume in the newest `report` of `machine`, which counts at the time
-    /// `at`.
+    /// Notes the users that the caller has seen at the time `at`.
+    pub fn note_users<S: State>(
+        &mut self,
+        context: &ApplyContext<'_, S>,
+        users: &[UserName],
+        at: Timestamp,
+        call: Call<'_>,
+    ) {
+        let is_of_agent = context.by().role == Role::Agent;
+        self.access.note_users(Sighting { device: self.device, users, at, call, is_of_agent }, context.at);
+    }
+
+    /// Notes the users, the name and the drives in the newest `report` of `machine`, which counts at the time `at`.
     pub fn reported<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
         machine: Option<&MachineRecord>,
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
-        let Self { access, device, .. } = self;
-        access.note_omitted_users(*device, &report.users);
-        in_order(&report.users, at)
-            .for_each(|(user, seen)| access.note_user(*device, user, seen, context.at));
-        access.reporter = Some((*device, context.at));
-        if access.is_authoritative(*device) {
-            access.release_keys_of(*device);
-            access.note_name(&report.name);
-            let new = MachineRecord::first_heard_of(access.machine.clone(), context.at);
-            access.check_volume(
-                context.state,
-                (machine.unwrap_or(&new), *device),
-                (report, at),
-                context.at,
-            )?;
+        let new = MachineRecord::first_heard_of(self.access.machine.clone(), context.at);
+        if self.access.is_by_name {
+            return earlier::reported(self, context, machine.unwrap_or(&new), (report, at));
+        }
+        self.note_drives_and_users(context, machine.unwrap_or(&new), (report, at))?;
+        self.access.reporter = Some((self.device, context.at));
+        if self.access.is_authoritative(self.device) {
+            self.access.note_name(&report.name);
         }
         Ok(())
     }
 
-    /// Applies the stored report again if its sender has just become authoritative: the report may show a new disk.
-    fn reconsider_report<S: State>(&mut self, context: &ApplyContext<'_, S>) -> Result<(), StateError> {
-        let reporter = |access: &MachineAccess| {
-            let device = access.device(access.reporter?.0?)?;
-            Some((device.id, device.standing))
-        };
-        let (Some((id, was)), Some(now)) = (self.stored.as_ref().and_then(reporter), reporter(&self.access))
-        else {
-            return Ok(());
-        };
-        if now.0 == id
-            && now.1 != was
-            && self.access.is_authoritative(Some(id))
-            && let Some(stored) = lookup::compliance(context.state, &self.access.machine)?
-        {
-            let machine = lookup::machine(context.state, &self.access.machine)?;
-            self.device = Some(id);
-            self.reported(context, machine.as_ref(), (&stored.report, stored.at))?;
+    /// Notes a `report` that is older than the stored one, by the clock of its sender.
+    pub fn reported_late<S: State>(
+        &mut self,
+        context: &ApplyContext<'_, S>,
+        machine: Option<&MachineRecord>,
+        report: &MachineReport,
+    ) -> Result<(), StateError> {
+        if let Some(machine) = machine.filter(|_| self.is_repeated || self.is_live(context, report)) {
+            return self.note_drives_and_users(context, machine, (report, report.at));
+        }
+        if credible_time(report.at, context.command.at) == report.at {
+            self.note_users(context, &report.users, report.at, Call::LateReport);
         }
         Ok(())
+    }
+
+    /// Notes what the caller's newest `report` says, whether or not it becomes that of `machine`.
+    pub fn note_drives_and_users<S: State>(
+        &mut self,
+        context: &ApplyContext<'_, S>,
+        machine: &MachineRecord,
+        (report, at): (&MachineReport, Timestamp),
+    ) -> Result<(), StateError> {
+        if !self.is_repeated {
+            let seen = if self.is_live(context, report) { context.at } else { at };
+            self.note_users(context, &report.users, seen, Call::Report(&locked_in(report)));
+        }
+        self.history =
+            self.access.note_drives(context.state, (machine, self.device), (report, at), context.at)?;
+        Ok(())
+    }
+
+    /// Our own agents send a report when they make it, so its users are there now, whatever the computer's clock says.
+    fn is_live<S: State>(&self, context: &ApplyContext<'_, S>, report: &MachineReport) -> bool {
+        !self.access.is_by_name && context.by().role == Role::Agent && report.is_from_own_agent()
     }
 
     /// Writes what has changed. The machine's record must be written by now.
     pub fn finish<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
-        self.reconsider_report(context)?;
-        let Self { mut access, stored, .. } = self;
+        if self.access.is_by_name {
+            earlier::reconsider_report(&mut self, context)?;
+        }
+        let Self { mut access, stored: (stored, stored_usage), .. } = self;
         let id = access.machine.clone();
-        if stored.is_none() && access == MachineAccess::none(id.clone()) {
+        if stored.is_none() && access.released == MachineAccess::none(id.clone()) {
             return Ok(());
         }
         access.end_lapsed(context.state, context.at)?;
@@ -186,7 +220,8 @@ impl AccessEdit {
                 row.iter().for_each(|row| context.state.delete::<MachineName>(&row.key()));
             }
         }
-        if stored.as_ref() == Some(&access) {
+        let has_other_usage = access.usage != stored_usage.unwrap_or_else(|| Usage::none(id.clone()));
+        if stored.as_ref() == Some(&access.released) && !has_other_usage {
             return Ok(());
         }
         // `known_or_new` may have stored this count for a new machine since the edit was opened.
@@ -194,8 +229,12 @@ impl AccessEdit {
             access.earlier_namesakes =
                 lookup::access(context.state, &id)?.map_or(0, |row| row.earlier_namesakes);
         }
-        context.state.put(&access);
         copy_users(context, &access)?;
+        context.state.put(&access.released);
+        others::drop_unused(context, &access)?;
+        if has_other_usage {
+            access.usage.put(context.state, &id.row_key());
+        }
         unshared.into_iter().try_for_each(|fingerprint| copies::update_shared_marks(context, fingerprint))
     }
 }
@@ -222,7 +261,7 @@ fn unmark_unused_shared_keys<S: State>(
 pub(crate) fn edit<S: State, T>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
-    change: impl FnOnce(&mut MachineAccess) -> T,
+    change: impl FnOnce(&mut Rights) -> T,
 ) -> Result<T, StateError> {
     let mut edit = AccessEdit::without_caller(context, machine)?;
     let result = change(&mut edit.access);
@@ -234,33 +273,44 @@ pub(crate) fn edit<S: State, T>(
 pub(crate) fn edit_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
-    change: impl FnOnce(&mut MachineAccess),
+    change: impl FnOnce(&mut Rights),
 ) -> Result<(), StateError> {
     edit(context, &context.state.required(&id.row_key())?, change)
 }
 
-fn copy_users<S: State>(context: &mut ApplyContext<'_, S>, access: &MachineAccess) -> Result<(), StateError> {
+fn copy_users<S: State>(context: &mut ApplyContext<'_, S>, access: &Rights) -> Result<(), StateError> {
     let machine: MachineRecord = context.state.required(&access.machine.row_key())?;
-    let (users, users_seen_at): (Vec<_>, Vec<_>) = access.users().into_iter().unzip();
-    for gone in machine.users.iter().filter(|user| !users.contains(user)) {
+    let before = indexed_users(context.state, &machine)?;
+    let names = BTreeMap::from_iter(access.users().into_iter().map(|(user, _)| (user.folded(), user)));
+    for (_, gone) in before.iter().filter(|(name, _)| !names.contains_key(*name)) {
         context.state.delete::<UserMachine>(&UserMachine::row_key(gone, &machine.id));
     }
-    for new in users.iter().filter(|user| !machine.users.contains(user)) {
-        context.state.put_new(&UserMachine { user: new.clone(), machine: machine.id.clone() });
+    for (_, user) in names.into_iter().filter(|(name, _)| !before.contains_key(name)) {
+        context.state.put_new(&UserMachine { user, machine: machine.id.clone() });
     }
+    let (users, users_seen_at): (Vec<_>, Vec<_>) = access.people().into_iter().unzip();
     if (&machine.users, &machine.users_seen_at) != (&users, &users_seen_at) {
         context.state.put(&MachineRecord { users, users_seen_at, ..machine });
     }
     Ok(())
 }
 
-/// The access of a machine, known or not.
+/// The names under which the index of users has `machine`, by their folded forms.
+pub(crate) fn indexed_users<R: Rows>(
+    rows: &R,
+    machine: &MachineRecord,
+) -> Result<BTreeMap<String, UserName>, StateError> {
+    let stored = if legacy::RIGHTS_BY_NAME.holds(rows)? { None } else { lookup::access(rows, &machine.id)? };
+    Ok(BTreeMap::from_iter(machine.user_names(stored.as_ref()).into_iter().map(|user| (user.folded(), user))))
+}
+
+/// The rights on a machine, known or not.
 pub(crate) fn access_of<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
-) -> Result<MachineAccess, StateError> {
+) -> Result<Rights, StateError> {
     match lookup::machine(context.state, id)? {
-        Some(machine) => MachineAccess::read(context.state, &machine, context.at),
-        None => Ok(MachineAccess::none(id.clone())),
+        Some(machine) => Rights::read(context.state, &machine, context.at),
+        None => Rights::none(context.state, id.clone()),
     }
 }

@@ -8,10 +8,11 @@ use crate::audit::AuditEvent;
 use crate::command::{Reply, SetPolicy};
 use crate::compliance::CompliancePolicyRecord;
 use crate::latest::{CompliancePolicy, Policy};
+use crate::legacy;
 use crate::policy::{Operation, PolicyRecord, earlier};
 use crate::reports::lookup;
 use crate::state::State;
-use crate::state::features::{FeatureLevel, ReviewRecord};
+use crate::state::features::ReviewRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::values::ids::Timestamp;
 use crate::values::refusal::Refusal;
@@ -22,7 +23,7 @@ pub(crate) fn apply<S: State>(
     set: &SetPolicy,
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::SetPolicy, "does not set the policy")?;
-    let is_earlier = lookup::feature_level(context.state)? < FeatureLevel::VERSION_0_3;
+    let is_earlier = legacy::ONE_SETTING_OF_USERS.holds(context.state)?;
     let mut wanted = if is_earlier { earlier::read(&set.policy) } else { Policy::from_json(&set.policy) }?;
     wanted.drop_unused_desk_groups();
     // Serialised again, so that every replica and every record has the same text.

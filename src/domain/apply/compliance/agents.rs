@@ -1,12 +1,13 @@
 //! Keeps the [`AgentRecord`] of a machine, and audits its changes and unusual recoveries.
 
-use crate::access::names::domain_by;
+use crate::access::names::{domain_by, resolve};
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError, compliance};
 use crate::command::{Reply, UploadOutcome};
 use crate::keys::{KeyRecord, KeyState};
 use crate::latest::{AddedEvent, AgentRecord, AgentReport, Noted, Requirements};
 use crate::legacy;
+use crate::machines::reported::contact::is_contact_due;
 use crate::machines::reported::{MachineReport, Merged};
 use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
@@ -25,8 +26,14 @@ pub(crate) fn report<S: State>(
         let id = machine::addressed(context, &report.machine, domain_by(context.by(), &report.domain))?;
         let device = context.command.source.device();
         // Or a stranger who claims the name could hide a change, or raise an alarm.
-        let is_authoritative =
-            lookup::access(context.state, &id)?.is_none_or(|access| access.is_authoritative(device));
+        let access = lookup::access(context.state, &id)?;
+        if access
+            .as_ref()
+            .is_some_and(|access| access.reporter.is_none_or(|(reporter, _)| reporter != device))
+        {
+            return Ok(reply);
+        }
+        let is_authoritative = access.is_none_or(|access| access.is_authoritative(device));
         let now = context.at;
         edit(context, &id, |record| {
             let own = AgentReport { changed_at: own.changed_at.filter(|_| is_authoritative), ..own.clone() };
@@ -82,6 +89,25 @@ pub(crate) fn note_reveal<S: State>(
     }
 }
 
+/// Notes that a device was refused under the name of a known machine, or that one has enrolled.
+pub(crate) fn note_enrolment<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &MachineId,
+    is_refused: bool,
+) -> Result<(), StateError> {
+    let (id, now) = (resolve(context.state, name, "")?.id(), context.at);
+    if lookup::machine(context.state, &id)?.is_none() {
+        return Ok(());
+    }
+    edit(context, &id, |record| {
+        // A refused agent tries again in every round.
+        if !is_refused || is_contact_due(record.refused_at, now) {
+            record.refused_at = is_refused.then_some(now);
+        }
+        Noted::default()
+    })
+}
+
 /// Adds the record of `from` to that of `into`, which is the same machine. `is_newer` says that its report has won.
 pub(crate) fn join<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -107,7 +133,7 @@ pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId
 }
 
 /// Changes the record of a machine, and audits what `change` has noted.
-fn edit<S: State>(
+pub(super) fn edit<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     change: impl FnOnce(&mut AgentRecord) -> Noted,

@@ -11,6 +11,7 @@
 pub(super) mod agents;
 mod earlier;
 pub(super) mod exemption;
+pub(super) mod others;
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,6 @@ use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::contact::{CONFIRMATIONS_MAX, is_contact_due};
 use crate::machines::reported::history::HistoryWrites;
-use crate::machines::reported::record::{credible_time, in_order};
 use crate::machines::reported::{
     ComplianceChange, ComplianceHistory, ComplianceRecord, HistoryIndex, LastContact, LastReport,
     MachineReport, Merged, ReportMerger,
@@ -88,10 +88,15 @@ fn receive<S: State>(
     {
         life::bring_back(context, &mut edit, false);
     }
+    reports.iter().for_each(|report| edit.access.note_own_name(edit.device, &report.name));
     if !edit.access.is_authoritative(edit.device) {
         reports.iter().for_each(|report| edit.access.claim_name(&report.name));
         keep_names(context, machine, &mut reports)?;
     }
+    if others::must_yield(context, &edit)? {
+        return others::store_beside(context, edit, reports);
+    }
+    others::make_way(context, &edit)?;
     let stored = store(context, machine, reports, Some(edit))?;
     if context.command.action.released().is_some() && agents::is_newest(&stored) {
         agents::forget_report(context, machine)?;
@@ -179,7 +184,13 @@ fn store<S: State>(
     let machine =
         machine.map(|known| rotation::settle_by_report(context, known, edit.as_ref())).transpose()?;
     let outcomes = outcomes.into_iter().map(|merged| taken(merged, machine.as_ref())).collect();
-    machine::note_contact(context, machine, id, Vec::new(), last)?;
+    // A report that is only looked at again is no contact.
+    let repeated =
+        edit.as_ref().filter(|edit| edit.is_repeated).map(|_| lookup::last_contact(context.state, id));
+    match repeated.transpose()?.flatten() {
+        Some(contact) => context.state.put(&LastContact { said: last, ..contact }),
+        None => machine::note_contact(context, machine, id, Vec::new(), last)?,
+    }
     edit.map(|edit| edit.finish(context)).transpose()?;
     Ok(outcomes)
 }
@@ -217,10 +228,8 @@ fn merge<S: State>(
         let (Some(edit), Some(report), Some(last)) = (&mut edit, copy, &merger.last) else { continue };
         if outcome != Merged::Superseded {
             edit.reported(context, machine, (&report, last.at))?;
-        } else if credible_time(report.at, stamp) == report.at {
-            in_order(&report.users, report.at).for_each(|(user, seen)| {
-                edit.access.note_user_of_late_report(edit.device, user, seen, context.at)
-            });
+        } else {
+            edit.reported_late(context, machine, &report)?;
         }
     }
     let ReportMerger { mut last, seen, record, name_before, is_replaced, history, .. } = merger;
@@ -255,10 +264,14 @@ fn confirm<S: State>(
         return earlier::confirm(context, (&contact.machine, machine), last, merged);
     }
     let mut edit = AccessEdit::of(context, &contact.machine, machine.as_ref())?;
+    // Another device must not keep this report fresh.
+    if !edit.access.is_by_name && !edit.is_reporter() {
+        return Ok(changed);
+    }
     if edit.access.life.retirement().is_some_and(|retirement| contact.at > retirement.since) {
         life::bring_back(context, &mut edit, false);
     }
-    // The users are noted twice a day, and for each device that sends this report.
+    // The users are noted twice a day.
     if !edit.is_reporter() || is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at) {
         let stored: ComplianceRecord = context.state.required(&contact.machine.row_key())?;
         edit.reported(context, machine.as_ref(), (&stored.report, last.at))?;

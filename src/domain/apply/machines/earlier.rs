@@ -1,8 +1,10 @@
-//! Machines at feature levels 1 to 11. A machine has a plain list of users, and no row of access.
+//! Machines at feature levels 1 to 11. A machine has a plain list of users, and no row of access. One rule is of level 12.
 
 use super::{inventory, machine, review};
 use crate::apply::ApplyContext;
+use crate::apply::access::AccessEdit;
 use crate::command::ImportOutcome;
+use crate::keys::rotation::keys_of;
 use crate::legacy;
 use crate::machines::inventory::ImportedMachine;
 use crate::machines::reported::ComplianceRecord;
@@ -96,4 +98,19 @@ pub(crate) fn forget_users<S: State>(
         context.state.put(&record);
     }
     machine::ask_for_whole_report(context, id)
+}
+
+/// Up to level 12, another serial number means another computer, although it may be a new mainboard.
+pub(super) fn replace_computer<S: State>(
+    context: &ApplyContext<'_, S>,
+    edit: &mut AccessEdit,
+    known: Option<&MachineRecord>,
+) -> Result<(), StateError> {
+    let keys = known.map(|known| keys_of(context.state, known)).transpose()?.unwrap_or_default();
+    // The new computer may have stored its keys since the last report of the old one.
+    let reported_at = lookup::last_report(context.state, &edit.access.machine)?.map(|last| last.at);
+    let old = edit.access.current_keys(&keys).filter(|own| Some(own.key.escrowed_at) <= reported_at);
+    let keys = old.map(|own| own.key.id).collect();
+    edit.access.replace_computer(keys, context.at);
+    Ok(())
 }

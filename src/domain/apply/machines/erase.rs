@@ -6,7 +6,7 @@ use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::{MachineName, reported_names};
 use crate::access::people::{Person, UserNames};
-use crate::apply::access::{AccessEdit, edit, enrolment, people};
+use crate::apply::access::{AccessEdit, edit, enrolment, indexed_users, people};
 use crate::apply::keys::{copies, refile};
 use crate::apply::{ApplyContext, ApplyError, compliance};
 use crate::audit::AuditEvent;
@@ -111,10 +111,9 @@ fn delete<S: State>(
         .for_each(|name| context.state.delete::<MachineName>(&name.key()));
     forget_description(context, &mut access)?;
     compliance::delete(context, id)?;
-    machine
-        .users
-        .iter()
-        .for_each(|user| context.state.delete::<UserMachine>(&UserMachine::row_key(user, id)));
+    for user in indexed_users(context.state, machine)?.values() {
+        context.state.delete::<UserMachine>(&UserMachine::row_key(user, id));
+    }
     context.state.delete::<Exemption>(&id.row_key());
     context.state.delete::<MachineAccess>(&id.row_key());
     context.state.delete::<MachineRecord>(&id.row_key());

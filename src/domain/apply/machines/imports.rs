@@ -87,6 +87,7 @@ pub(crate) fn state_users<S: State>(
         edit.access.note_state_before_imports(machine.first_seen);
     }
     life::note_source(context, edit, notes.is_retired)?;
+    edit.access.replace_users_of_single_keys(users, made_at.unwrap_or(at), at);
     let (users, overrules) = (users.to_vec(), notes.overrules);
     edit.access.apply_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
     batch::owners_changed(context, edit)

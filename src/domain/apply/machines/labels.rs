@@ -1,19 +1,18 @@
 //! Storing the names and serial numbers of machines. A node proposes this before the keys or reports that carry them,
 //! because a key is sealed for its machine. Repeating it changes nothing.
 
-use super::{imports, machine};
-use crate::access::MachineAccess;
+use super::{earlier, imports, machine, merge};
 use crate::access::labels::MachineLabel;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
+use crate::access::{FORMER_IDS_MAX, MachineAccess};
 use crate::apply::access::AccessEdit;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
-use crate::keys::rotation::keys_of;
 use crate::machines::inventory::InventoryRecord;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
-use crate::state::{Row, State, StateError};
+use crate::state::{Row, State};
 use crate::values::ids::{MachineId, Role};
 use crate::values::refusal::Refusal;
 
@@ -41,12 +40,15 @@ fn is_import<S: State>(context: &ApplyContext<'_, S>) -> bool {
     context.by().role == Role::Importer && context.command.source.device().is_none()
 }
 
-fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> Result<(), StateError> {
+fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> Result<(), ApplyError> {
     // A device stays with the machine in its certificate, whatever serial number it states.
     let is_import = is_import(context);
     let domain = domain_by(context.by(), &label.domain);
     let named = machine::addressed(context, &label.machine, domain)?;
     let id = if is_import { label.place(context.state)?.id() } else { named.clone() };
+    if is_import && id != named && label.renamed_machine(context.state)?.is_some() {
+        adopt_name(context, &named, &id)?;
+    }
     let known = lookup::machine(context.state, &id)?;
     let mut edit = AccessEdit::of(context, &id, known.as_ref())?;
     if known.is_none() {
@@ -67,16 +69,13 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
         }
     }
     if let Some(serial) =
-        label.serial.as_ref().filter(|serial| edit.access.accepts_serial(edit.device, serial))
+        label.serial.as_ref().filter(|serial| edit.access.note_serial(edit.device, serial, is_import))
     {
         if let Some(old) = edit.access.serial.replace(serial.clone()) {
             serial_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
-            let keys = known.map(|known| keys_of(context.state, &known)).transpose()?.unwrap_or_default();
-            // The new computer may have stored its keys since the last report of the old one.
-            let reported_at = lookup::last_report(context.state, &id)?.map(|last| last.at);
-            let old = edit.access.current_keys(&keys).filter(|own| Some(own.key.escrowed_at) <= reported_at);
-            let keys = old.map(|own| own.key.id).collect();
-            edit.access.replace_computer(keys, context.at);
+            if edit.access.is_by_name {
+                earlier::replace_computer(context, &mut edit, known.as_ref())?;
+            }
         }
         // Only an importer's serial number is a name under which keys are stored, and only if it means nothing yet.
         let is_name = is_import && matches!(resolve(context.state, serial, "")?, NamedMachine::New(_));
@@ -88,7 +87,26 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
     if is_import && !label.unit.is_empty() && label.unit != edit.access.unit {
         edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
     }
-    edit.finish(context)
+    Ok(edit.finish(context)?)
+}
+
+/// Makes the new `name` of a renamed computer one of its machine's own, since its device and an importer agree. A reinstallation
+/// enrols under that name.
+fn adopt_name<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &MachineId,
+    id: &MachineId,
+) -> Result<(), ApplyError> {
+    if lookup::machine(context.state, name)?.is_some() {
+        // It has no keys, so nothing must be sealed.
+        return merge::join(context, name, id);
+    }
+    let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
+    if edit.access.former_ids.len() < FORMER_IDS_MAX {
+        edit.access.former_ids.push(name.clone());
+        put_name(context, serial_rows(id, name).find(|row| !row.is_told));
+    }
+    Ok(edit.finish(context)?)
 }
 
 /// The two rows by which a serial number or a former id may find its machine: as a name of its own, or in a search alone.

@@ -23,7 +23,7 @@ pub(crate) fn retire<S: State>(
     cause: RetiredBy,
     reason: &str,
 ) -> Result<(), StateError> {
-    let (life, machine) = (&mut edit.access.life, edit.access.machine.clone());
+    let (machine, life) = (edit.access.machine.clone(), &mut edit.access.life);
     match life.retirements.last_mut().filter(|last| last.until.is_none()) {
         // No import ends the retirement that an officer has confirmed.
         Some(last) if cause == RetiredBy::Officer && last.cause != cause => {

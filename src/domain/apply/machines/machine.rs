@@ -5,12 +5,14 @@ use crate::access::MachineAccess;
 use crate::access::names::{
     MachineName, NamedMachine, machines_of_host, real_domain, reported_names, resolve,
 };
+use crate::access::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::{LastContact, LastReport};
 use crate::reports::lookup;
+use crate::state::growth::AddedRow as _;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 
@@ -73,7 +75,13 @@ pub(crate) fn note_reported_name<S: State>(
     let names = reported_names(context.state, machine)?;
     // The device may still use the name that the import dropped, or the other way round.
     let level = lookup::feature_level(context.state)?;
-    if let Some(before) = machine.reported_name(before, level).filter(|before| !names.contains(before)) {
+    // Two computers of one machine report by turns.
+    let device = context.command.source.device();
+    let is_in_use = Usage::read(context.state, &machine.row_key())?
+        .is_some_and(|usage| usage.has_other_named(device, before));
+    if let Some(before) =
+        machine.reported_name(before, level).filter(|before| !is_in_use && !names.contains(before))
+    {
         context.state.delete::<MachineName>(&before.key());
     }
     names.iter().for_each(|name| context.state.put(name));

@@ -82,7 +82,7 @@ fn move_all<S: State>(
             context.state.put(&row);
         }
     }
-    for id in access_of(context, into)?.shared {
+    for id in access_of(context, into)?.released.shared {
         fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
     }
     Ok(fingerprints
@@ -103,7 +103,7 @@ fn begin<S: State>(
     machine::note_machine(context, known, into, Vec::new())?;
     edit_id(context, into, |access| {
         if access.absorbing.replace(from.clone()).is_none() && is_rename {
-            access.life = theirs.life;
+            access.life = theirs.released.life;
         }
     })
 }

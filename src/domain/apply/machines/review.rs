@@ -11,7 +11,8 @@
 use super::{earlier, labels, machine};
 use crate::access::MachineAccess;
 use crate::access::names::{self, MachineName};
-use crate::apply::access::AccessEdit;
+use crate::access::rights::Rights;
+use crate::apply::access::{AccessEdit, indexed_users};
 use crate::apply::keys::{capacity, reseal};
 use crate::apply::{ApplyContext, ApplyError, compliance};
 use crate::audit::AuditEvent;
@@ -147,13 +148,16 @@ pub(crate) fn join_rest<S: State>(
     let domain = delete_names(context, &from.id)?;
     let machine: MachineRecord = context.state.required(&into.row_key())?;
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    let theirs = MachineAccess::read(context.state, &from, context.at)?;
+    let theirs = Rights::read(context.state, &from, context.at)?;
     move_labels(context, &theirs, into)?;
     // One computer is in use if either of its records is.
     if theirs.life.retirement().is_none() {
         super::life::bring_back(context, &mut edit, false);
     }
     edit.access.absorb(theirs);
+    for user in indexed_users(context.state, &from)?.values() {
+        context.state.delete::<UserMachine>(&UserMachine::row_key(user, &from.id));
+    }
     context.state.delete::<MachineAccess>(&from.id.row_key());
     join_records(context, (from, &domain), machine)?;
     edit.finish(context)

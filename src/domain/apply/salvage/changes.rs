@@ -156,7 +156,7 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
 fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost, ApplyError> {
     Ok(match change {
         Change::Reveal(_) => Cost::Records(1),
-        Change::Device { device, .. } => devices::cost_of_device(context, device)?,
+        Change::Device { device, .. } => devices::cost_of_device(device),
         Change::EnrolmentKeyRevoked { id, with_devices: true } => devices::cost_of_key(context, *id)?,
         Change::PersonRevoked { .. } | Change::NodeRevoked { .. } | Change::AuthorityChanged { .. } => {
             Cost::Person

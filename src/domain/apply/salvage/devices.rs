@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER;
 use super::machines;
 use crate::access::devices::{TrustLevel, proofs_since};
 use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
-use crate::apply::access::enrolment::{self, namesakes, replace_computer, revoke_device};
+use crate::apply::access::enrolment::{self, namesakes, revoke_device};
 use crate::apply::access::machine_change;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
@@ -17,7 +17,7 @@ use crate::salvage::Cost;
 use crate::state::{Row as _, State, StateError};
 use crate::values::ids::{DeviceId, EnrolmentKeyId, MachineId, Timestamp};
 
-/// Stores `device`, which the lost history had at the time `at`, in the place of older ones.
+/// Stores `device`, which the lost history had at the time `at`, beside the others of its name.
 pub(super) fn enrol<S: State>(
     context: &mut ApplyContext<'_, S>,
     device: &DeviceRecord,
@@ -36,21 +36,11 @@ pub(super) fn enrol<S: State>(
     let enrolled_at = device.enrolled_at.min(at);
     let machine = machines::known(context, &device.machine)?;
     let access = machine.map(|machine| lookup::access(context.state, &machine.id)).transpose()?.flatten();
-    // A device that has called before was replaced or released since, and would get its standing back.
-    if others.iter().any(|other| other.enrolled_at >= enrolled_at)
-        || access.is_some_and(|access| access.device(device.id()).is_some())
-    {
+    // A device that has called before was released since, and would get its standing back.
+    if access.is_some_and(|access| access.device(device.id()).is_some()) {
         return Ok(());
     }
     let lost_key = lost_key.filter(|key| key.id == device.enrolment_key && key.id != EnrolmentKeyId::NONE);
-    for replaced in others {
-        if lost_key.is_none_or(is_named) {
-            replace_computer(context, &replaced)?;
-        }
-        revoke_device(context, replaced.clone())?;
-        // A revoked row that stayed would look like the work of an officer.
-        context.state.delete::<DeviceRecord>(&replaced.key());
-    }
     let key = lost_key.map(|key| count_use(context, key)).transpose()?;
     let is_revoked =
         device.is_revoked || key.as_ref().is_some_and(|key| key.revokes_devices && is_named(key));
@@ -59,7 +49,11 @@ pub(super) fn enrol<S: State>(
     // An older device would count as the sender of the keys that its name stored before proofs were recorded.
     let enrolled_at = enrolled_at.max(proofs_since(context.state)?);
     let machine = device.machine.clone();
-    context.state.put(&DeviceRecord { enrolment_key, enrolled_at, is_revoked, ..device.clone() });
+    enrolment::store(
+        context,
+        DeviceRecord { enrolment_key, enrolled_at, is_revoked, ..device.clone() },
+        false,
+    )?;
     context.audit(if is_revoked {
         AuditEvent::DeviceRevoked { machine }
     } else {
@@ -87,16 +81,15 @@ fn is_named(key: &EnrolmentKeyRecord) -> bool {
     matches!(key.scope, EnrolmentScope::Machine(_))
 }
 
-/// Revokes the device of `machine`, if it had enrolled before the time `at`.
+/// Revokes the devices that had enrolled as `machine` before the time `at`.
 pub(super) fn revoke<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     at: Timestamp,
 ) -> Result<(), StateError> {
-    match context.state.row::<DeviceRecord>(&DeviceRecord::row_key(machine))? {
-        Some(device) if !device.is_revoked && device.enrolled_at < at => revoke_device(context, device),
-        _ => Ok(()),
-    }
+    let mut devices = DeviceRecord::all_named(context.state, machine)?;
+    devices.retain(|device| !device.is_revoked && device.enrolled_at < at);
+    devices.into_iter().try_for_each(|device| revoke_device(context, device))
 }
 
 pub(super) fn reject<S: State>(
@@ -122,14 +115,9 @@ pub(super) fn revoke_key<S: State>(
     Ok(())
 }
 
-/// An enrolment that may displace a device is an ending.
-pub(super) fn cost_of_device<S: State>(
-    context: &ApplyContext<'_, S>,
-    device: &DeviceRecord,
-) -> Result<Cost, ApplyError> {
-    let is_harmless = |other: &DeviceRecord| other.public_key == device.public_key;
-    let ends_none = !device.is_revoked && namesakes(context, &device.machine)?.iter().all(is_harmless);
-    Ok(if ends_none { Cost::Records(1) } else { Cost::Endings(1) })
+/// An enrolment displaces no device, so only a revocation is an ending.
+pub(super) fn cost_of_device(device: &DeviceRecord) -> Cost {
+    if device.is_revoked { Cost::Endings(1) } else { Cost::Records(1) }
 }
 
 /// The revocation of a key with its devices ends the right of each.

@@ -27,6 +27,7 @@ use super::{ApplyContext, ApplyError, check_count};
 use crate::access::MachineAccess;
 use crate::access::assignments::Assignment;
 use crate::access::names::domain_by;
+use crate::access::sign_ins::{Call, Sighting};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
 use crate::command::{Reply, SalvageOutcome, SalvagedKey};
@@ -135,11 +136,14 @@ fn presence<R: Rows>(
 pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateError> {
     let mut seen = Vec::new();
     if let Some(machine) = lookup::machine(rows, &key.machine)? {
-        // They come back as users of all its keys, so those of a self-named device must be reported again.
+        // They come back as users of all its keys, so those who had only the keys of their device must sign in again.
         let mut access = MachineAccess::read(rows, &machine, lookup::heads(rows)?.last_stamp)?;
-        let is_trusted = |own: &Assignment| access.is_trusted(own.source.device());
+        let is_by_name = legacy::RIGHTS_BY_NAME.holds(rows)?;
+        let is_trusted =
+            |own: &Assignment| own.source.device().is_none_or(|id| is_by_name && access.is_trusted(Some(id)));
         access.assignments = access.assignments.iter().filter(|own| is_trusted(own)).cloned().collect();
         seen = access.users();
+        seen.drain(..seen.len().saturating_sub(USERS_PER_MACHINE_MAX));
     }
     Ok(SalvagedKey { seen, ..SalvagedKey::without_users(rows, key)? })
 }
@@ -271,8 +275,11 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
         note_domain(context, key)?;
     }
     edit.access.withhold(&[key.id]);
-    users_until(salvaged, now)
-        .for_each(|(user, at)| edit.access.note_user_of_late_report(None, &user, at, at));
+    for (user, at) in users_until(salvaged, now) {
+        let users = &[user];
+        edit.access
+            .note_users(Sighting { device: None, users, at, call: Call::LateReport, is_of_agent: false }, at);
+    }
     edit.access.request_volume_check();
     edit.access.life.restart_purge_wait(now);
     edit.finish(context)?;

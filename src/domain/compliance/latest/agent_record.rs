@@ -4,19 +4,22 @@ use serde::{Deserialize, Serialize};
 
 use super::AgentReport;
 use crate::keys::KeyRecord;
+use crate::machines::reported::MachineReport;
 use crate::state::growth::AddedRow;
-use crate::values::ids::{KeyId, MachineId, Timestamp};
+use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp};
 use crate::values::tally::{DAY_MS, HOUR_MS};
 
 /// A recovery is unusual this long after a change or another recovery. The finding then lasts as long.
 const UNUSUAL_FOR_MS: u64 = 7 * DAY_MS;
+/// How long a refused device is a finding. Its computer may be switched off for a holiday.
+const REFUSED_FOR_MS: u64 = 30 * DAY_MS;
 /// Reveals belong to one lock-out up to this pause between them, even if the machine runs: its user opens one drive after
 /// the other, or has mistyped a key.
 const LOCK_OUT_PAUSE_MS: u64 = 4 * HOUR_MS;
 /// Changes that follow an audited one within this time get no record, so that a device cannot fill the trail.
 const AUDIT_PAUSE_MS: u64 = HOUR_MS / 6;
 
-/// One row for each machine that has sent an [`AgentReport`], or was recovered. All its times are the cluster's.
+/// One row for each machine that has sent an [`AgentReport`], was recovered, or has several devices. All its times are the cluster's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AgentRecord {
@@ -32,6 +35,22 @@ pub struct AgentRecord {
     pub recovery: Option<Recovery>,
     /// The beginning of the last unusual one.
     pub unusual_at: Option<Timestamp>,
+    /// When a device was last refused under its name, if none has enrolled since.
+    pub refused_at: Option<Timestamp>,
+    /// The last reports of its other devices in use, beside the one that has sent the stored report.
+    pub other_reports: Vec<OtherReport>,
+}
+
+/// The last report of a further device.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OtherReport {
+    /// The device.
+    pub device: DeviceId,
+    /// The report, without its users.
+    pub report: MachineReport,
+    /// Its effective time.
+    pub at: Timestamp,
 }
 
 /// The reveals of one lock-out.
@@ -75,12 +94,26 @@ impl AddedRow for AgentRecord {
 
 impl AgentRecord {
     pub(crate) fn none(machine: MachineId) -> Self {
-        Self { machine, report: None, changed_at: None, audited_at: None, recovery: None, unusual_at: None }
+        Self {
+            machine,
+            report: None,
+            changed_at: None,
+            audited_at: None,
+            recovery: None,
+            unusual_at: None,
+            refused_at: None,
+            other_reports: Vec::new(),
+        }
     }
 
     /// The beginning and the end of the last finding `unusual-recovery`.
     pub(crate) fn finding(&self) -> Option<std::ops::Range<Timestamp>> {
         self.unusual_at.map(|since| since..Timestamp(since.0.saturating_add(UNUSUAL_FOR_MS)))
+    }
+
+    /// The beginning and the end of the finding `device-refused`.
+    pub(crate) fn refusal(&self) -> Option<std::ops::Range<Timestamp>> {
+        self.refused_at.map(|since| since..Timestamp(since.0.saturating_add(REFUSED_FOR_MS)))
     }
 
     /// Notes a change of which the device says that it was `age_ms` before `now`. An age is right even if the clock of the
@@ -115,6 +148,12 @@ impl AgentRecord {
         self.changed_at = self.changed_at.max(other.changed_at);
         self.audited_at = self.audited_at.max(other.audited_at);
         self.unusual_at = self.unusual_at.max(other.unusual_at);
+        self.refused_at = self.refused_at.max(other.refused_at);
+        for theirs in &other.other_reports {
+            self.other_reports.retain(|own| own.device != theirs.device);
+            let report = MachineReport { machine: self.machine.clone(), ..theirs.report.clone() };
+            self.other_reports.push(OtherReport { report, ..*theirs });
+        }
         self.recovery = self.recovery.into_iter().chain(other.recovery).max_by_key(|own| own.last_at);
     }
 

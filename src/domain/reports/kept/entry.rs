@@ -124,7 +124,7 @@ impl NewEntry {
         let known = description(bundle).unwrap_or_default();
         let [id, name, domain] = [bundle.machine.id.to_string(), known.name, known.domain].map(Cell::Text);
         let mut texts = <[Vec<u8>; TEXT_KINDS]>::default();
-        texts[TextKind::Identity as usize] = joined([id, name, domain, Cell::list(&bundle.machine.users)]);
+        texts[TextKind::Identity as usize] = joined([id, name, domain, users_cell(bundle)]);
         texts[TextKind::Times as usize] = times(bundle, query.at, &policy);
         let entry = Self {
             mark: mark_of(judged.as_ref()),
@@ -139,6 +139,15 @@ impl NewEntry {
         let Self { mark, reported_at, .. } = *self;
         Entry { mark, combination, reported_at, texts: self.texts.each_ref().map(Vec::as_slice) }
     }
+}
+
+/// Separates the users that a report shows from their other names, which only a filter needs.
+pub(super) const OTHER_NAMES: &str = "\n\t\n";
+
+fn users_cell(bundle: &Bundle) -> Cell {
+    let (shown, mut others) = (Cell::list(&bundle.machine.users), bundle.user_names());
+    others.truncate(others.len() - bundle.machine.users.len());
+    if others.is_empty() { shown } else { Cell::Text(format!("{shown}{OTHER_NAMES}{}", Cell::list(others))) }
 }
 
 fn mark_of(judged: Option<&JudgedMachine<'_>>) -> Mark {
@@ -156,7 +165,7 @@ fn times(bundle: &Bundle, now: Timestamp, policy: &CompliancePolicy) -> Vec<u8> 
         let mark =
             mark_of(JudgedMachine::new(bundle, &query, policy).filter(JudgedMachine::is_counted).as_ref());
         if std::mem::replace(&mut last, mark) != mark {
-            text.extend([day, mark.0].map(u32::to_be_bytes).as_flattened());
+            text.extend([day, mark.0 as u32].map(u32::to_be_bytes).as_flattened());
         }
     }
     text
@@ -170,7 +179,7 @@ pub(super) fn due_at(times: &[u8]) -> Timestamp {
 /// Reads the text [`TextKind::Times`]: each day that ended with another mark than the day before, and that mark.
 pub(super) fn past_marks(times: &[u8]) -> impl Iterator<Item = (Day, Mark)> {
     let changes = times.as_chunks().0.iter().skip(1).map(|bytes| u64::from_be_bytes(*bytes));
-    changes.map(|change| ((change >> u32::BITS) as Day, Mark(change as u32)))
+    changes.map(|change| ((change >> u32::BITS) as Day, Mark((change as u32).into())))
 }
 
 pub(super) fn day_of(at: Timestamp) -> Day {

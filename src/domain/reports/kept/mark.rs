@@ -9,13 +9,14 @@ use crate::reports::latest::FindingKind;
 
 const FIRST_STATUS: usize = BY_URGENCY.len();
 const FIRST_REASON: usize = FIRST_STATUS + Status::ALL.len();
-/// The highest bit, so that a census which 0.2.0 has saved keeps its meaning.
-const UNUSUAL_RECOVERY: u32 = 1 << (u32::BITS - 1);
+/// The added findings follow the released bits, so that a census which 0.2.0 has saved keeps its meaning. No past day has one.
+const UNUSUAL_RECOVERY: u64 = 1 << (u32::BITS - 1);
+const DEVICE_REFUSED: u64 = UNUSUAL_RECOVERY << 1;
 const _: () = assert!(FIRST_REASON + ReasonKind::ALL.len() < u32::BITS as usize);
 
 /// The lowest bits are the released findings, the most urgent first. The default is the mark of a machine that does not count.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::reports) struct Mark(pub u32);
+pub(in crate::reports) struct Mark(pub u64);
 
 impl Mark {
     pub fn of(verdict: &Verdict, findings: impl Iterator<Item = FindingKind>) -> Self {
@@ -44,7 +45,7 @@ impl Mark {
     /// The smaller, the more urgent: by the worst finding, and then by status. Silence, the last finding, does not count: a
     /// machine in a drawer is less urgent than one that is not encrypted.
     pub fn urgency(self) -> u64 {
-        let finding = match self.has(FindingKind::UnusualRecovery) {
+        let finding = match self.0 & (UNUSUAL_RECOVERY | DEVICE_REFUSED) != 0 {
             true => 0,
             false => self.0.trailing_zeros().min(FIRST_STATUS as u32 - 1),
         };
@@ -64,7 +65,7 @@ impl Mark {
 
 /// The conditions of a filter on the status, the findings and the reasons. A mark must have at least one bit of each.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct MarkFilter([u32; 3]);
+pub(super) struct MarkFilter([u64; 3]);
 
 impl MarkFilter {
     pub fn of(filter: &MachineFilter, findings: &[FindingKind]) -> Self {
@@ -74,7 +75,7 @@ impl MarkFilter {
             any(filter.reasons.iter().copied().map(reason_bit)),
         ];
         // Every machine that counts has a status.
-        Self(conditions.map(|bits| if bits == 0 { u32::MAX } else { bits }))
+        Self(conditions.map(|bits| if bits == 0 { u64::MAX } else { bits }))
     }
 
     pub fn admits(self, mark: Mark) -> bool {
@@ -82,21 +83,22 @@ impl MarkFilter {
     }
 }
 
-fn any(bits: impl Iterator<Item = u32>) -> u32 {
+fn any(bits: impl Iterator<Item = u64>) -> u64 {
     bits.fold(0, |all, bit| all | bit)
 }
 
-fn finding_bit(kind: FindingKind) -> u32 {
+fn finding_bit(kind: FindingKind) -> u64 {
     match kind {
         FindingKind::Released(kind) => 1 << BY_URGENCY.iter().take_while(|other| **other != kind).count(),
         FindingKind::UnusualRecovery => UNUSUAL_RECOVERY,
+        FindingKind::DeviceRefused => DEVICE_REFUSED,
     }
 }
 
-fn status_bit(status: Status) -> u32 {
+fn status_bit(status: Status) -> u64 {
     1 << (FIRST_STATUS + status as usize)
 }
 
-fn reason_bit(kind: ReasonKind) -> u32 {
+fn reason_bit(kind: ReasonKind) -> u64 {
     1 << (FIRST_REASON + kind as usize)
 }

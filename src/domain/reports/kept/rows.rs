@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::KeptCensus;
-use super::entry::{RowJoiner, TextKind, identity_cells};
+use super::entry::{OTHER_NAMES, RowJoiner, TextKind, identity_cells};
 use super::segment::{Packed, Segment};
 use super::select::{admits, parsed};
 use crate::access::scope::Scope;
@@ -69,8 +69,9 @@ impl KeptRows {
                     continue;
                 }
                 let named = (!query.names_users).then(|| query.users_cell(&parsed(users)).into_text());
+                let shown = users.split_once(OTHER_NAMES).map_or(users, |(shown, _)| shown);
                 let mut cells = Vec::with_capacity(columns.len());
-                joiner.join([id, name, domain, named.as_deref().unwrap_or(users)], others, &mut cells);
+                joiner.join([id, name, domain, named.as_deref().unwrap_or(shown)], others, &mut cells);
                 if let Some(column) = finding {
                     let is_wanted = |row: &&[&str]| wanted.iter().any(|kind| kind.as_str() == row[column]);
                     cells = cells.chunks(columns.len()).filter(is_wanted).flatten().copied().collect();

@@ -107,7 +107,7 @@ impl Totals {
     }
 
     fn has_machines_in(&self, combination: u16) -> bool {
-        self.now.range((combination, Mark(0))..=(combination, Mark(u32::MAX))).next().is_some()
+        self.now.range((combination, Mark(0))..=(combination, Mark(u64::MAX))).next().is_some()
     }
 
     /// Whether each combination is in `scope`; `None` if it has all machines.

@@ -290,7 +290,8 @@ impl<S: Rows> KeySearch<'_, S> {
 
     /// The machine, if it has the user of the query, and the end user who asks.
     fn machine(&self, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
-        Ok(super::machine(self.rows, id)?.filter(|machine| self.users.admits_machine(machine)))
+        let Some(machine) = super::machine(self.rows, id)? else { return Ok(None) };
+        Ok(self.users.admits_machine(self.rows, &machine)?.then_some(machine))
     }
 
     fn take(
@@ -311,6 +312,9 @@ impl<S: Rows> KeySearch<'_, S> {
         let MachineKeyState { key, history } = known;
         let MachineRecord { mut users, rotation_owed_since, .. } = machine.clone();
         users.retain(|user| self.users.may_name(user, self.query.names_asked_only));
+        if users.is_empty() {
+            users.extend(self.users.name_on_machine(self.query.names_asked_only));
+        }
         // A report lists ids, and cannot tell which of two secrets has one.
         let is_on_disk = if key.state.is_disputed_or_withdrawn() { None } else { self.is_on_disk(&key)? };
         self.found.keys.push(FoundKey {

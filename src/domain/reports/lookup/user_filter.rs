@@ -2,8 +2,8 @@
 //! asks.
 
 use super::Query;
-use crate::access::MachineAccess;
 use crate::access::people::UserNames;
+use crate::access::rights::Rights;
 use crate::keys::rotation::MachineKeyState;
 use crate::legacy;
 use crate::machines::MachineRecord;
@@ -20,7 +20,7 @@ pub(super) struct UserFilter {
     /// The time of the search; `None` if assignments do not matter.
     at: Option<Timestamp>,
     /// The access of the machine whose keys are being read.
-    access: Option<MachineAccess>,
+    access: Option<Rights>,
 }
 
 impl UserFilter {
@@ -38,9 +38,11 @@ impl UserFilter {
         self.asked.iter().flat_map(UserNames::iter).cloned().collect()
     }
 
-    pub fn admits_machine(&self, machine: &MachineRecord) -> bool {
-        !self.names_another
-            && self.people().all(|names| machine.users.iter().any(|user| names.contains(user)))
+    pub fn admits_machine<S: Rows>(&self, rows: &S, machine: &MachineRecord) -> Result<bool, StateError> {
+        let access = self.at.map(|_| super::access(rows, &machine.id)).transpose()?.flatten();
+        let has =
+            |names: &UserNames| machine.user_names(access.as_ref()).iter().any(|user| names.contains(user));
+        Ok(!self.names_another && self.people().all(has))
     }
 
     pub fn admits_key<S: Rows>(
@@ -52,11 +54,11 @@ impl UserFilter {
         let Some(at) = self.at else { return Ok(true) };
         let access = match self.access.take().filter(|access| access.machine == machine.id) {
             Some(access) => access,
-            None => MachineAccess::read(rows, machine, at)?,
+            None => Rights::read(rows, machine, at)?,
         };
         let mut admits = true;
         for names in self.people() {
-            admits = admits && !access.grants(rows, names, key)?.is_empty();
+            admits = admits && access.reason(rows, names, key)?.gives_key();
         }
         self.access = Some(access);
         Ok(admits)
@@ -66,6 +68,12 @@ impl UserFilter {
     pub fn may_name(&self, user: &UserName, asked_only: bool) -> bool {
         self.own.as_ref().is_none_or(|own| own.contains(user))
             && (!asked_only || self.asked.as_ref().is_some_and(|asked| asked.contains(user)))
+    }
+
+    /// The name under which the machine of the last admitted key has the person of the query, if its list has another.
+    pub fn name_on_machine(&self, asked_only: bool) -> Option<UserName> {
+        let mut names = self.access.iter().flat_map(|access| access.current()).map(|own| &own.user);
+        names.find(|user| self.may_name(user, asked_only)).cloned()
     }
 
     fn people(&self) -> impl Iterator<Item = &UserNames> {

@@ -23,9 +23,9 @@ use self::summary::{MachineSummary, NoKey};
 use self::term::{Field, Needle, Term};
 use super::kept::KeptCensus;
 use super::lookup::{self, FIND_LIMIT_MAX, FoundKey, LookupError, Query};
-use crate::access::MachineAccess;
 use crate::access::names::{find_by_name, is_same_domain};
 use crate::access::people::{Person, UserNames};
+use crate::access::rights::Rights;
 use crate::keys::prefix::KeyIdPrefix;
 use crate::legacy;
 use crate::machines::{MachineRecord, UserMachine};
@@ -319,7 +319,8 @@ impl<S: Rows> Search<'_, S> {
                 }
                 Field::Users => {
                     let is_meant = |user: &&UserName| needle.matches(user.name()) && self.may_mean(user);
-                    self.first_current(machine, machine.users.iter().rev().filter(is_meant))?
+                    let users = machine.user_names(lookup::access(self.rows, &machine.id)?.as_ref());
+                    self.first_current(machine, users.iter().rev().filter(is_meant))?
                 }
             };
             if matched.is_some() {
@@ -353,8 +354,7 @@ impl<S: Rows> Search<'_, S> {
         if legacy::NO_ASSIGNMENTS.holds(self.rows)? {
             return Ok(machine.users.iter().any(|user| names.contains(user)));
         }
-        let access = MachineAccess::read(self.rows, machine, self.at)?;
-        Ok(access.current().any(|assignment| names.have(assignment)))
+        Ok(Rights::read(self.rows, machine, self.at)?.has_user(names))
     }
 
     fn keys_of(&self, id: &MachineId, user: Option<UserName>) -> Result<Vec<FoundKey>, LookupError> {

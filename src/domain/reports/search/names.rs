@@ -28,7 +28,9 @@ pub(super) fn searched_names<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<St
 /// The folded names of a machine, and its folded users. Each has a space before and after it.
 pub(crate) fn search_lines(bundle: &Bundle) -> [Vec<u8>; 2] {
     let Bundle { machine, access, compliance, inventory, .. } = bundle;
-    let users = machine.users.iter().rev().map(|user| user.name());
+    let users = machine.user_names(access.as_ref());
+    // A SID is found only if it is typed in full.
+    let users = users.iter().rev().filter(|user| !user.is_sid()).map(|user| user.name());
     [line(names(&machine.id, access.as_ref(), compliance.as_ref(), inventory.as_ref())), line(users)]
 }
 

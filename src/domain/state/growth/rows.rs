@@ -13,7 +13,13 @@ use crate::values::ids::MachineId;
 /// The lowest number of a table that [`Table`] does not have.
 pub const NEW_TABLES_FROM: u8 = 128;
 /// The released tables whose rows have added fields.
-const GROWN_TABLES: [u8; 3] = [Table::Audit as u8, Table::FeatureLevel as u8, Table::Request as u8];
+const GROWN_TABLES: [u8; 5] = [
+    Table::Access as u8,
+    Table::Audit as u8,
+    Table::Device as u8,
+    Table::FeatureLevel as u8,
+    Table::Request as u8,
+];
 
 /// [`Table`] cannot gain a variant, so the table of this row also stores all added rows, each under the number of its own
 /// table and its key. This row is the only released one there, and has the empty key.

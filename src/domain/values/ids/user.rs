@@ -16,6 +16,8 @@ pub const USER_PART_MAX_BYTES: usize = 64;
 pub const LOCAL_DOMAIN: &str = ".";
 /// The domain under which a Windows security identifier is stored.
 const SID_DOMAIN: &str = "SID";
+/// The beginning of the SID of an account in Entra.
+const ENTRA_SID: &str = "S-1-12-1-";
 
 /// A user of a machine, `DOMAIN\NAME`. Stored as written, compared without regard to case, as Windows does.
 #[derive(Debug, Clone, Deserialize)]
@@ -76,6 +78,14 @@ impl UserName {
         self.domain.eq_ignore_ascii_case(SID_DOMAIN) && is_sid(&self.name)
     }
 
+    /// The part that this SID shares with all others of its domain. A person may have one SID in each of several.
+    pub(crate) fn sid_domain(&self) -> &str {
+        match self.name.strip_prefix(ENTRA_SID) {
+            Some(_) => ENTRA_SID,
+            None => self.name.rsplit_once('-').map_or("", |(domain, _)| domain),
+        }
+    }
+
     /// Whether `text` can be the name of a domain.
     pub fn is_domain(text: &str) -> bool {
         (1..=USER_PART_MAX_BYTES).contains(&text.len())
@@ -123,7 +133,7 @@ impl UserName {
 
 /// Whether `text` is the SID of an account in a domain or in Entra.
 fn is_sid(text: &str) -> bool {
-    let numbers = ["S-1-5-21-", "S-1-12-1-"].iter().find_map(|begin| text.strip_prefix(begin));
+    let numbers = ["S-1-5-21-", ENTRA_SID].iter().find_map(|begin| text.strip_prefix(begin));
     numbers.is_some_and(|numbers| numbers.split('-').all(|number| number.parse::<u32>().is_ok()))
 }
 

@@ -1,29 +1,34 @@
 //! Enrolment keys, and the devices that they enrol. [`enrolment`](crate::access::enrolment) has the reasons for
 //! the rules.
 
-mod earlier;
+pub(in crate::apply) mod computers;
+mod level_11;
+mod level_12;
 
 use data_encoding::HEXLOWER;
 
-use super::{computers, denials, edit};
+use super::{denials, edit};
 use crate::access::assignments::EndCause;
-use crate::access::devices::TrustLevel;
 use crate::access::enrolment::{
     DEVICES_PER_KEY_MAX, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, KEY_DAYS_MAX,
     PublicKeyHash, devices_of, is_enrolled,
 };
 use crate::access::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
+use crate::apply::compliance::agents;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::legacy;
 use crate::machines::MachineRecord;
+use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
 use crate::values::ids::{DeviceId, EnrolmentKeyId, Invalid, MachineId, Timestamp};
 use crate::values::refusal::Refusal;
 use crate::values::tally::DAY_MS;
+
+const REVOKED_PAIR: &str = "this key pair was revoked: delete it and its certificate, and enrol again";
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -106,27 +111,27 @@ pub(crate) fn revoke_key<S: State>(
     Ok(())
 }
 
+/// Revokes every device that has enrolled as `machine`. If there is none, but one under another form of the name, the command is
+/// refused. Otherwise it would seem to succeed, while that one keeps its access.
 fn revoke<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
-    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        return earlier::revoke(context, machine);
+    if legacy::RIGHTS_BY_NAME.holds(context.state)? {
+        return level_12::revoke(context, machine);
     }
-    let device = device_to_revoke(context, machine, &namesakes(context, machine)?)?;
-    Ok(revoke_device(context, device)?)
-}
-
-/// The device that is enrolled as `machine`. If it was replaced under another form of the name, the command is refused.
-/// Otherwise it would seem to succeed, while the successor keeps its access.
-fn device_to_revoke<S: State>(
-    context: &ApplyContext<'_, S>,
-    machine: &MachineId,
-    namesakes: &[DeviceRecord],
-) -> Result<DeviceRecord, ApplyError> {
-    let named: Option<DeviceRecord> = context.state.row(&DeviceRecord::row_key(machine))?;
-    let advice = match (named, namesakes.iter().find(|other| !other.is_revoked)) {
-        (Some(named), other) if !named.is_revoked || other.is_none() => return Ok(named),
-        (_, other) => other.map(|other| format!("; one is as {}", other.machine)).unwrap_or_default(),
-    };
-    Err(Refusal::NotFound(format!("no device is enrolled as {machine}{advice}")).into())
+    let mut others = namesakes(context, machine)?;
+    others.retain(|other| !other.is_revoked);
+    let named = DeviceRecord::all_named(context.state, machine)?;
+    if named.iter().all(|device| device.is_revoked) && (named.is_empty() || !others.is_empty()) {
+        let advice = others.first().map(|other| format!("; one is as {}", other.machine)).unwrap_or_default();
+        return Err(Refusal::NotFound(format!("no device is enrolled as {machine}{advice}")).into());
+    }
+    // An earlier installation may have enrolled under another form of the name.
+    let meant = resolve(context.state, machine, "")?.id();
+    for device in others {
+        if named.contains(&device) || resolve(context.state, &device.machine, "")?.id() == meant {
+            revoke_device(context, device)?;
+        }
+    }
+    Ok(agents::note_enrolment(context, machine, true)?)
 }
 
 /// Revokes a device, and ends the assignments that it made: it may have been a stranger's.
@@ -138,35 +143,32 @@ pub(crate) fn revoke_device<S: State>(
         let (id, at) = (Some(device.id()), context.at);
         edit(context, &machine, |access| {
             access.end(at, EndCause::DeviceGone, |own| own.source.device() == id);
+            access.note_revoked(device.id());
             access.request_volume_check();
         })?;
     }
-    mark_revoked(context, device);
-    Ok(())
+    mark_revoked(context, device)
 }
 
-fn mark_revoked<S: State>(context: &mut ApplyContext<'_, S>, device: DeviceRecord) {
-    if !device.is_revoked {
-        context.audit(AuditEvent::DeviceRevoked { machine: device.machine.clone() });
-        context.state.put(&DeviceRecord { is_revoked: true, ..device });
+fn mark_revoked<S: State>(context: &mut ApplyContext<'_, S>, device: DeviceRecord) -> Result<(), StateError> {
+    if device.is_revoked {
+        return Ok(());
     }
+    context.audit(AuditEvent::DeviceRevoked { machine: device.machine.clone() });
+    store(context, DeviceRecord { is_revoked: true, ..device }, false)
 }
 
-/// Treats the successor of the device `old` as a new installation: closes the keys of `old`, and ends all assignments.
-/// Nothing changes if `old` was not authoritative or proved no key, because it may have been a stranger's.
-pub(crate) fn replace_computer<S: State>(
+/// Stores a device beside the others of its name.
+pub(crate) fn store<S: State>(
     context: &mut ApplyContext<'_, S>,
-    old: &DeviceRecord,
+    device: DeviceRecord,
+    is_vouched_for: bool,
 ) -> Result<(), StateError> {
-    let Some(machine) = machine_of(context, old)? else { return Ok(()) };
-    let (id, at) = (old.id(), context.at);
-    edit(context, &machine, |access| {
-        if let Some(device) =
-            access.device(id).filter(|device| access.is_authoritative(Some(id)) && !device.proved.is_empty())
-        {
-            access.replace_computer(device.proved.clone(), at);
-        }
-    })
+    if legacy::RIGHTS_BY_NAME.holds(context.state)? {
+        context.state.put(&device);
+        return Ok(());
+    }
+    device.store(context.state, is_vouched_for)
 }
 
 fn machine_of<S: State>(
@@ -182,48 +184,33 @@ fn enrol<S: State>(
     machine: &MachineId,
     public_key: &PublicKeyHash,
 ) -> Result<(), ApplyError> {
-    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
-        return earlier::enrol(context, id, machine, public_key);
+    if legacy::RIGHTS_BY_NAME.holds(context.state)? || Mutation::RefuseNamesakes.is_active() {
+        return level_12::enrol(context, id, machine, public_key);
     }
     if is_enrolled(context.state, machine, public_key)? {
         return Ok(());
     }
-    let (key, namesakes) = (known_key(context, id)?, namesakes(context, machine)?);
-    let advice = format!(
-        "if this is that computer, reinstalled, it needs an enrolment key that was made with --machine {machine}; if \
-         it is another computer, give it a name of its own (`machine = \"NAME\"` in the agent's settings), because \
-         such a key would revoke the first one"
-    );
-    let event = check_enrolment(context, &key, (machine, public_key), &namesakes, &advice)?;
+    let key = known_key(context, id)?;
+    let denied = denial(context, &key, (machine, public_key))?;
+    agents::note_enrolment(context, machine, denied.is_some())?;
+    let event = admit(context, &key, (machine, public_key), denied)?;
     let is_named = matches!(key.scope, EnrolmentScope::Machine(_));
-    for replaced in namesakes {
-        if is_named && replaced.public_key != *public_key {
-            replace_computer(context, &replaced)?;
-        }
-        revoke_device(context, replaced)?;
-    }
-    register(context, key, machine, public_key);
+    register(context, key, machine, public_key)?;
     // The same key pair may have called under this name before.
-    if is_named
-        && let Some(known) = lookup::machine(context.state, &resolve(context.state, machine, "")?.id())?
-    {
-        edit(context, &known, |access| {
-            access.promote_device(DeviceId::of(public_key), TrustLevel::Accepted)
-        })?;
+    if let Some(known) = lookup::machine(context.state, &resolve(context.state, machine, "")?.id())? {
+        edit(context, &known, |access| access.note_enrolled(DeviceId::of(public_key), is_named))?;
     }
     context.audit(event);
     Ok(())
 }
 
-/// Returns the audit event of an enrolment that `key` allows. Otherwise it audits the denial, and refuses.
-fn check_enrolment<S: State>(
+/// Returns the audit event of an enrolment by `key`. If that is `denied`, it audits the denial, and refuses.
+fn admit<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &EnrolmentKeyRecord,
     (machine, public_key): (&MachineId, &PublicKeyHash),
-    namesakes: &[DeviceRecord],
-    advice: &str,
+    denied: Option<String>,
 ) -> Result<AuditEvent, ApplyError> {
-    let denied = denial(context, key, (machine, public_key), namesakes, advice)?;
     let event = AuditEvent::DeviceEnrolled {
         machine: machine.clone(),
         public_key: HEXLOWER.encode(public_key),
@@ -242,46 +229,46 @@ fn register<S: State>(
     key: EnrolmentKeyRecord,
     machine: &MachineId,
     public_key: &PublicKeyHash,
-) {
-    context.state.put(&DeviceRecord {
-        machine: machine.clone(),
-        public_key: *public_key,
-        enrolment_key: key.id,
-        enrolled_at: context.at,
-        is_revoked: false,
-    });
+) -> Result<(), StateError> {
+    let (machine, public_key, enrolled_at) = (machine.clone(), *public_key, context.at);
+    store(
+        context,
+        DeviceRecord { machine, public_key, enrolment_key: key.id, enrolled_at, is_revoked: false },
+        false,
+    )?;
     context.state.put(&EnrolmentKeyRecord { enrolled: key.enrolled + 1, ..key });
+    Ok(())
 }
 
-/// Why `key` may not enrol `machine` with `public_key`. If the name is taken, the text ends with `advice`.
+/// Why `key` may not enrol `machine` with `public_key`.
 fn denial<S: State>(
     context: &ApplyContext<'_, S>,
     key: &EnrolmentKeyRecord,
     (machine, public_key): (&MachineId, &PublicKeyHash),
-    namesakes: &[DeviceRecord],
-    advice: &str,
-) -> Result<Option<String>, StateError> {
+) -> Result<Option<String>, ApplyError> {
+    let namesakes = namesakes(context, machine)?;
     if let Some(end) = key.end(context.at) {
         return Ok(Some(format!("the enrolment key is {end}")));
     }
-    let mut is_taken = false;
-    for other in namesakes {
-        if other.is_revoked && other.public_key == *public_key {
-            return Ok(Some(
-                "this key pair was revoked: delete it and its certificate, and enrol again".to_owned(),
-            ));
-        }
-        // A revoked enrolment key frees the names of its devices, so that one new key brings a fleet back.
-        is_taken |= other.is_revoked || other.has_access(context.state)?;
+    if namesakes.iter().any(|other| other.is_revoked && other.public_key == *public_key) {
+        return Ok(Some(REVOKED_PAIR.to_owned()));
     }
     Ok(match &key.scope {
         EnrolmentScope::Machine(only) => (DeviceRecord::row_key(only) != DeviceRecord::row_key(machine))
             .then(|| format!("the enrolment key is for {only}, not for {machine}")),
-        _ if is_taken => Some(format!("a device has enrolled as {machine} before: {advice}")),
         EnrolmentScope::KnownMachines => None,
         EnrolmentScope::NewMachines => {
-            (!matches!(resolve(context.state, machine, "")?, NamedMachine::New(_)))
-                .then(|| format!("the cluster knows a machine {machine} already: {advice}"))
+            let mut is_known = !matches!(resolve(context.state, machine, "")?, NamedMachine::New(_));
+            // A revoked enrolment key frees the names of its devices.
+            for other in namesakes {
+                is_known |= other.is_revoked || other.has_access(context.state)?;
+            }
+            is_known.then(|| {
+                format!(
+                    "the cluster knows a machine {machine} already, and this enrolment key is only for new ones: an officer \
+                     makes one for all with `strongroom enrolment create --known-machines`"
+                )
+            })
         }
     })
 }
@@ -323,7 +310,7 @@ fn namesakes_by_host<S: State>(
             || is_same_domain(&stated, own, other)
             || resolve(context.state, &device.machine, "")?.id() == meant
         {
-            namesakes.push(device);
+            namesakes.extend(device.with_earlier(context.state)?);
         }
     }
     Ok(namesakes)

@@ -1,6 +1,7 @@
 //! Writes the rows of an escrowed key, and what the escrow says about its machine.
 
 use super::Offer;
+use crate::access::sign_ins::Call;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::keys::{capacity, copies};
@@ -39,9 +40,13 @@ pub(super) fn keep<S: State>(
                 .iter()
                 .find(|row| row.key_id != key.id)
         {
-            edit.note_resent_key(context, machine, &context.state.required(&copy.key_id.row_key())?)?;
+            edit.note_resent_key(
+                context,
+                machine,
+                (&context.state.required(&copy.key_id.row_key())?, &key.volume),
+            )?;
         }
-        edit.access.note_new_key(edit.device, &key);
+        edit.access.note_new_key(context.state, edit.device, &key)?;
         edit.access.life.restart_purge_wait(context.at);
     }
     note_machine(context, machine, &key, (offer, true), edit)?;
@@ -77,7 +82,7 @@ pub(super) fn already_escrowed<S: State>(
     let machine = context.state.required(&stored.machine.row_key())?;
     let mut edit = AccessEdit::begin(context, &stored.machine, Some(&machine))?;
     if let Some(edit) = &mut edit {
-        edit.note_resent_key(context, &machine, stored)?;
+        edit.note_resent_key(context, &machine, (stored, &offer.escrow.volume))?;
     }
     note_machine(context, Some(machine), stored, (offer, false), edit)?;
     Ok(Reply::Escrowed(escrowed(stored, true)))
@@ -168,14 +173,9 @@ fn note_machine<S: State>(
             life::bring_back(context, &mut edit, false);
             edit.access.confirm(edit.device, key);
         }
-        let AccessEdit { access, device, .. } = &mut edit;
-        // An escrow names one user of perhaps several. It is the whole statement only of a device that sends no reports.
-        if access.reporter.is_none() {
-            access.note_omitted_users(*device, users);
-        }
-        users.iter().for_each(|user| access.note_user(*device, user, now, now));
-        if access.is_authoritative(*device) {
-            access.reopen(key.id);
+        edit.note_users(context, users, now, Call::Escrow);
+        if edit.access.is_authoritative(edit.device) {
+            edit.access.reopen(key.id);
         }
     }
     edit.finish(context)

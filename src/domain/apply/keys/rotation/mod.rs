@@ -3,6 +3,7 @@
 
 pub(in crate::apply) mod earlier;
 
+use crate::access::drives::History;
 use crate::access::names::speaks_for;
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::machine;
@@ -10,6 +11,7 @@ use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::command::{ConfirmKey, Escrow, KeyConfirmed, Reply};
 use crate::keys::rotation::{MachineKeyState, PENDING_PER_VOLUME_MAX, key_of, keys_of};
+use crate::keys::sources::KeySources;
 use crate::keys::{KeyHistory, KeyRecord, KeyState, MachineKey};
 use crate::legacy;
 use crate::machines::MachineRecord;
@@ -58,6 +60,14 @@ fn confirm_key<S: State>(
         edit.finish(context)?;
         return Err(was_replaced_by(confirmed.key.id, newer).into());
     }
+    if must_prove(context, &edit, &confirmed.key)? {
+        edit.finish(context)?;
+        let why = format!(
+            "this device has not sent key {}, so its users do not get it: escrow it again, or rotate it to a new key",
+            confirmed.key.id
+        );
+        return Err(Refusal::Conflict(why).into());
+    }
     let was_replaced = confirmed.history.replaced_by.take().is_some();
     let on_clones: Vec<KeyId> = edit.access.used_again(context.at).collect();
     let is_own = may_retire(Some(&edit), &confirmed.key);
@@ -80,6 +90,20 @@ fn confirm_key<S: State>(
     let reply = answer(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
     edit.finish(context)?;
     if is_new { requests::remember(context, reply) } else { Ok(reply) }
+}
+
+/// Whether the caller uses a key that it has not proved. The agent on Linux keeps no secret, so only a new key helps its users.
+fn must_prove<S: State>(
+    context: &ApplyContext<'_, S>,
+    edit: &AccessEdit,
+    key: &KeyRecord,
+) -> Result<bool, StateError> {
+    if edit.access.is_by_name || may_retire(Some(edit), key) || edit.access.is_rejected(edit.device) {
+        return Ok(false);
+    }
+    // Its own secret for this id may be stored as disputed.
+    let rivals = KeySources::read(context.state, key.id)?.rivals;
+    Ok(!rivals.into_iter().any(|rival| edit.access.may_confirm_or_retire(edit.device, rival)))
 }
 
 /// Whether the reported `volumes` list `key` on another volume than `volume`.
@@ -227,14 +251,19 @@ fn reported_volumes<S: State>(
     Ok(report.map_or_else(Vec::new, |record| record.report.volumes))
 }
 
-/// Treats the last report as a confirmation if a rotation is due: retires the keys that it no longer lists. Pending
-/// keys stay, because the device may be about to use them. With an `edit`, this happens only if the caller sent that
-/// report.
+/// Retires the keys of imports and earlier installations that the caller's report has left behind. If a rotation is due, the last
+/// report also counts as a confirmation, and retires the keys that it no longer lists. Pending keys stay, because the device may
+/// be about to use them. With an `edit`, this happens only if the caller sent that report.
 pub(crate) fn settle_by_report<S: State>(
     context: &mut ApplyContext<'_, S>,
-    machine: MachineRecord,
+    mut machine: MachineRecord,
     edit: Option<&AccessEdit>,
 ) -> Result<MachineRecord, StateError> {
+    if let Some(History { keys: gone, successor }) = edit.and_then(|edit| edit.history.as_ref()) {
+        let mut keys = keys_of(context.state, &machine)?;
+        retire(context, &mut keys, gone, *successor);
+        record(context, (&mut machine, &keys), *successor, gone.clone());
+    }
     if edit.is_some_and(|edit| !edit.is_reporter()) {
         return Ok(machine);
     }

@@ -3,11 +3,11 @@
 //!
 //! Those releases stored the time at which a user was last seen, but not who said so. That is inferred.
 
-use super::MachineAccess;
-use super::assignments::{AssignedBy, Assignment};
-use super::disks::{SystemVolume, system_volume_of};
-use super::enrolment::devices_of;
-use super::imports::UNRECORDED;
+use crate::access::MachineAccess;
+use crate::access::assignments::{AssignedBy, Assignment};
+use crate::access::disks::{SystemVolume, system_volume_of};
+use crate::access::enrolment::devices_of;
+use crate::access::imports::UNRECORDED;
 use crate::cluster;
 use crate::keys::rotation::keys_of;
 use crate::machines::{MachineRecord, lookup};
@@ -17,7 +17,10 @@ use crate::values::ids::{Identity, Role, Timestamp};
 /// The time that older releases gave to the users in a table of machines.
 const NEVER_SEEN: Timestamp = Timestamp(0);
 
-pub(super) fn convert<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<MachineAccess, StateError> {
+pub(in crate::access) fn convert<R: Rows>(
+    rows: &R,
+    machine: &MachineRecord,
+) -> Result<MachineAccess, StateError> {
     let mut access = MachineAccess::none(machine.id.clone());
     let reported = lookup::compliance(rows, &machine.id)?;
     if let Some(imported) = lookup::inventory(rows, &machine.id)? {
@@ -40,7 +43,7 @@ pub(super) fn convert<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Mach
     if let Some((device, cluster)) = enrolled.as_ref().zip(cluster::lookup::cluster(rows)?) {
         let identity =
             Identity { cluster: cluster.name, role: Role::Agent, name: device.machine.to_string() };
-        access.add_device(rows, (device.id(), &identity), &keys, device.enrolled_at)?;
+        access.add_device_by_name(rows, (device.id(), &identity), &keys, device.enrolled_at)?;
     }
     for (user, &seen) in machine.users.iter().zip(&machine.users_seen_at) {
         let reported_at =

@@ -1,17 +1,20 @@
-//! Enrols a device that has shown a [computer certificate](ComputerCertificate).
+//! Enrols a device that has shown a [computer certificate](ComputerCertificate). The newest certificate of a name also vouches for
+//! its device. Any other only lets it store keys.
 
 use data_encoding::HEXLOWER;
 
-use super::denials;
-use super::enrolment::{namesakes, replace_computer, revoke_device};
+use super::{REVOKED_PAIR, level_12, namesakes, store};
 use crate::access::enrolment::{
     ComputerCertificate, DeviceRecord, PublicKeyHash, UsedCertificates, is_enrolled,
 };
 use crate::access::names::{domain_of, is_same_domain, resolve};
+use crate::apply::access::denials;
+use crate::apply::compliance::agents;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
+use crate::legacy;
 use crate::reports::lookup;
-use crate::state::{Row as _, State, StateError};
+use crate::state::State;
 use crate::values::ids::{EnrolmentKeyId, Invalid, MachineId, Role};
 use crate::values::refusal::Refusal;
 
@@ -35,29 +38,26 @@ pub(crate) fn enrol<S: State>(
     if is_enrolled(context.state, machine, public_key)? {
         return Ok(());
     }
+    if legacy::RIGHTS_BY_NAME.holds(context.state)? {
+        return level_12::enrol_computer(context, certificate, public_key);
+    }
     let (former, doubtful) = former_devices(context, machine)?;
     let used = UsedCertificates::read(context.state, machine)?.with(certificate);
-    let advice = format!("it needs an enrolment key that was made with --machine {machine}");
-    let denied = match doubtful {
-        _ if is_revoked(context, certificate, &former)? => {
-            Some(format!("an officer has revoked the device of {machine}: {advice}"))
-        }
-        _ if used.is_none() => Some(format!(
-            "this certificate or a newer one has enrolled {machine} before: get a new certificate, or {advice}"
-        )),
-        // The disk that this device replaced may have a certificate that never enrolled.
-        _ if former.iter().any(|device| {
-            certificate.issued_at.0.saturating_add(BACKDATED_MAX_MS) < device.enrolled_at.0
-        }) =>
-        {
-            Some(format!(
-                "the device of {machine} has enrolled since this certificate was issued: get a new certificate, or {advice}"
-            ))
-        }
-        Some(other) => Some(format!(
-            "a device has enrolled as {other}, and may be of another domain: if this is that computer, {advice}"
-        )),
-        None => None,
+    // The disk that a device has replaced may have a certificate that never enrolled.
+    let is_newest = used.is_some() && !former.iter().any(|device| is_older(certificate, device));
+    let access = lookup::access(context.state, &resolve(context.state, machine, "")?.id())?;
+    // A stranger who came with a rollout key, and was rejected, says nothing about the computer's certificates.
+    let was_stranger = |own: &DeviceRecord| {
+        own.enrolment_key != EnrolmentKeyId::NONE
+            && access.as_ref().is_some_and(|access| access.is_rejected(Some(own.id())))
+    };
+    let was_revoked = former.iter().any(|own| own.is_revoked && !was_stranger(own));
+    let denied = if former.iter().any(|device| device.is_revoked && device.public_key == *public_key) {
+        Some(REVOKED_PAIR.to_owned())
+    } else {
+        let is_rejected = access.as_ref().is_some_and(|access| access.is_rejected(Some(certificate.holder)));
+        (is_rejected || (was_revoked && used.is_none()))
+            .then(|| format!("an officer has revoked the device of {machine} that had this certificate: get a new certificate"))
     };
     let event = AuditEvent::ComputerEnrolled {
         machine: machine.clone(),
@@ -65,34 +65,34 @@ pub(crate) fn enrol<S: State>(
         certificate: certificate.name.clone(),
         denied: denied.clone(),
     };
-    let Some(used) = used.filter(|_| denied.is_none()) else {
+    agents::note_enrolment(context, machine, denied.is_some())?;
+    if let Some(why) = denied {
         denials::record(context, event)?;
-        return Err(Refusal::Denied(denied.unwrap_or_default()).into());
-    };
-    for device in former {
-        if !device.is_revoked && device.public_key != *public_key {
-            replace_computer(context, &device)?;
-        }
-        let row = device.key();
-        revoke_device(context, device)?;
-        // The row is deleted, because a revoked row would look as if an officer had revoked the device.
-        context.state.delete::<DeviceRecord>(&row);
+        return Err(Refusal::Denied(why).into());
     }
-    context.state.put(&used);
-    context.state.put(&DeviceRecord {
-        machine: machine.clone(),
-        public_key: *public_key,
+    used.inspect(|used| context.state.put(used));
+    let (machine, public_key, enrolled_at) = (machine.clone(), *public_key, context.at);
+    let device = DeviceRecord {
+        machine,
+        public_key,
         enrolment_key: EnrolmentKeyId::NONE,
-        enrolled_at: context.at,
+        enrolled_at,
         is_revoked: false,
-    });
+    };
+    // A stolen computer can get newer certificates by itself.
+    store(context, device, is_newest && !was_revoked && doubtful.is_none())?;
     context.audit(event);
     Ok(())
 }
 
-/// The devices that a certificate for `machine` replaces. Also returns the name of a device that may be the same
+/// Whether `device` has enrolled since `certificate` was issued.
+pub(super) fn is_older(certificate: &ComputerCertificate, device: &DeviceRecord) -> bool {
+    certificate.issued_at.0.saturating_add(BACKDATED_MAX_MS) < device.enrolled_at.0
+}
+
+/// The devices of the computer `machine`. Also returns the name of a device that may be the same
 /// machine, but is not known to be in the same domain.
-fn former_devices<S: State>(
+pub(super) fn former_devices<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
 ) -> Result<(Vec<DeviceRecord>, Option<MachineId>), ApplyError> {
@@ -113,16 +113,4 @@ fn former_devices<S: State>(
         }
     }
     Ok((former, doubtful))
-}
-
-/// Whether an officer has ended the last device of the machine, or rejected the check-ins of this certificate. A newer
-/// certificate does not help: a stolen computer can get one by itself.
-fn is_revoked<S: State>(
-    context: &ApplyContext<'_, S>,
-    certificate: &ComputerCertificate,
-    former: &[DeviceRecord],
-) -> Result<bool, StateError> {
-    let access = lookup::access(context.state, &resolve(context.state, &certificate.machine, "")?.id())?;
-    Ok((!former.is_empty() && former.iter().all(|device| device.is_revoked))
-        || access.is_some_and(|access| access.is_rejected(Some(certificate.holder))))
 }

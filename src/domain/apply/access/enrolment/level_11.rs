@@ -1,7 +1,8 @@
 //! Enrolment at feature levels 10 and 11. Devices prove no keys and make no assignments. They may fill all slots of a
 //! host name, and are not found by a serial number.
 
-use super::{check_enrolment, device_to_revoke, known_key, mark_revoked, namesakes_by_host, register};
+use super::level_12::{check_enrolment, device_to_revoke};
+use super::{known_key, mark_revoked, namesakes_by_host, register};
 use crate::access::enrolment::{DeviceRecord, PublicKeyHash, is_enrolled};
 use crate::access::names::{CALLED_MAX, resolve};
 use crate::apply::machines::earlier::forget_users;
@@ -25,7 +26,7 @@ pub(super) fn enrol<S: State>(
     for replaced in namesakes {
         revoke_device(context, replaced)?;
     }
-    register(context, key, machine, public_key);
+    register(context, key, machine, public_key)?;
     context.audit(event);
     Ok(())
 }
@@ -46,6 +47,5 @@ fn revoke_device<S: State>(
     if !legacy::USERS_OUTLAST_DEVICES.holds(context.state)? {
         forget_users(context, &resolve(context.state, &device.machine, "")?.id())?;
     }
-    mark_revoked(context, device);
-    Ok(())
+    mark_revoked(context, device)
 }

@@ -1,0 +1,87 @@
+//! What a row of level 12 tells of the use of its machine. It is inferred whenever the machine is read, until its first change
+//! stores the result. So the upgrade needs no pass over the machines.
+//!
+//! It gives nobody a key that level 12 refused: whoever had lapsed by the upgrade stays so, and a device that had to wait counts
+//! as a later installation.
+
+use super::level_12::SAME_REPORT_MS;
+use crate::access::assignments::{AssignedBy, Assignment};
+use crate::access::installations::host_of;
+use crate::access::lapse::{DAYS_OF_USE, SETTLED_DAYS};
+use crate::access::rights::Rights;
+use crate::access::sign_ins::accounts_in;
+use crate::access::usage::{Account, Installation};
+use crate::machines::lookup;
+use crate::state::features::FeatureLevelRecord;
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{DeviceId, Timestamp, UserName};
+use crate::values::tally::DAY_MS;
+
+impl Rights {
+    pub(in crate::access) fn infer_usage<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        let has_users_by_hand = self.assignments.iter().any(|own| own.source == AssignedBy::Device(None));
+        let devices = self.devices.iter().map(|known| Some(known.id));
+        let devices = Vec::from_iter(has_users_by_hand.then_some(None).into_iter().chain(devices));
+        if devices.is_empty() {
+            return Ok(());
+        }
+        let FeatureLevelRecord { raised_at, .. } = rows.required(ONLY_ROW)?;
+        self.released.end_lapsed_by_name(rows, raised_at)?;
+        self.usage.installations =
+            devices.into_iter().map(|device| self.installation_of(device, raised_at)).collect();
+        let Some(id) = self.reporter.and_then(|(device, _)| device).filter(|id| self.device(*id).is_some())
+        else {
+            return Ok(());
+        };
+        if self.is_authoritative(Some(id)) {
+            let report = lookup::compliance(rows, &self.machine)?;
+            self.usage.entry(Some(id)).name = report.map(|own| host_of(&own.report.name)).unwrap_or_default();
+        }
+        // The users of a trusted device had the keys that it lists, whoever had sent them.
+        if self.is_trusted(Some(id)) && !self.has_withheld_keys(Some(id)) {
+            let mut listed = self.system_volume.clone().map(|system| system.keys).unwrap_or_default();
+            listed.retain(|key| !self.withheld.contains(key) && self.senders(*key).next().is_some());
+            listed.into_iter().for_each(|key| self.note_proof(id, key, false));
+        }
+        Ok(())
+    }
+
+    fn installation_of(&self, device: Option<DeviceId>, raised_at: Timestamp) -> Installation {
+        let own =
+            Vec::from_iter(self.assignments.iter().filter(|own| own.source == AssignedBy::Device(device)));
+        let is_last_caller = self.devices.last().is_some_and(|last| Some(last.id) == device);
+        let heard_at = own.iter().map(|own| own.last).fold(self.came_at(device), Timestamp::max);
+        let waits = !self.is_authoritative(device) || self.has_withheld_keys(device);
+        let is_fleet = device.is_some_and(|id| self.is_fleet(id));
+        let mut installation = Installation {
+            device,
+            heard_at: if is_last_caller { raised_at } else { heard_at },
+            began_at: (waits && !is_fleet).then(|| self.came_at(device)),
+            accounts: accounts_of(own),
+            ..Installation::default()
+        };
+        installation.settled_at = (installation.days_of_use().len() >= SETTLED_DAYS).then_some(Timestamp(0));
+        installation
+    }
+}
+
+/// The accounts in the assignments of one device. Each counts as signed in on every day from its first to its last.
+fn accounts_of(mut assignments: Vec<&Assignment>) -> Vec<Account> {
+    assignments.retain(|own| own.end.is_none() || own.ended_by_officer().is_some());
+    assignments.sort_by_key(|own| own.last);
+    let mut accounts: Vec<Account> = Vec::new();
+    for report in assignments.chunk_by(|one, next| next.last.0 - one.last.0 <= SAME_REPORT_MS) {
+        let users: Vec<UserName> = report.iter().map(|own| own.user.clone()).collect();
+        let last = report[report.len() - 1].last;
+        for names in accounts_in(&users) {
+            let first = report.iter().filter(|own| names.contains(&own.user)).map(|own| own.first).min();
+            let mut days =
+                Vec::from_iter((first.unwrap_or(last).0 / DAY_MS..=last.0 / DAY_MS).rev().take(DAYS_OF_USE));
+            days.reverse();
+            accounts.retain(|earlier| !earlier.names.iter().any(|name| names.contains(name)));
+            accounts.push(Account { names: names.to_vec(), last, days, ..Account::default() });
+        }
+    }
+    accounts
+}

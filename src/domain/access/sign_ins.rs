@@ -1,0 +1,300 @@
+//! The people whom a device names, and the word of an officer about them.
+
+use super::assignments::{AssignedBy, Assignment, EndCause};
+use super::lapse::{DAYS_OF_USE, SETTLED_DAYS};
+use super::rights::Rights;
+use super::usage::{Account, Order};
+use crate::machines::reported::record::in_order;
+use crate::mutation::Mutation;
+use crate::values::ids::{DeviceId, MachineId, Timestamp, UserName, VolumeId};
+use crate::values::tally::DAY_MS;
+use crate::values::typed::lower;
+
+/// Most people of one device. The one who has not signed in for longest is forgotten first, but never the main user.
+pub const PEOPLE_MAX: usize = 256;
+/// Most accounts of all devices of a machine: those of a shared PC, and of its next installation.
+const ACCOUNTS_MAX: usize = 2 * PEOPLE_MAX;
+/// Most names under which a Windows agent reports one user: the SID, the UPN and the account name.
+pub(super) const ACCOUNT_NAMES_MAX: usize = 3;
+/// Most ended assignments. They keep an import from bringing a user back.
+const ENDED_MAX: usize = PEOPLE_MAX;
+/// Most current assignments that belong to no account: those of imports and officers, and under former names.
+const WITHOUT_ACCOUNT_MAX: usize = 128;
+/// A removed person who signs in after so many days without a sign-in has got the computer again.
+const ABSENCE_DAYS: u64 = 7;
+
+/// The users in one call of a device.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Sighting<'a> {
+    pub device: Option<DeviceId>,
+    pub users: &'a [UserName],
+    /// When it saw them.
+    pub at: Timestamp,
+    pub call: Call<'a>,
+    /// The caller is the computer itself. An importer may repeat an old report every week.
+    pub is_of_agent: bool,
+}
+
+/// The kinds of calls that name users.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Call<'a> {
+    /// An escrow or a check-in.
+    Escrow,
+    /// A report, with the drives that are locked.
+    Report(&'a [VolumeId]),
+    /// A report that arrives after a newer one. It assigns no user whose assignment has ended.
+    LateReport,
+}
+
+/// Splits the users of one call into accounts. They are one if there is one SID, and at most two names of different domains.
+pub(super) fn accounts_in(users: &[UserName]) -> Vec<&[UserName]> {
+    let domains: std::collections::BTreeSet<String> = users.iter().map(|user| lower(user.domain())).collect();
+    let is_one = users.iter().any(UserName::is_sid) && users.len() <= ACCOUNT_NAMES_MAX;
+    if is_one && domains.len() == users.len() { vec![users] } else { users.chunks(1).collect() }
+}
+
+impl Rights {
+    /// Notes the users of a call. The cluster learns of them at the time `now`.
+    pub(crate) fn note_users(&mut self, sighting: Sighting<'_>, now: Timestamp) {
+        if self.is_by_name {
+            return self.released.note_users_by_name(sighting, now);
+        }
+        if self.is_rejected(sighting.device) {
+            return;
+        }
+        let mut accounts = accounts_in(sighting.users);
+        accounts.retain(|names| !self.names_never_user(names));
+        // A device that sends no reports names its user with each key, and so only the last one counts.
+        if !accounts.is_empty() && self.reporter.is_none() && matches!(sighting.call, Call::Escrow) {
+            self.usage.entry(sighting.device).accounts.iter_mut().for_each(|account| account.days.clear());
+        }
+        for names in accounts {
+            let is_blocked = self.is_still_removed(sighting, names);
+            self.note_account(sighting, names, now);
+            for (user, seen) in in_order(sighting.users, sighting.at).filter(|(user, _)| names.contains(user))
+            {
+                self.assign(sighting, (user, seen), is_blocked, now);
+            }
+        }
+    }
+
+    /// Whether an officer has ended an assignment of this account, and nothing shows that it has got the computer again.
+    fn is_still_removed(&self, sighting: Sighting<'_>, names: &[UserName]) -> bool {
+        let source = AssignedBy::Device(sighting.device);
+        let sid = names.iter().find(|name| name.is_sid());
+        let is_of_namesake = |old: &Assignment| {
+            let mut accounts =
+                self.usage.installations.iter().filter(|own| self.is_authoritative(own.device));
+            let seen = self.account_of(old).or_else(|| accounts.find_map(|own| own.account_of(&old.user)));
+            seen.and_then(Account::sid).zip(sid).is_some_and(|(seen, sid)| seen != sid)
+        };
+        let blocks = |old: &&Assignment| {
+            names.contains(&old.user) && old.blocks_reassignment(&source) && !is_of_namesake(old)
+        };
+        let Some(removed_at) =
+            self.assignments.iter().filter(blocks).filter_map(Assignment::ended_by_officer).max()
+        else {
+            return false;
+        };
+        let accounts = self.usage.of(sighting.device).map_or(&[][..], |own| &own.accounts);
+        let last = accounts.iter().find(|account| account.is_called(names)).map(|account| account.last);
+        let away_since = last.map_or(removed_at, |last| last.max(removed_at));
+        // A leaver who has kept the laptop may still sign in on it.
+        let is_released = self
+            .assignments
+            .iter()
+            .filter(blocks)
+            .any(|old| matches!(old.end, Some((_, EndCause::Released))));
+        let was_away = !is_released
+            && sighting.is_of_agent
+            && sighting.at.0 >= away_since.0.saturating_add(ABSENCE_DAYS * DAY_MS);
+        let was_with_others =
+            accounts.iter().any(|other| away_since < other.last && other.last < sighting.at);
+        !(was_away || was_with_others) || Mutation::KeepRemovedUsersOut.is_active()
+    }
+
+    fn note_account(&mut self, sighting: Sighting<'_>, names: &[UserName], now: Timestamp) {
+        let Sighting { device, at, call, is_of_agent, .. } = sighting;
+        let installation = self.usage.entry(device);
+        let place = installation.accounts.iter().position(|account| account.is_called(names));
+        let mut account = place.map(|place| installation.accounts.remove(place)).unwrap_or_default();
+        // A name that comes with another SID has gone to a successor, who inherits nothing.
+        let mut taken = Vec::new();
+        for other in &mut installation.accounts {
+            let is_namesake = other.sid().is_some();
+            let given_up = other.names.extract_if(.., |name| names.contains(name));
+            taken.extend(given_up.filter(|_| is_namesake));
+        }
+        installation.accounts.retain(|other| !other.names.is_empty());
+        if at >= account.last {
+            let is_kept = |old: &UserName| names.iter().all(|new| lower(new.domain()) != lower(old.domain()));
+            account.names.retain(is_kept);
+            account.names.extend_from_slice(names);
+            account.names.sort_by_key(|name| !name.is_sid());
+            // The SID is first, and the newest names are last.
+            while account.names.len() > ACCOUNT_NAMES_MAX {
+                account.names.remove(1);
+            }
+            account.last = at;
+        }
+        let is_single_key = matches!(call, Call::Escrow) && !is_of_agent && device.is_none();
+        account.is_from_importer = is_single_key && (place.is_none() || account.is_from_importer);
+        if let Err(place) = account.days.binary_search(&(at.0 / DAY_MS)) {
+            account.days.insert(place, at.0 / DAY_MS);
+            account.days.drain(..account.days.len().saturating_sub(DAYS_OF_USE));
+        }
+        if let Call::Report(locked) = call {
+            account
+                .never_opened
+                .get_or_insert_with(|| locked.to_vec())
+                .retain(|drive| locked.contains(drive));
+        }
+        installation.accounts.insert(place.unwrap_or(usize::MAX).min(installation.accounts.len()), account);
+        if installation.settled_at.is_none() && installation.days_of_use().len() >= SETTLED_DAYS {
+            installation.settled_at = Some(now);
+        }
+        let is_believed = self.is_authoritative(device);
+        self.end(now, EndCause::Lapsed, |own| {
+            taken.contains(&own.user)
+                && (own.source == AssignedBy::Device(device) || (is_believed && own.source.is_import()))
+        });
+    }
+
+    fn assign(
+        &mut self,
+        sighting: Sighting<'_>,
+        (user, seen): (&UserName, Timestamp),
+        is_blocked: bool,
+        now: Timestamp,
+    ) {
+        let source = AssignedBy::Device(sighting.device);
+        let latest = self.assignments.iter().rfind(|own| own.user == *user && !own.is_undone());
+        let has_ended = seen < self.new_volume_at || latest.is_some_and(|own| own.end.is_some());
+        if has_ended && matches!(sighting.call, Call::LateReport) {
+            return;
+        }
+        match self.released.assignments.iter_mut().rfind(|own| own.user == *user && own.source == source) {
+            Some(own) if own.end.is_none() => {
+                own.extend_to(seen);
+                own.user = user.clone();
+            }
+            _ if is_blocked => {}
+            // The device only repeats what was known when the assignment ended.
+            Some(own) if seen <= own.last && !matches!(own.end, Some((_, EndCause::DeviceGone))) => {}
+            _ => self.released.assignments.push(Assignment::new(user.clone(), source, seen, now)),
+        }
+    }
+
+    /// As [`end`](super::MachineAccess::end), and also ends the other names under which a device has reported the same
+    /// account. Otherwise a removed user would keep the keys under a UPN or SID that is not linked yet. This links no names:
+    /// it only takes rights away, so a device gains nothing by it.
+    pub(crate) fn end_with_other_names(
+        &mut self,
+        at: Timestamp,
+        cause: EndCause,
+        ends: impl Fn(&Assignment) -> bool,
+    ) {
+        if self.is_by_name {
+            return self.released.end_with_names_of_report(at, cause, ends);
+        }
+        let others = self.other_names_where(|own| own.end.is_none() && ends(own));
+        self.end(at, cause, |own| ends(own) || others.contains(own));
+    }
+
+    /// The assignments of each account that has one of the selected assignments.
+    pub(super) fn other_names_where(&self, is_selected: impl Fn(&Assignment) -> bool) -> Vec<Assignment> {
+        let mut others = Vec::new();
+        for own in self.assignments.iter().filter(|own| is_selected(own)) {
+            let names = self.account_of(own).map_or(&[][..], |account| &account.names);
+            let is_beside = |other: &&Assignment| other.source == own.source && names.contains(&other.user);
+            others.extend(self.assignments.iter().filter(is_beside).cloned());
+        }
+        others
+    }
+
+    /// Ends the users whom an importer has named with single keys before the time `at`, unless an import names them.
+    pub(crate) fn replace_users_of_single_keys(&mut self, users: &[UserName], at: Timestamp, now: Timestamp) {
+        let accounts = self.usage.of(None).map_or(&[][..], |own| &own.accounts);
+        let replaced =
+            accounts.iter().filter(|own| own.is_from_importer && own.last < at && !own.is_called(users));
+        let names: Vec<UserName> =
+            replaced.filter(|_| !users.is_empty()).flat_map(|own| own.names.clone()).collect();
+        self.end(now, EndCause::NewerImport, |own| {
+            own.source == AssignedBy::Device(None) && names.contains(&own.user)
+        });
+    }
+
+    /// Notes for which devices an officer assigns `user`: all that have called. Of two computers that call under one name,
+    /// it is the one with the `typed` name or serial number. Returns whether that is news.
+    pub(crate) fn note_order(&mut self, user: &UserName, typed: &MachineId) -> bool {
+        let all = || self.usage.installations.iter().filter(|own| !self.is_rejected(own.device));
+        let meant = Vec::from_iter(all().filter(|own| self.is_known_as(own, typed)));
+        let is_ambiguous = self.second_computers().next().is_some() && !meant.is_empty();
+        let meant = if is_ambiguous { meant } else { all().collect() };
+        let devices = Vec::from_iter(meant.into_iter().filter_map(|own| own.device));
+        let order = Some(Order { user: user.clone(), devices }).filter(|order| !order.devices.is_empty());
+        if order.as_ref() == self.usage.order_for(user) {
+            return false;
+        }
+        self.usage.orders.retain(|old| old.user != *user);
+        self.usage.orders.extend(order);
+        true
+    }
+
+    /// Drops the accounts and assignments beyond the bounds. Those of a device that is not believed go first.
+    pub(crate) fn bound_assignments(&mut self) {
+        if self.is_by_name {
+            return self.released.bound_by_name();
+        }
+        while let Some(device) = self.crowded_device() {
+            let main = self.main_users(device).into_iter().cloned().collect::<Vec<_>>();
+            let accounts = &mut self.usage.entry(device).accounts;
+            let least = accounts.iter().enumerate().min_by_key(|(_, own)| (main.contains(own), own.last));
+            let gone = accounts.remove(least.map_or(0, |(place, _)| place));
+            self.released.assignments.retain(|own| {
+                own.end.is_some()
+                    || own.source != AssignedBy::Device(device)
+                    || !gone.names.contains(&own.user)
+            });
+        }
+        self.bound_where(ENDED_MAX, |_, own| own.end.is_some());
+        self.bound_where(WITHOUT_ACCOUNT_MAX, |rights, own| {
+            own.end.is_none() && rights.account_of(own).is_none()
+        });
+        let Self { released, usage, .. } = self;
+        usage.orders.retain(|order| {
+            released.assignments.iter().any(|own| {
+                own.user == order.user && own.source.is_officer() && own.ended_by_officer().is_none()
+            })
+        });
+    }
+
+    /// A device that must give up an account.
+    fn crowded_device(&self) -> Option<Option<DeviceId>> {
+        let all = || self.usage.installations.iter();
+        let full = all().find(|own| own.accounts.len() > PEOPLE_MAX);
+        let is_crowded = all().map(|own| own.accounts.len()).sum::<usize>() > ACCOUNTS_MAX;
+        let largest = all().filter(|own| is_crowded && own.accounts.len() > 1);
+        let largest = largest.max_by_key(|own| (!self.is_authoritative(own.device), own.accounts.len()));
+        full.or(largest).map(|own| own.device)
+    }
+
+    /// Drops the least important of the selected assignments, until at most `max` are left.
+    fn bound_where(&mut self, max: usize, is_selected: impl Fn(&Self, &Assignment) -> bool) {
+        if self.assignments.len() <= max {
+            return;
+        }
+        let mut selected =
+            Vec::from_iter(self.assignments.iter().enumerate().filter(|(_, own)| is_selected(self, own)));
+        selected.sort_by_key(|(_, own)| {
+            let is_of_officer = own.source.is_officer() || own.ended_by_officer().is_some();
+            (is_of_officer, self.is_authoritative(own.source.device()), own.last)
+        });
+        selected.truncate(selected.len().saturating_sub(max));
+        let mut places = Vec::from_iter(selected.into_iter().map(|(place, _)| place));
+        places.sort_unstable();
+        for place in places.into_iter().rev() {
+            self.released.assignments.remove(place);
+        }
+    }
+}

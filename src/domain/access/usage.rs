@@ -1,0 +1,202 @@
+//! How a machine is used: what each of its devices has seen. These are the added fields of
+//! [`MachineAccess`](super::MachineAccess).
+
+use serde::{Deserialize, Serialize};
+
+use super::installations::host_of;
+use crate::state::Table;
+use crate::state::growth::AddedRow;
+use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp, UserName, VolumeId};
+
+/// A machine that only imports have named has no such row.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Usage {
+    /// The machine.
+    pub machine: MachineId,
+    /// One for each known device, and one for all callers whose certificates were issued by hand.
+    pub installations: Vec<Installation>,
+    /// The keys of the drives that were locked when they were last reported.
+    pub locked: Vec<LockedKey>,
+    /// The devices that the assignments of officers are for.
+    pub orders: Vec<Order>,
+    /// The serial number that imports know, if a device has stated another since.
+    pub listed_serial: Option<MachineId>,
+}
+
+/// The system behind one device. A key pair is stored on the system drive, so a reinstallation brings a new device.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Installation {
+    /// The device; `None` for the callers whose certificates were issued by hand.
+    pub device: Option<DeviceId>,
+    /// Its last call. It may be half a day old, but it is after the first call of any device that has come before it.
+    pub heard_at: Timestamp,
+    /// When it came, if the machine had another installation before. A device that has sent the key of an earlier system
+    /// drive has the time of that one.
+    pub began_at: Option<Timestamp>,
+    /// The later device that has sent one of its keys, while this one was silent.
+    pub successor: Option<DeviceId>,
+    /// It has enrolled with a computer certificate that vouches for its name.
+    pub has_certificate: bool,
+    /// An officer has revoked it.
+    pub is_revoked: bool,
+    /// The keys that a person had seen before it sent them.
+    pub learnt: Vec<KeyId>,
+    /// The host name in its last report, in lower case; may be empty.
+    pub name: String,
+    /// The serial number that it has stated.
+    pub serial: Option<MachineId>,
+    /// When it had been used on enough days to know its users better than an import.
+    pub settled_at: Option<Timestamp>,
+    /// Those who have signed in.
+    pub accounts: Vec<Account>,
+}
+
+/// One person on one device. Each of the names has an assignment of its own, by which the person is found.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Account {
+    /// Its SID and its UPN, if it has them, and last the name that lists show.
+    pub names: Vec<UserName>,
+    /// Its last sign-in.
+    pub last: Timestamp,
+    /// The last days with a sign-in, counted from 1970, in order.
+    pub days: Vec<u64>,
+    /// The drives that were locked at each of its sign-ins; `None` until a report has named it.
+    pub never_opened: Option<Vec<VolumeId>>,
+    /// Only an importer has named it, with a single key.
+    pub is_from_importer: bool,
+}
+
+/// The key of a locked drive.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LockedKey {
+    /// The key.
+    pub key_id: KeyId,
+    /// The drive, as the report names it.
+    pub volume: VolumeId,
+    /// The first report since the drive was last open.
+    pub since: Timestamp,
+}
+
+/// The devices for which an officer has assigned a user. The user gets their keys, even if they have proved nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Order {
+    /// The user.
+    pub user: UserName,
+    /// The devices.
+    pub devices: Vec<DeviceId>,
+}
+
+impl AddedRow for Usage {
+    const TABLE: u8 = Table::Access as u8;
+
+    fn machine(&self) -> Option<&MachineId> {
+        Some(&self.machine)
+    }
+}
+
+impl Usage {
+    pub(crate) fn none(machine: MachineId) -> Self {
+        Self {
+            machine,
+            installations: Vec::new(),
+            locked: Vec::new(),
+            orders: Vec::new(),
+            listed_serial: None,
+        }
+    }
+
+    pub(crate) fn of(&self, device: Option<DeviceId>) -> Option<&Installation> {
+        self.installations.iter().find(|own| own.device == device)
+    }
+
+    /// The installation of `device`, which is added if it is new.
+    pub(super) fn entry(&mut self, device: Option<DeviceId>) -> &mut Installation {
+        let place = self.installations.iter().position(|own| own.device == device).unwrap_or_else(|| {
+            self.installations.push(Installation { device, ..Installation::default() });
+            self.installations.len() - 1
+        });
+        &mut self.installations[place]
+    }
+
+    /// Whether another device than `device` calls its computer `name`.
+    pub(crate) fn has_other_named(&self, device: Option<DeviceId>, name: &str) -> bool {
+        let (name, mut others) =
+            (host_of(name), self.installations.iter().filter(|own| own.device != device));
+        device.is_some() && !name.is_empty() && others.any(|own| own.name == name)
+    }
+
+    pub(super) fn locked(&self, key: KeyId) -> Option<&LockedKey> {
+        self.locked.iter().find(|locked| locked.key_id == key)
+    }
+
+    pub(super) fn order_for(&self, user: &UserName) -> Option<&Order> {
+        self.orders.iter().find(|order| order.user == *user)
+    }
+
+    /// Adds what is known of `other`, which is the same machine under another id.
+    pub(super) fn absorb(&mut self, other: Self) {
+        for theirs in other.installations {
+            match self.installations.iter_mut().find(|own| own.device == theirs.device) {
+                Some(own) => {
+                    own.heard_at = own.heard_at.max(theirs.heard_at);
+                    own.learnt.extend(theirs.learnt);
+                    let is_new =
+                        |new: &Account| !own.accounts.iter().any(|known| known.is_called(&new.names));
+                    let new = Vec::from_iter(theirs.accounts.into_iter().filter(is_new));
+                    own.accounts.extend(new);
+                }
+                None => self.installations.push(theirs),
+            }
+        }
+        for theirs in other.locked {
+            if self.locked(theirs.key_id).is_none() {
+                self.locked.push(theirs);
+            }
+        }
+        for theirs in other.orders {
+            if self.order_for(&theirs.user).is_none() {
+                self.orders.push(theirs);
+            }
+        }
+    }
+
+    /// Removes every trace of these `names`.
+    pub(super) fn forget(&mut self, names: &[UserName]) {
+        for installation in &mut self.installations {
+            installation.accounts.retain(|account| !account.names.iter().any(|name| names.contains(name)));
+        }
+        self.orders.retain(|order| !names.contains(&order.user));
+    }
+
+    /// Gives the marks of the key `old` to the id `new`.
+    pub(super) fn rename_key(&mut self, old: KeyId, new: KeyId) {
+        let learnt = self.installations.iter_mut().flat_map(|own| &mut own.learnt);
+        let locked = self.locked.iter_mut().map(|locked| &mut locked.key_id);
+        learnt.chain(locked).filter(|key| **key == old).for_each(|key| *key = new);
+    }
+}
+
+impl Installation {
+    pub(super) fn account_of(&self, user: &UserName) -> Option<&Account> {
+        self.accounts.iter().find(|account| account.names.contains(user))
+    }
+}
+
+impl Account {
+    pub(super) fn sid(&self) -> Option<&UserName> {
+        self.names.iter().find(|name| name.is_sid())
+    }
+
+    /// Whether `names` are of this account. Where both have a SID, it decides.
+    pub(super) fn is_called(&self, names: &[UserName]) -> bool {
+        match (self.sid(), names.iter().find(|name| name.is_sid())) {
+            (Some(own), Some(other)) => own == other,
+            _ => self.names.iter().any(|name| names.contains(name)),
+        }
+    }
+}

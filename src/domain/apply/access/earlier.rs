@@ -1,0 +1,55 @@
+//! The effect of a report on the access of its machine at feature level 12. A machine has one report and one system volume,
+//! whichever device sends them.
+
+use super::AccessEdit;
+use crate::access::MachineAccess;
+use crate::access::sign_ins::{Call, Sighting};
+use crate::apply::ApplyContext;
+use crate::machines::MachineRecord;
+use crate::machines::reported::MachineReport;
+use crate::reports::lookup;
+use crate::state::{State, StateError};
+use crate::values::ids::Timestamp;
+
+pub(super) fn reported<S: State>(
+    edit: &mut AccessEdit,
+    context: &ApplyContext<'_, S>,
+    machine: &MachineRecord,
+    (report, at): (&MachineReport, Timestamp),
+) -> Result<(), StateError> {
+    let (access, device) = (&mut edit.access, edit.device);
+    let sighting = Sighting { device, users: &report.users, at, call: Call::Report(&[]), is_of_agent: true };
+    access.note_users(sighting, context.at);
+    access.reporter = Some((device, context.at));
+    if access.is_authoritative(device) {
+        access.release_keys_of(device);
+        access.note_name(&report.name);
+        access.check_volume(context.state, (machine, device), (report, at), context.at)?;
+    }
+    Ok(())
+}
+
+/// Applies the stored report again if its sender has just become authoritative: the report may show a new disk.
+pub(super) fn reconsider_report<S: State>(
+    edit: &mut AccessEdit,
+    context: &ApplyContext<'_, S>,
+) -> Result<(), StateError> {
+    let reporter = |access: &MachineAccess| {
+        let device = access.device(access.reporter?.0?)?;
+        Some((device.id, device.standing))
+    };
+    let (Some((id, was)), Some(now)) = (edit.stored.0.as_ref().and_then(reporter), reporter(&edit.access))
+    else {
+        return Ok(());
+    };
+    if now.0 == id
+        && now.1 != was
+        && edit.access.is_authoritative(Some(id))
+        && let Some(stored) = lookup::compliance(context.state, &edit.access.machine)?
+    {
+        let machine = lookup::machine(context.state, &edit.access.machine)?;
+        edit.device = Some(id);
+        edit.reported(context, machine.as_ref(), (&stored.report, stored.at))?;
+    }
+    Ok(())
+}

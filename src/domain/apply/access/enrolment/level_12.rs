@@ -1,0 +1,216 @@
+//! Enrolment at feature level 12. A name has one device: it refuses a further one, or that one revokes the first.
+
+use data_encoding::HEXLOWER;
+
+use super::computers::former_devices;
+use super::{admit, known_key, level_11, machine_of, namesakes, register, revoke_device};
+use crate::access::devices::TrustLevel;
+use crate::access::enrolment::{
+    ComputerCertificate, DeviceRecord, EnrolmentKeyRecord, EnrolmentScope, PublicKeyHash, UsedCertificates,
+    is_enrolled,
+};
+use crate::access::names::{NamedMachine, resolve};
+use crate::apply::access::{denials, edit};
+use crate::apply::{ApplyContext, ApplyError};
+use crate::audit::AuditEvent;
+use crate::legacy;
+use crate::reports::lookup;
+use crate::state::{Row as _, State, StateError};
+use crate::values::ids::{DeviceId, EnrolmentKeyId, MachineId};
+use crate::values::refusal::Refusal;
+
+pub(super) fn enrol<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: EnrolmentKeyId,
+    machine: &MachineId,
+    public_key: &PublicKeyHash,
+) -> Result<(), ApplyError> {
+    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        return level_11::enrol(context, id, machine, public_key);
+    }
+    if is_enrolled(context.state, machine, public_key)? {
+        return Ok(());
+    }
+    let (key, namesakes) = (known_key(context, id)?, namesakes(context, machine)?);
+    let advice = format!(
+        "if this is that computer, reinstalled, it needs an enrolment key that was made with --machine {machine}; if \
+         it is another computer, give it a name of its own (`machine = \"NAME\"` in the agent's settings), because \
+         such a key would revoke the first one"
+    );
+    let event = check_enrolment(context, &key, (machine, public_key), &namesakes, &advice)?;
+    let is_named = matches!(key.scope, EnrolmentScope::Machine(_));
+    for replaced in namesakes {
+        if is_named && replaced.public_key != *public_key {
+            replace_computer(context, &replaced)?;
+        }
+        revoke_device(context, replaced)?;
+    }
+    register(context, key, machine, public_key)?;
+    // The same key pair may have called under this name before.
+    if is_named
+        && let Some(known) = lookup::machine(context.state, &resolve(context.state, machine, "")?.id())?
+    {
+        edit(context, &known, |access| {
+            access.promote_device(DeviceId::of(public_key), TrustLevel::Accepted)
+        })?;
+    }
+    context.audit(event);
+    Ok(())
+}
+
+/// Returns the audit event of an enrolment that `key` allows. If the name is taken, the refusal ends with `advice`.
+pub(super) fn check_enrolment<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &EnrolmentKeyRecord,
+    device: (&MachineId, &PublicKeyHash),
+    namesakes: &[DeviceRecord],
+    advice: &str,
+) -> Result<AuditEvent, ApplyError> {
+    let denied = denial(context, key, device, namesakes, advice)?;
+    admit(context, key, device, denied)
+}
+
+/// Why `key` may not enrol `machine` with `public_key`. If the name is taken, the text ends with `advice`.
+fn denial<S: State>(
+    context: &ApplyContext<'_, S>,
+    key: &EnrolmentKeyRecord,
+    (machine, public_key): (&MachineId, &PublicKeyHash),
+    namesakes: &[DeviceRecord],
+    advice: &str,
+) -> Result<Option<String>, StateError> {
+    if let Some(end) = key.end(context.at) {
+        return Ok(Some(format!("the enrolment key is {end}")));
+    }
+    let mut is_taken = false;
+    for other in namesakes {
+        if other.is_revoked && other.public_key == *public_key {
+            return Ok(Some(
+                "this key pair was revoked: delete it and its certificate, and enrol again".to_owned(),
+            ));
+        }
+        // A revoked enrolment key frees the names of its devices, so that one new key brings a fleet back.
+        is_taken |= other.is_revoked || other.has_access(context.state)?;
+    }
+    Ok(match &key.scope {
+        EnrolmentScope::Machine(only) => (DeviceRecord::row_key(only) != DeviceRecord::row_key(machine))
+            .then(|| format!("the enrolment key is for {only}, not for {machine}")),
+        _ if is_taken => Some(format!("a device has enrolled as {machine} before: {advice}")),
+        EnrolmentScope::KnownMachines => None,
+        EnrolmentScope::NewMachines => {
+            (!matches!(resolve(context.state, machine, "")?, NamedMachine::New(_)))
+                .then(|| format!("the cluster knows a machine {machine} already: {advice}"))
+        }
+    })
+}
+
+/// Treats the successor of the device `old` as a new installation: closes the keys of `old`, and ends all assignments.
+/// Nothing changes if `old` was not authoritative or proved no key, because it may have been a stranger's.
+fn replace_computer<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    old: &DeviceRecord,
+) -> Result<(), StateError> {
+    let Some(machine) = machine_of(context, old)? else { return Ok(()) };
+    let (id, at) = (old.id(), context.at);
+    edit(context, &machine, |access| {
+        if let Some(device) =
+            access.device(id).filter(|device| access.is_authoritative(Some(id)) && !device.proved.is_empty())
+        {
+            let keys = device.proved.clone();
+            access.replace_computer(keys, at);
+        }
+    })
+}
+
+pub(super) fn revoke<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+) -> Result<(), ApplyError> {
+    if legacy::NO_ASSIGNMENTS.holds(context.state)? {
+        return level_11::revoke(context, machine);
+    }
+    let device = device_to_revoke(context, machine, &namesakes(context, machine)?)?;
+    Ok(revoke_device(context, device)?)
+}
+
+/// The device that is enrolled as `machine`. If it was replaced under another form of the name, the command is refused.
+/// Otherwise it would seem to succeed, while the successor keeps its access.
+pub(super) fn device_to_revoke<S: State>(
+    context: &ApplyContext<'_, S>,
+    machine: &MachineId,
+    namesakes: &[DeviceRecord],
+) -> Result<DeviceRecord, ApplyError> {
+    let named: Option<DeviceRecord> = context.state.row(&DeviceRecord::row_key(machine))?;
+    let advice = match (named, namesakes.iter().find(|other| !other.is_revoked)) {
+        (Some(named), other) if !named.is_revoked || other.is_none() => return Ok(named),
+        (_, other) => other.map(|other| format!("; one is as {}", other.machine)).unwrap_or_default(),
+    };
+    Err(Refusal::NotFound(format!("no device is enrolled as {machine}{advice}")).into())
+}
+
+pub(super) fn enrol_computer<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    certificate: &ComputerCertificate,
+    public_key: &PublicKeyHash,
+) -> Result<(), ApplyError> {
+    let machine = &certificate.machine;
+    let (former, doubtful) = former_devices(context, machine)?;
+    let used = UsedCertificates::read(context.state, machine)?.with(certificate);
+    let advice = format!("it needs an enrolment key that was made with --machine {machine}");
+    let denied = match doubtful {
+        _ if is_revoked(context, certificate, &former)? => {
+            Some(format!("an officer has revoked the device of {machine}: {advice}"))
+        }
+        _ if used.is_none() => Some(format!(
+            "this certificate or a newer one has enrolled {machine} before: get a new certificate, or {advice}"
+        )),
+        // The disk that this device replaced may have a certificate that never enrolled.
+        _ if former.iter().any(|device| super::computers::is_older(certificate, device)) => Some(format!(
+            "the device of {machine} has enrolled since this certificate was issued: get a new certificate, or {advice}"
+        )),
+        Some(other) => Some(format!(
+            "a device has enrolled as {other}, and may be of another domain: if this is that computer, {advice}"
+        )),
+        None => None,
+    };
+    let event = AuditEvent::ComputerEnrolled {
+        machine: machine.clone(),
+        public_key: HEXLOWER.encode(public_key),
+        certificate: certificate.name.clone(),
+        denied: denied.clone(),
+    };
+    let Some(used) = used.filter(|_| denied.is_none()) else {
+        denials::record(context, event)?;
+        return Err(Refusal::Denied(denied.unwrap_or_default()).into());
+    };
+    for device in former {
+        if !device.is_revoked && device.public_key != *public_key {
+            replace_computer(context, &device)?;
+        }
+        let row = device.key();
+        revoke_device(context, device)?;
+        // The row is deleted, because a revoked row would look as if an officer had revoked the device.
+        context.state.delete::<DeviceRecord>(&row);
+    }
+    context.state.put(&used);
+    context.state.put(&DeviceRecord {
+        machine: machine.clone(),
+        public_key: *public_key,
+        enrolment_key: EnrolmentKeyId::NONE,
+        enrolled_at: context.at,
+        is_revoked: false,
+    });
+    context.audit(event);
+    Ok(())
+}
+
+/// Whether an officer has ended the last device of the machine, or rejected the check-ins of this certificate. A newer
+/// certificate does not help: a stolen computer can get one by itself.
+fn is_revoked<S: State>(
+    context: &ApplyContext<'_, S>,
+    certificate: &ComputerCertificate,
+    former: &[DeviceRecord],
+) -> Result<bool, StateError> {
+    let access = lookup::access(context.state, &resolve(context.state, &certificate.machine, "")?.id())?;
+    Ok((!former.is_empty() && former.iter().all(|device| device.is_revoked))
+        || access.is_some_and(|access| access.is_rejected(Some(certificate.holder))))
+}

@@ -1,0 +1,77 @@
+//! The verdict on a machine with several devices: the worst of their reports counts.
+
+use super::findings::{Finding, findings_with_errors};
+use super::latest::AgentRecord;
+use super::verdict::{Evidence, KeyFacts, Reason, Verdict, verdict};
+use crate::access::MachineAccess;
+use crate::machines::reported::StateAt;
+use crate::machines::reported::facts::DeviceError;
+use crate::machines::reported::words::{FindingKind, ReasonKind, Status};
+use crate::values::ids::DeviceId;
+
+/// The verdict and the findings that reports give. `evidence` has the stored report, whose agent has reported `errors` too.
+pub(crate) fn judge(
+    evidence: &Evidence<'_>,
+    errors: &[DeviceError],
+    access: &MachineAccess,
+    agent: Option<&AgentRecord>,
+) -> (Verdict, Vec<Finding>) {
+    let reporter = access.reporter.and_then(|(device, _)| device);
+    let (mut worst, mut findings) = judge_one(evidence, errors, access, reporter);
+    // Only its own word says that it is this machine.
+    if !access.is_authoritative(reporter) && matches!(worst.status, Status::Compliant | Status::NotEnforced) {
+        (worst.status, worst.until) = (Status::Unknown, None);
+        worst.reasons.insert(0, Reason { volume: None, kind: ReasonKind::StateUnknown, code: None });
+    }
+    for other in agent.iter().flat_map(|agent| &agent.other_reports) {
+        let state_at = StateAt {
+            state: Some(other.report.state()),
+            reported_at: Some(other.at),
+            ..evidence.state_at.clone()
+        };
+        let theirs =
+            Evidence { state_at: &state_at, has_own_agent: other.report.is_from_own_agent(), ..*evidence };
+        if theirs.is_stale() {
+            continue;
+        }
+        let (verdict, more) = judge_one(&theirs, &[], access, Some(other.device));
+        findings.extend(more);
+        if severity(verdict.status) > severity(worst.status) {
+            worst = verdict;
+        }
+    }
+    findings.sort();
+    findings.dedup();
+    (worst, findings)
+}
+
+fn judge_one(
+    evidence: &Evidence<'_>,
+    errors: &[DeviceError],
+    access: &MachineAccess,
+    device: Option<DeviceId>,
+) -> (Verdict, Vec<Finding>) {
+    // The key of another device's `C:` is not missing on this one.
+    let is_of_other = |key: &KeyFacts| {
+        let mut senders = access.devices.iter().filter(|own| own.proved.contains(&key.id)).peekable();
+        device.is_some() && senders.peek().is_some() && senders.all(|own| Some(own.id) != device)
+    };
+    let own = |key: &KeyFacts| KeyFacts { in_use: key.in_use && !is_of_other(key), ..key.clone() };
+    let keys = Vec::from_iter(evidence.keys.iter().map(own));
+    let evidence = Evidence { keys: &keys, ..*evidence };
+    let mut findings = findings_with_errors(&evidence, errors);
+    if !access.is_authoritative(device) && !access.is_rejected(device) {
+        findings.push(Finding { kind: FindingKind::KeyNotProved, volume: None, key_id: None, since: None });
+    }
+    (verdict(&evidence), findings)
+}
+
+/// An exemption holds for all devices alike.
+fn severity(status: Status) -> u8 {
+    match status {
+        Status::Compliant | Status::Exempt | Status::TemporarilyExempt => 0,
+        Status::NotEnforced => 1,
+        Status::Unknown => 2,
+        Status::NonCompliant => 3,
+    }
+}

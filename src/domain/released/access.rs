@@ -1,0 +1,54 @@
+//! The released questions to the access of a machine. [`Rights`] answers them.
+
+use crate::access::MachineAccess;
+use crate::access::assignments::Assignment;
+use crate::access::people::UserNames;
+use crate::access::rights::Rights;
+use crate::access::usage::Usage;
+use crate::keys::rotation::MachineKeyState;
+use crate::state::growth::AddedRow as _;
+use crate::state::{Rows, StateError};
+
+impl MachineAccess {
+    /// The assignments that give `key` to the person with these `names`.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn grants<'a, R: Rows>(
+        &'a self,
+        rows: &R,
+        names: &UserNames,
+        key: &'a MachineKeyState,
+    ) -> Result<Vec<&'a Assignment>, StateError> {
+        let rights = self.rights(rows)?;
+        Ok(self.among(&rights.grants(rows, names, key)?))
+    }
+
+    /// The assignments that give `known` to their users.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn holders_of_any<'a, R: Rows>(
+        &'a self,
+        rows: &R,
+        known: &'a MachineKeyState,
+    ) -> Result<Vec<&'a Assignment>, StateError> {
+        let rights = self.rights(rows)?;
+        Ok(self.among(&rights.holders(rows, known)?))
+    }
+
+    /// The assignments that give `key` to their users, as far as this row alone can tell. The key must not be archived. From
+    /// feature level 13 on, only [`MachineAccess::holders_of_any`] has the answer of a reveal.
+    pub fn holders<'a>(&'a self, key: &'a MachineKeyState) -> impl Iterator<Item = &'a Assignment> {
+        let rights = Rights::by_name(self.clone());
+        self.current().filter(move |own| rights.obstacle_in_row(own, key).is_none())
+    }
+
+    fn rights<R: Rows>(&self, rows: &R) -> Result<Rights, StateError> {
+        Rights::of(rows, self.clone(), Usage::read(rows, &self.machine.row_key())?)
+    }
+
+    fn among(&self, selected: &[&Assignment]) -> Vec<&Assignment> {
+        self.current().filter(|own| selected.contains(own)).collect()
+    }
+}
