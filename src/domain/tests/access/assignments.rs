@@ -1,7 +1,7 @@
 //! How assignments begin and end.
 
 use super::*;
-use crate::access::assignments::ASSIGNMENTS_MAX;
+use crate::access::sign_ins::PEOPLE_MAX;
 use crate::command::Contact;
 
 /// `PC-1` with key 1, which Ada uses.
@@ -29,12 +29,15 @@ fn a_former_owner_lapses_after_30_days_and_gets_no_later_key() {
 }
 
 #[test]
-fn a_laptop_in_a_drawer_keeps_its_owner_and_a_shared_one_all_its_users() {
+fn a_laptop_in_a_drawer_keeps_its_owner_and_a_shared_one_its_main_users() {
     let (mut fleet, laptop) = adas_laptop();
     fleet.report(&laptop, &[], &[1]);
     fleet.wait(400);
     assert_eq!(fleet.gets(ADA), [1]);
-    fleet.report(&laptop, &[ADA, BEN], &[1]);
+    for _ in 0..10 {
+        fleet.wait(1);
+        fleet.report(&laptop, &[ADA, BEN], &[1]);
+    }
     fleet.wait(400);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![1]));
 }
@@ -239,11 +242,11 @@ fn only_an_officer_changes_assignments_and_a_retry_leaves_one_record() {
 #[test]
 fn a_device_with_many_users_pushes_nobody_else_out() {
     let (mut fleet, _) = adas_laptop();
-    for number in 0..2 * ASSIGNMENTS_MAX {
+    for number in 0..PEOPLE_MAX + 10 {
         fleet.escrow(&self_named("PC-1", 1), 2, Some(&format!(r"CORP\u{number}")));
     }
     assert_eq!(fleet.gets(ADA), [1]);
-    assert!(fleet.access("PC-1").assignments.len() <= ASSIGNMENTS_MAX);
+    assert_eq!(fleet.access("PC-1").assignments.len(), 1 + PEOPLE_MAX);
 }
 
 #[test]

@@ -8,10 +8,19 @@ const PC: &str = "pc-1.corp.example";
 impl Fleet {
     /// Enrols key pair number `pair` with certificate number `number`. A larger number was issued later.
     fn enrol_computer(&mut self, machine: &str, number: u8, pair: u8) -> Result<Caller, String> {
+        self.enrol_with_certificate(machine, (number, Timestamp(2_000 * DAY_MS + u64::from(number))), pair)
+    }
+
+    pub(super) fn enrol_with_certificate(
+        &mut self,
+        machine: &str,
+        (number, issued_at): (u8, Timestamp),
+        pair: u8,
+    ) -> Result<Caller, String> {
         let certificate = ComputerCertificate {
             machine: id(machine),
             holder: DeviceId::of(&[number + 100; 32]),
-            issued_at: Timestamp(2_000 * DAY_MS + u64::from(number)),
+            issued_at,
             name: format!("{number} of CN=Corp CA"),
         };
         let enrol = EnrolmentAction::EnrolComputer { certificate, public_key: [pair; 32] };
@@ -19,6 +28,14 @@ impl Fleet {
             Reply::Refused(refusal) => Err(refusal.to_string()),
             _ => Ok(self_named(machine, pair)),
         }
+    }
+
+    /// Whether a device with key pair `pair` is believed at its first call, although another has stored the keys.
+    fn is_vouched_for(&mut self, pair: u8) -> bool {
+        let device = self_named(PC, pair);
+        self.report(&device, &[], &[]);
+        let machine = sealed_for(&self.replica.state, &id(PC), "").unwrap();
+        self.access(machine.as_str()).is_authoritative(device.1.device())
     }
 
     fn is_enrolled(&self, machine: &str, pair: u8) -> bool {
@@ -45,52 +62,58 @@ fn a_reinstalled_computer_replaces_its_former_device_and_gets_none_of_its_keys()
     let second = fleet.enrol_computer(PC, 3, 2).unwrap();
     fleet.escrow(&second, 2, Some(BEN));
     fleet.report(&second, &[BEN], &[2]);
-    assert_eq!((fleet.is_enrolled(PC, 1), fleet.is_enrolled(PC, 2)), (false, true));
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.unproved(PC)), (vec![], vec![2], vec![]));
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.unproved(PC)), (vec![1], vec![2], vec![]));
+    assert_eq!((fleet.state_of(1), fleet.is_enrolled(PC, 1)), (KeyState::Retired, true));
     for used_or_older in [1, 2, 3] {
-        let refusal = fleet.enrol_computer(PC, used_or_older, 9).unwrap_err();
-        assert!(refusal.contains("get a new certificate"), "{refusal}");
+        fleet.enrol_computer(PC, used_or_older, 10 + used_or_older).unwrap();
+        assert!(!fleet.is_vouched_for(10 + used_or_older));
     }
 }
 
 #[test]
-fn a_certificate_replaces_a_device_without_a_domain_only_if_its_machine_has_that_of_the_certificate() {
-    let mut fleet = Fleet::new();
-    fleet.enrol(EnrolmentScope::NewMachines, "PC-1", 1).unwrap();
-    assert!(fleet.enrol_computer(PC, 1, 2).unwrap_err().contains("another domain"));
-    fleet.import(PC, &[(1, Some(ADA), None)]);
-    let other = fleet.enrol_computer("pc-1.lab.example", 1, 3).unwrap();
-    fleet.escrow(&other, 2, Some(THIEF));
-    assert!(fleet.is_enrolled("PC-1", 1));
-    assert_eq!((fleet.gets(THIEF), fleet.gets(ADA)), (vec![2], vec![1]));
-    for (number, pair) in [(1, 2), (2, 4)] {
-        fleet.enrol_computer(PC, number, pair).unwrap();
+fn a_certificate_vouches_beside_a_device_without_a_domain_only_if_its_machine_has_that_of_the_certificate() {
+    for has_domain in [false, true] {
+        let mut fleet = Fleet::new();
+        if has_domain {
+            fleet.import(PC, &[(1, Some(ADA), None)]);
+        }
+        let first = fleet.enrol(EnrolmentScope::KnownMachines, "PC-1", 1).unwrap();
+        fleet.escrow(&first, 1, Some(ADA));
+        fleet.enrol_computer(PC, 1, 2).unwrap();
+        assert_eq!((fleet.is_vouched_for(2), fleet.is_enrolled("PC-1", 1)), (has_domain, true));
+        let other = fleet.enrol_computer("pc-1.lab.example", 1, 3).unwrap();
+        fleet.escrow(&other, 2, Some(THIEF));
+        assert_eq!((fleet.gets(THIEF), fleet.gets(ADA)), (vec![2], vec![1]));
     }
-    assert!(!fleet.is_enrolled("PC-1", 1) && fleet.is_enrolled("pc-1.lab.example", 3));
 }
 
 #[test]
-fn no_certificate_undoes_a_revocation_and_a_release_does_not_bring_back_a_used_one() {
+fn after_a_revocation_only_a_new_certificate_enrols_and_it_vouches_for_nobody() {
     let mut fleet = Fleet::new();
     let device = fleet.enrol_computer(PC, 1, 1).unwrap();
     fleet.escrow(&device, 1, None);
     let revoke = EnrolmentAction::RevokeDevice { machine: id(PC) };
     fleet.run(&caller(Role::Officer, "olga"), Action::Enrolment(revoke));
-    for (number, pair) in [(1, 1), (1, 2), (2, 2)] {
-        assert!(fleet.enrol_computer(PC, number, pair).unwrap_err().contains("an officer has revoked"));
+    for (number, pair) in [(1, 1), (1, 2), (2, 1)] {
+        assert!(fleet.enrol_computer(PC, number, pair).unwrap_err().contains("revoked"));
+    }
+    for number in [2, 3] {
+        fleet.enrol_computer(PC, number, number).unwrap();
+        assert!(!fleet.is_vouched_for(number), "a stolen computer gets certificates by itself");
     }
     fleet.change(PC, MachineChange::Release);
-    fleet.enrol_computer(PC, 1, 2).unwrap_err();
-    fleet.enrol_computer(PC, 2, 2).unwrap();
+    fleet.enrol_computer(PC, 4, 4).unwrap();
+    assert!(fleet.is_vouched_for(4));
 }
 
 #[test]
 fn a_certificate_of_a_replaced_disk_does_not_take_the_machine_back() {
     let mut fleet = Fleet::new();
     fleet.wait(1);
-    fleet.enrol(EnrolmentScope::Machine(id(PC)), PC, 1).unwrap();
-    assert!(fleet.enrol_computer(PC, 1, 2).unwrap_err().contains("since this certificate was issued"));
-    assert!(fleet.is_enrolled(PC, 1));
+    let named = fleet.enrol(EnrolmentScope::Machine(id(PC)), PC, 1).unwrap();
+    fleet.escrow(&named, 1, None);
+    fleet.enrol_computer(PC, 1, 2).unwrap();
+    assert!(fleet.is_enrolled(PC, 1) && !fleet.is_vouched_for(2));
 }
 
 #[test]

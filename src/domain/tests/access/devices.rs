@@ -55,8 +55,10 @@ fn the_real_device_proves_its_disk_and_then_speaks_for_the_machine() {
     fleet.rotate(&laptop, 3);
     assert_eq!([1, 2].map(|number| fleet.state_of(number)), [KeyState::Retired, KeyState::Active]);
     assert!(fleet.gets(ADA).contains(&3));
-    fleet.wait(31);
-    fleet.report(&laptop, &[BEN], &[3]);
+    for _ in 0..2 {
+        fleet.wait(1);
+        fleet.report(&laptop, &[BEN], &[3]);
+    }
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![1, 3]));
 }
 
@@ -105,11 +107,12 @@ fn the_key_of_a_replacement_never_goes_to_the_former_owner_and_an_officer_settle
     fleet.report(&laptop, &[BEN], &[2]);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2]));
     fleet.change("PC-1", MachineChange::AcceptDevice(device(1)));
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.unproved("PC-1")), (vec![], vec![2], vec![]));
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.unproved("PC-1")), (vec![1], vec![2], vec![]));
+    assert_eq!(fleet.state_of(1), KeyState::Retired);
 }
 
 #[test]
-fn a_device_that_an_officer_named_is_trusted_and_ends_the_one_before() {
+fn a_device_that_an_officer_named_is_trusted_and_shares_no_key_with_the_one_before() {
     let mut fleet = imported();
     let first = fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", 1).unwrap();
     fleet.escrow(&first, 1, Some(BEN));
@@ -118,8 +121,8 @@ fn a_device_that_an_officer_named_is_trusted_and_ends_the_one_before() {
     let second = fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", 2).unwrap();
     fleet.escrow(&second, 2, Some(r"CORP\cy"));
     fleet.confirm(&second, 2);
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![]));
-    assert!(!fleet.gets(r"CORP\cy").contains(&1), "that is the key of the old disk");
+    fleet.report(&second, &[], &[2]);
+    assert_eq!([ADA, BEN, r"CORP\cy"].map(|name| fleet.gets(name)), [vec![1, 3], vec![1, 3], vec![2]]);
 }
 
 #[test]
@@ -127,16 +130,21 @@ fn replacing_a_stranger_leaves_the_imported_owner() {
     let mut fleet = imported();
     let thief = fleet.enrol(EnrolmentScope::KnownMachines, "PC-1", 1).unwrap();
     fleet.escrow(&thief, 2, Some(THIEF));
-    fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", 2).unwrap();
-    assert_eq!(fleet.assignments("PC-1"), ["ada import", "thief device device-gone"]);
+    let real = fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", 2).unwrap();
+    fleet.report(&real, &[], &[1]);
+    fleet.wait(31);
+    assert_eq!(
+        (fleet.assignments("PC-1"), fleet.gets(ADA)),
+        (vec!["ada import".into(), "thief device new-volume".into()], vec![1])
+    );
 }
 
 #[test]
-fn a_second_laptop_of_a_name_hears_of_both_cases_and_an_officer_can_release_the_name() {
+fn a_key_for_new_machines_refuses_a_taken_name_and_an_officer_can_release_the_name() {
     let mut fleet = Fleet::new();
     fleet.enrol(EnrolmentScope::NewMachines, "debian", 1).unwrap();
     let refusal = fleet.enrol(EnrolmentScope::NewMachines, "debian", 2).unwrap_err();
-    assert!(refusal.contains("reinstalled") && refusal.contains("a name of its own"), "{refusal}");
+    assert!(refusal.contains("--known-machines"), "{refusal}");
     fleet.change("Debian", MachineChange::Release);
     fleet.enrol(EnrolmentScope::NewMachines, "debian", 2).unwrap();
     let nothing = fleet.try_as_officer(AccessAction::Change(id("PC-1"), MachineChange::Release));
@@ -170,14 +178,17 @@ fn a_key_stays_withheld_when_its_device_is_forgotten_and_is_no_proof_then() {
 }
 
 #[test]
-fn the_key_of_a_fleet_goes_to_the_user_that_an_officer_names_or_who_has_its_earlier_key() {
+fn the_key_of_a_fleet_goes_to_the_users_of_imports_and_officers_unless_the_machine_has_an_agent() {
     let Caller(identity, source) = caller(Role::Importer, "fleet");
     let crypt = Caller(identity, source.with_device(DeviceId::of(&[7; 32])));
     let mut fleet = Fleet::new();
     fleet.import("C02X", &[(1, Some(ADA), None)]);
     fleet.run(&crypt, Action::Escrow(fleet.key("C02X", "", 2, None)));
     fleet.change("C02X", MachineChange::AddUser(user(BEN)));
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![1, 2]));
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1, 2], vec![1, 2]));
+    fleet.escrow(&named("C02X"), 3, None);
+    fleet.run(&crypt, Action::Escrow(fleet.key("C02X", "", 4, None)));
+    assert_eq!(fleet.gets(ADA), [1, 2, 3]);
 
     let mut fleet = Fleet::at_level(FeatureLevel::REVOKED_USERS);
     fleet.import("C02X", &[(1, Some(ADA), None)]);
@@ -224,7 +235,7 @@ fn a_device_that_never_had_a_revealed_key_has_not_rotated_it() {
     fleet.escrow(&laptop, 2, None);
     fleet.report(&laptop, &[BEN], &[2]);
     fleet.change("PC-1", MachineChange::AcceptDevice(device(1)));
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2]));
 }
 
 #[test]

@@ -219,7 +219,7 @@ fn a_device_comes_back_and_must_prove_its_disk() {
 }
 
 #[test]
-fn a_device_that_comes_back_displaces_only_an_older_one_and_undoes_no_revocation() {
+fn a_device_that_comes_back_displaces_none_and_undoes_no_revocation() {
     let replace = |fleet: &mut Fleet, pair| {
         drop(fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", pair).unwrap())
     };
@@ -230,14 +230,25 @@ fn a_device_that_comes_back_displaces_only_an_older_one_and_undoes_no_revocation
         fleet.merge(&lost);
         [1, 2, 3].map(|pair| fleet.has_device("PC-1", pair))
     };
-    assert_eq!(devices(&|_| {}), [false, true, false]);
-    assert_eq!(devices(&|fleet| replace(fleet, 3)), [false, false, true]);
+    assert_eq!(devices(&|_| {}), [true, true, false]);
+    assert_eq!(devices(&|fleet| replace(fleet, 3)), [true; 3]);
     assert_eq!(devices(&|fleet| fleet.revoke_device("PC-1")), [false; 3]);
     assert_eq!(devices(&|fleet| fleet.change("PC-1", MachineChange::Release)), [false; 3]);
 
-    // A forged source says that the replaced device has enrolled again.
+    // The rejection of a stranger does not come back as the end of every device.
+    let (mut fleet, _) = with_laptop();
+    let lost = fleet.losing(|fleet| {
+        let stranger = fleet.enrol(EnrolmentScope::KnownMachines, "PC-1", 2).unwrap();
+        fleet.escrow(&stranger, 2, None);
+        fleet.change("PC-1", MachineChange::RejectDevice(stranger.1.device().unwrap()));
+    });
+    fleet.merge(&lost);
+    assert_eq!([1, 2].map(|pair| fleet.has_device("PC-1", pair)), [true, false]);
+
+    // A forged source says that the released device has enrolled again.
     let (mut fleet, _) = with_laptop();
     let mut forged = changes_of(&fleet.replica.state);
+    fleet.change("PC-1", MachineChange::Release);
     replace(&mut fleet, 2);
     for lost in &mut forged {
         (lost.origin, lost.at) = (None, Timestamp(u64::MAX));
@@ -245,7 +256,10 @@ fn a_device_that_comes_back_displaces_only_an_older_one_and_undoes_no_revocation
             device.enrolled_at = lost.at;
         }
     }
-    assert_eq!((fleet.merge(&forged).len(), fleet.has_device("PC-1", 2)), (0, true));
+    assert_eq!(
+        (fleet.merge(&forged).len(), fleet.has_device("PC-1", 1), fleet.has_device("PC-1", 2)),
+        (0, false, true)
+    );
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod requirements;
 mod salvage;
 mod scopes;
 mod search;
+mod stories;
 
 use std::sync::Arc;
 

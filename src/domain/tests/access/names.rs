@@ -94,10 +94,11 @@ fn the_serial_number_of_a_device_finds_its_machine_and_takes_no_keys_of_another(
     assert_eq!((fleet.finds("C02X"), fleet.meaning("C02X")), (vec!["PC-1".to_owned()], "C02X".to_owned()));
     fleet.label(&self_named("PC-1", 1), "PC-1", "Mine", "C02Y");
     assert_eq!((fleet.finds("C02Y"), fleet.finds("Mine"), fleet.gets(ADA)), (vec![], vec![], vec![1]));
-    // Another computer with this certificate, although it confirms its key like a rotation.
+    // The report of another computer with this certificate shows its disk. Its serial number alone may be a new mainboard.
     fleet.label(&laptop, "PC-1", "", "C02Z");
+    assert_eq!(fleet.gets(ADA), [1]);
     fleet.escrow(&laptop, 2, Some(BEN));
-    fleet.confirm(&laptop, 2);
+    fleet.report(&laptop, &[BEN], &[2]);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN), fleet.finds("C02X")), (vec![], vec![2], vec![]));
 }
 

@@ -175,7 +175,11 @@ impl Company {
                 let disk = self.laptops[place].disk();
                 disk.stays.last_mut().unwrap().2 = Some(now);
                 disk.stays.push((human, key, None));
-                self.round(place);
+                // Until the new owner has most of the last ten days, the laptop may only be lent.
+                for _ in 0..6 {
+                    self.round(place);
+                    self.fleet.wait(1);
+                }
             }
             Step::Reinstall(person) => {
                 self.round(place);

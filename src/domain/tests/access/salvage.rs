@@ -35,8 +35,10 @@ impl Fleet {
 /// The backup has Ada and key 1. Afterwards `laptop` went to Ben with a new disk, whose key 2 has come back.
 fn restored(laptop: &Caller, with_users: bool) -> Fleet {
     let mut fleet = Fleet::new();
-    fleet.escrow(laptop, 1, Some(ADA));
-    fleet.report(laptop, &[ADA], &[1]);
+    // A key pair does not outlast its disk.
+    let before = &laptop.1.device().map_or_else(|| laptop.clone(), |_| self_named("PC-1", 0));
+    fleet.escrow(before, 1, Some(ADA));
+    fleet.report(before, &[ADA], &[1]);
     let backup = fleet.replica.state.clone();
     fleet.wait(1);
     fleet.escrow(laptop, 2, Some(BEN));
@@ -71,7 +73,7 @@ fn a_self_named_device_must_send_a_returned_key_again() {
     fleet.report(&laptop, &[BEN], &[2]);
     assert_eq!(fleet.gets(BEN), NOTHING);
     fleet.escrow(&laptop, 2, None);
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2]));
 }
 
 #[test]
@@ -80,7 +82,7 @@ fn accepting_a_self_named_device_gives_the_returned_key_that_it_lists() {
     let mut fleet = restored(&laptop, false);
     fleet.report(&laptop, &[BEN], &[2]);
     fleet.change("PC-1", MachineChange::AcceptDevice(laptop.1.device().unwrap()));
-    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2]));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::command::Action;
 use crate::compliance::ExemptionRuling;
 use crate::latest::{self, Bundle};
 use crate::machines::MachineRecord;
-use crate::reports::census::Census;
+use crate::reports::census::{Census, UNPROTECTED};
 use crate::reports::kept::{CensusKeeper, ChangedRows, KeptCensus};
 use crate::reports::{Cell, MachineFilter, MachineQuery, ReportBuilder, ReportKind, lookup};
 use crate::state::LogPosition;
@@ -62,14 +62,18 @@ impl Follower {
             assert!(past.is_none_or(|past| census.has_past(past)));
             let mut fresh = Census::new(&MachineQuery::of_all(past, census.at), policy.clone());
             bundles.iter().for_each(|bundle| drop(fresh.add(bundle)));
-            let Census { mut course, unprotected, .. } = fresh;
-            // The released census knows no row of an agent.
-            let mut findings = std::collections::BTreeMap::new();
-            let query = MachineQuery::of_all(past, census.at);
-            let lines =
-                bundles.iter().filter_map(|bundle| latest::MachineLine::judge(bundle, &query, &policy));
-            lines.flat_map(|line| line.kinds).for_each(|kind| *findings.entry(kind).or_default() += 1);
-            let figures = latest::Figures { statuses: course.pop().unwrap().1, findings, unprotected };
+            let mut course = fresh.course;
+            course.pop();
+            // The released census knows no row of an agent, and so neither its findings nor the reports of other devices.
+            let (query, mut figures) = (MachineQuery::of_all(past, census.at), latest::Figures::default());
+            for line in
+                bundles.iter().filter_map(|bundle| latest::MachineLine::judge(bundle, &query, &policy))
+            {
+                *figures.statuses.entry(line.verdict.status).or_default() += 1;
+                line.kinds.iter().for_each(|kind| *figures.findings.entry(*kind).or_default() += 1);
+                let unprotected = UNPROTECTED.into_iter().filter(|kind| line.fails_for(*kind));
+                unprotected.for_each(|kind| *figures.unprotected.entry(kind).or_default() += 1);
+            }
             let course: Vec<_> = course.into_iter().map(|(week, counts)| (week.at, counts)).collect();
             let any = MachineFilter::default();
             let kept = census.select(past, &Scope::ALL, &any);

@@ -70,6 +70,7 @@ pub struct Agent {
     certificate: Option<(MachineId, [u8; 32])>,
     /// The cluster has refused it since then.
     pub shut_out_since: Option<Day>,
+    pub enrolled_on: Option<Day>,
     has_reported: bool,
     is_stirred: bool,
     /// The days of the rounds that were refused.
@@ -135,6 +136,7 @@ impl Agent {
         if node.send(&Caller(by, Credential::Unstated), Action::Enrolment(action)) == Reply::EnrolmentChanged
         {
             (self.certificate, self.shut_out_since) = (Some((id(&name), public_key)), None);
+            self.enrolled_on = Some(node.today());
             self.stir();
         }
     }

@@ -1,7 +1,9 @@
 //! Sorts wrong answers by what really happened. The totals do not depend on this: it only says which of them a better
 //! cluster could avoid. The numbers of days are those that the manual promises.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use super::play::Company;
 use super::world::{Computer, Day, Drive, Event, STRANGER, System, TECHNICIAN, Who, World};
@@ -105,6 +107,16 @@ pub struct Case<'a> {
     added: Option<Day>,
     removed: Option<Day>,
     is_namesake_released: bool,
+    names_technician: bool,
+    /// Another of the drive's people gets its key.
+    is_another_served: bool,
+    /// The computer has enrolled under a new name that meant no machine.
+    is_under_new_record: bool,
+    /// The day on which an export first named the person.
+    first_named: Option<Day>,
+    lost_days: Option<(Day, Day)>,
+    /// The day on which the key of the drive was first stored.
+    key_made: Option<Day>,
 }
 
 impl<'a> Case<'a> {
@@ -122,9 +134,18 @@ impl<'a> Case<'a> {
             is_stored: company.secrets.of(drive).into_iter().any(|key| company.node.key(key).is_some()),
             is_shut_out: agent.shut_out_since.is_some() || is_untold,
             is_turned_away: company.turned_away.contains(&who),
-            is_named: named.is_some_and(|named| named.iter().any(has_name)),
+            is_named: named.is_some_and(|named| named.keys().any(has_name)),
             added: company.officer.added.get(&(pc, who)).copied(),
             removed: company.officer.removed.get(&(pc, who)).copied(),
+            names_technician: company.names_technician,
+            first_named: named.and_then(|named| named.get(&who).copied()),
+            is_another_served: world.drives[drive]
+                .people
+                .iter()
+                .any(|other| company.key_for(world, drive, *other).is_some()),
+            is_under_new_record: pc == 0 && company.has_second_record,
+            lost_days: company.lost_days,
+            key_made: company.secrets.of(drive).last().and_then(|key| company.node.day_of_key(*key)),
             is_namesake_released: namesake.is_some_and(|leaver| company.officer.released.contains(&leaver)),
         }
     }
@@ -145,15 +166,34 @@ impl<'a> Case<'a> {
 
     /// How many of the last days of use are the person's, and how many those of the busiest other.
     fn shares(&self) -> (usize, usize) {
-        let recent = &self.drive.uses[self.drive.uses.len().saturating_sub(RECENT_USES)..];
-        let share = |who: Who| recent.iter().filter(|(_, user)| *user == who).count();
-        let others = recent.iter().filter(|(_, user)| *user != self.who).map(|(_, user)| share(*user));
+        let uses = self.uses();
+        let days = BTreeSet::from_iter(uses.iter().map(|(day, _)| *day));
+        let first = days.iter().rev().take(RECENT_USES).next_back().copied().unwrap_or(0);
+        let share = |who: Who| uses.iter().filter(|(day, user)| *user == who && *day >= first).count();
+        let others = uses.iter().filter(|(_, user)| *user != self.who).map(|(_, user)| share(*user));
         (share(self.who), others.max().unwrap_or(0))
+    }
+
+    /// Who has used the drive on which day, as far as the company counts them as users.
+    fn uses(&self) -> BTreeSet<(Day, Who)> {
+        self.drive
+            .uses
+            .iter()
+            .copied()
+            .filter(|(_, who)| *who != TECHNICIAN || !self.names_technician)
+            .collect()
     }
 
     /// Whether the device has seen too little to contradict an inventory.
     fn is_hardly_used(&self) -> bool {
-        self.drive.uses.len() < if self.drive.is_reinstalled { 1 } else { FEW_USES }
+        let days = BTreeSet::from_iter(self.uses().into_iter().map(|(day, _)| day));
+        days.len() < if self.drive.is_reinstalled { 1 } else { FEW_USES }
+    }
+
+    /// Whether the cluster learnt of the person or of the key on one of these days.
+    fn has_lost_something(&self, days: RangeInclusive<Day>) -> bool {
+        let mut learnt = self.mine.iter().chain(&self.added).chain(&self.first_named).chain(&self.key_made);
+        learnt.any(|day| days.contains(day))
     }
 
     /// The person gets a key of a drive that is not theirs.
@@ -162,6 +202,9 @@ impl<'a> Case<'a> {
         let is_technician = self.who == TECHNICIAN;
         if self.who == STRANGER {
             return self.fault("a stranger with the rollout key");
+        }
+        if is_technician && self.names_technician {
+            return self.fault("a technician whom the policy names");
         }
         match self.world.wrongly_named.get(&self.who) {
             Some(false) => return Cause::undecidable("a wrong import that is not undone yet"),
@@ -182,6 +225,14 @@ impl<'a> Case<'a> {
         }
         if self.is_named && self.is_hardly_used() && !self.is_namesake_released {
             return Cause::undecidable("a stale inventory, and hardly a sign-in");
+        }
+        let is_news = |day: &Day| self.uses().first().is_some_and(|(used, _)| used <= day);
+        if self.mine.is_empty()
+            && self.first_named.filter(is_news).is_some_and(|day| self.world.day - day <= VISIT_DAYS)
+        {
+            return Cause::undecidable(
+                "an import names a new user, who has not signed in yet or is gone again",
+            );
         }
         if person.namesake.is_some_and(|leaver| !self.drive.days_of(leaver).is_empty())
             && self.mine.is_empty()
@@ -208,6 +259,9 @@ impl<'a> Case<'a> {
                 Cause::fault("signed in only while the data drive was locked")
             }
             () if is_technician && !self.mine.is_empty() => Cause::fault("a technician after 30 days"),
+            () if self.mine.is_empty() && self.is_named && self.is_under_new_record => {
+                Cause::chosen("renamed and reinstalled before any import had the new name")
+            }
             () if self.mine.is_empty() && self.drive.is_reinstalled && self.is_named => {
                 Cause::fault("a stale import gives a later installation")
             }
@@ -227,6 +281,13 @@ impl<'a> Case<'a> {
         let (own, others) = self.shares();
         if !self.is_stored {
             return why_shut_out(self.computer, "the key is not stored");
+        }
+        // What comes back by salvage gives nobody a right, because its source is not trusted.
+        if let Some((backup, restore)) = self.lost_days
+            && self.mine.last().is_none_or(|last| *last <= restore)
+            && self.has_lost_something(backup..=restore)
+        {
+            return Cause::chosen("lost in a restore, and no sign-in since");
         }
         if self.is_turned_away {
             return Cause::chosen("the name is bound to a leaver who is not released");
@@ -262,6 +323,9 @@ impl<'a> Case<'a> {
                     Cause::undecidable("named for the old installation, or for the new")
                 }
                 () if others > 0 => Cause::undecidable("the inventory names them, and the device others"),
+                () if self.computer.last_of(&[Event::NameUsedAgain]).is_some() => {
+                    Cause::chosen("two computers call under one name, and only an import names them")
+                }
                 () if self.computer.holders.len() > 1 => {
                     Cause::undecidable("has not signed in, and the inventory lags")
                 }
@@ -274,16 +338,21 @@ impl<'a> Case<'a> {
                 () => self.fault("imported, and nobody has signed in"),
             };
         }
+        if self.is_namesake_released && self.computer.system == System::Linux {
+            return Cause::undecidable(
+                "the namesake of a released leaver, or the leaver: nobody tells a SID",
+            );
+        }
         if self.is_shut_out {
             return why_shut_out(self.computer, "the device is refused, so no sign-in is told");
         }
         match () {
             () if self.is_recent() && self.drive.is_locked => Cause::fault("their own locked data drive"),
             () if self.is_recent() => self.fault("has signed in within 30 days"),
-            () if own > others => Cause::fault("the main user is away, and a visitor has signed in"),
-            () if self.drive.people.len() > 1 => {
+            () if self.drive.people.len() > 1 && self.is_another_served => {
                 Cause::chosen("shares a computer, and has not used it for 30 days")
             }
+            () if own > others => Cause::fault("the main user is away, and a visitor has signed in"),
             () => Cause::undecidable("others have most of the last days of use: away, or gone"),
         }
     }

@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::agent::{Secrets, account, guid};
 use super::node::{Caller, Node, id};
-use super::world::{People, World};
+use super::world::{Day, People, Who, World};
 use crate::access::labels::MachineLabel;
 use crate::access::names::resolve;
 use crate::command::filing::{Filing, Renaming, RowNotes};
@@ -25,8 +25,8 @@ pub struct Importer {
     directory: BTreeMap<usize, BTreeMap<u128, (usize, Timestamp)>>,
     /// A key that the former system has shown and replaced long ago.
     pub shown_long_ago: Option<u128>,
-    /// Whom exports have ever named for each computer.
-    pub named: BTreeMap<usize, People>,
+    /// Whom exports have ever named for each computer, and when first.
+    pub named: BTreeMap<usize, BTreeMap<Who, Day>>,
 }
 
 fn importer() -> Caller {
@@ -44,7 +44,13 @@ impl Importer {
         let label = MachineLabel::read(id(&computer.dns_name()), "", "", &computer.serial);
         let machine = node.label(file, &importer(), label);
         send_machine(node, file, machine, users.iter().map(|who| account(&world.people[*who])).collect());
-        self.named.entry(pc).or_default().extend(users);
+        self.note_named(pc, users, world.day);
+    }
+
+    pub fn note_named(&mut self, pc: usize, users: &People, day: Day) {
+        for who in users {
+            self.named.entry(pc).or_default().entry(*who).or_insert(day);
+        }
     }
 
     /// The directory learns the keys of today, and those from before the migration if `has_history`.

@@ -9,7 +9,7 @@ use super::world::{
 pub const DAYS: Day = 100;
 /// No event is drawn from then on, so that each has time to show what it leaves.
 const QUIET_FROM: Day = 65;
-const EXPORT_EVERY: Day = 14;
+pub const EXPORT_EVERY: Day = 14;
 /// The computer that events happen to. Others come only to take its old name.
 const PC: usize = 0;
 

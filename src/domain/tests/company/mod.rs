@@ -28,12 +28,19 @@ mod rows;
 mod tally;
 mod world;
 
+use std::collections::BTreeSet;
+
 use self::causes::{Cause, Kind};
 use self::life::{DAYS, Life};
-use self::play::play;
+use self::node::Caller;
+use self::play::{asker, play, play_until};
 use self::tally::{Measure, Tally, table};
 use self::world::Event;
+use crate::command::Action;
+use crate::keys::KeyRecord;
 use crate::state::features::FeatureLevel;
+use crate::values::ids::Role;
+use crate::values::tally::HOUR_MS;
 
 const OLD: FeatureLevel = FeatureLevel::VERSION_0_2;
 const NEW: FeatureLevel = FeatureLevel::VERSION_0_3;
@@ -102,7 +109,7 @@ fn the_faults_of_level_12_are_found() {
         (64, Action, "the real device waits for acceptance"),
         (74, WrongPerson, "a later user gets the locked data drive"),
         (84, WrongPerson, "the namesake of a leaver with another SID"),
-        (91, LockOut, "has signed in within 30 days"),
+        (49, LockOut, "has signed in within 30 days"),
         (176, WrongPerson, "signed in only while the data drive was locked"),
     ];
     for (seed, measure, text) in known {
@@ -112,12 +119,51 @@ fn the_faults_of_level_12_are_found() {
     }
 }
 
-#[test]
-#[ignore = "prints the figures; 2,000 seeds take minutes"]
-fn the_table_of_both_levels() {
-    let (old, new) = run_both(setting("STRONGROOM_SEEDS").unwrap_or(2_000));
+fn check_both(seeds: u64) {
+    let (old, new) = run_both(seeds);
     println!("{}\n{:?}", table(&[(OLD.0, &old), (NEW.0, &new)]), old.events);
     assert_eq!(old.events, new.events);
+    for measure in Measure::ALL {
+        assert_eq!(new.sum(measure, |cause| cause.kind == Kind::Fault), 0, "{measure:?}");
+        assert!(new.sum(measure, |_| true) < old.sum(measure, |_| true), "{measure:?}");
+    }
+}
+
+#[test]
+fn level_13_has_no_fault_and_lower_figures() {
+    check_both(100);
+}
+
+#[test]
+#[ignore = "2,000 seeds take minutes"]
+fn the_table_of_both_levels() {
+    check_both(setting("STRONGROOM_SEEDS").unwrap_or(2_000));
+}
+
+#[test]
+fn the_upgrade_gives_nobody_a_key_that_level_12_refused_and_takes_none_from_its_user() {
+    for seed in 0..setting("STRONGROOM_SEEDS").unwrap_or(100) {
+        let (mut company, world) = play_until(20 + seed % 60, seed, OLD, false);
+        let given = |company: &play::Company| {
+            let keys = company.node.state.all::<KeyRecord>().into_iter().map(|key| key.id.0.as_u128());
+            let pairs = keys.flat_map(|key| (0..world.people.len()).map(move |who| (who, key)));
+            let pairs = pairs.filter(|(who, key)| company.node.gives(&asker(&world, *who), *key));
+            let drives = world.computers.iter().flat_map(|computer| &computer.drives);
+            let users = drives.flat_map(|drive| world.drives[*drive].people.iter().map(|who| (*who, *drive)));
+            let served = users.filter(|(who, drive)| company.key_for(&world, *drive, *who).is_some());
+            (BTreeSet::from_iter(pairs), BTreeSet::from_iter(served))
+        };
+        // A lapse is due at the time of day of the last sign-in, and a command takes a second.
+        company.node.now.0 += HOUR_MS;
+        let before = given(&company);
+        company.node.send(&Caller::staff(Role::Node, "1"), Action::RaiseFeatureLevel(NEW));
+        company.node.level = NEW;
+        let after = given(&company);
+        assert!(
+            after.0.is_subset(&before.0) && after.1 == before.1,
+            "seed {seed}: {before:?} became {after:?}"
+        );
+    }
 }
 
 #[test]

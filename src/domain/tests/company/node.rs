@@ -77,9 +77,13 @@ impl Node {
         self.now = Timestamp((FIRST_DAY + day) * DAY_MS + DAY_MS / 3);
     }
 
+    pub fn today(&self) -> Day {
+        self.now.0 / DAY_MS - FIRST_DAY
+    }
+
     pub fn tell(&self, line: Arguments<'_>) {
         if self.tells_story {
-            println!("day {:3} {line}", self.now.0 / DAY_MS - FIRST_DAY);
+            println!("day {:3} {line}", self.today());
         }
     }
 
@@ -132,6 +136,10 @@ impl Node {
 
     pub fn key(&self, number: u128) -> Option<KeyRecord> {
         lookup::key(&self.state, key_id(number)).unwrap()
+    }
+
+    pub fn day_of_key(&self, number: u128) -> Option<Day> {
+        self.key(number).map(|key| key.escrowed_at.0 / DAY_MS - FIRST_DAY)
     }
 
     /// The machine under which `by` stores what it says of `name`.

@@ -7,14 +7,19 @@ use uuid::Uuid;
 
 use super::agent::account;
 use super::causes::{Case, Cause, why_shut_out};
+use super::life::EXPORT_EVERY;
 use super::node::{Caller, id, key_id};
 use super::play::{ASSET_TAG, Company};
-use super::world::{Day, Event, People, Who, World};
+use super::world::{Day, Event, People, Proof, Who, World};
 use crate::access::changes::{AccessAction, MachineChange};
+use crate::access::devices::TrustLevel;
 use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
+use crate::access::names::find_by_name;
 use crate::command::filing::{Correction, Filing};
 use crate::command::{Action, Reply, Reveal};
 use crate::machines::MachineRecord;
+use crate::reports::lookup;
+use crate::state::features::FeatureLevel;
 use crate::values::ids::{DeviceId, EnrolmentKeyId, MachineId, Role};
 
 /// How long it takes to notice a refused device, and to carry a key to it.
@@ -67,7 +72,15 @@ impl Company {
     }
 
     fn change(&mut self, world: &World, pc: usize, cause: Cause, change: MachineChange) -> bool {
-        let Some(machine) = self.machine_of(world, pc) else { return false };
+        let Some(mut machine) = self.machine_of(world, pc) else { return false };
+        // She types the name that the computer has today, and a node passes that on if it finds this machine alone.
+        let typed = id(&world.computers[pc].host);
+        if self.node.level >= FeatureLevel::VERSION_0_3
+            && matches!(change, MachineChange::AddUser(_))
+            && find_by_name(&self.node.state, &typed).unwrap() == [machine.clone()]
+        {
+            machine = typed;
+        }
         self.order(world, cause, Action::Access(AccessAction::Change(machine, change)))
     }
 
@@ -192,9 +205,37 @@ impl Company {
         let mut others = (0..world.computers.len()).filter(|other| *other != pc);
         let is_shared = others.any(|other| self.machine_of(world, other).is_some_and(|its| its == into));
         if machine != into && !is_shared && self.officer.merged.insert(name) {
-            let cause = Cause::fault("a renamed computer is listed twice");
+            let is_since_rename = |event| computer.last_of(&[Event::Rename, event]) == Some(event);
+            let is_on_export_day =
+                |(day, event): &(Day, Event)| *event == Event::Rename && day.is_multiple_of(EXPORT_EVERY);
+            let cause = match () {
+                // An unproved device's word is all that links the two names, or a stranger has taken the new one.
+                () if computer.last_of(&[Event::ReinstallByRolloutKey, Event::Stranger]).is_some() => {
+                    Cause::undecidable("a renamed computer, or a stranger under its name")
+                }
+                () if computer.events.iter().any(is_on_export_day) => {
+                    Cause::undecidable("an export has the new name first: a renamed computer, or a clone")
+                }
+                () if is_since_rename(Event::WrongImport) => MISTAKE,
+                () if computer.last_of(&[Event::Mainboard]).is_some() => {
+                    Cause::chosen("a new name and a new mainboard between two exports")
+                }
+                () => Cause::fault("a renamed computer is listed twice"),
+            };
             self.order(world, cause, correction(Correction::Merge { machine, into }));
         }
+    }
+
+    /// The page of a machine shows which of its devices are unproved. If none is, she accepts the one that she knows.
+    fn may_be_meant(&self, machine: &MachineId, device: DeviceId) -> bool {
+        let access = lookup::access(&self.node.state, machine).unwrap().unwrap();
+        let is_real = |id: DeviceId| self.agents.values().any(|agent| agent.device() == Some(id));
+        let mut waiting = access
+            .devices
+            .iter()
+            .filter(|own| own.standing == TrustLevel::Unproved && is_real(own.id))
+            .peekable();
+        waiting.peek().is_none() || waiting.any(|own| own.id == device)
     }
 
     fn read_findings(&mut self, world: &World, pc: usize) {
@@ -213,10 +254,22 @@ impl Company {
                     device,
                     false,
                 );
-            } else if let Some(device) = self.agents[&pc].device() {
-                let is_by_key = computer.last_of(&[Event::ReinstallByRolloutKey]).is_some();
+            } else if let Some(device) =
+                self.agents[&pc].device().filter(|device| self.may_be_meant(&machine, *device))
+            {
+                // A new computer under a used name is one too.
+                let is_by_key = computer.last_of(&[Event::ReinstallByRolloutKey]).is_some()
+                    || (pc > 0 && computer.proof == Proof::RolloutKey);
                 let cause = match is_by_key {
                     true => Cause::undecidable("a new installation by rollout key, or a stranger"),
+                    false
+                        if self.agents[&pc]
+                            .enrolled_on
+                            .zip(self.lost_days)
+                            .is_some_and(|(day, (backup, restore))| (backup..=restore).contains(&day)) =>
+                    {
+                        Cause::chosen("a device that comes back by salvage is vouched for by nothing")
+                    }
                     false => Cause::fault("the real device waits for acceptance").after_last_event(computer),
                 };
                 self.settle(world, pc, cause, device, true);

@@ -17,7 +17,7 @@ use crate::access::changes::AccessAction;
 use crate::access::credential::Subject;
 use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
 use crate::access::scope::Scope;
-use crate::command::{Action, Reply};
+use crate::command::{Action, Reply, SetPolicy};
 use crate::latest::Credential;
 use crate::state::features::FeatureLevel;
 use crate::testing::identity;
@@ -40,14 +40,26 @@ pub struct Company {
     /// Those whom the portal turns away, because their name is bound to another account.
     pub turned_away: BTreeSet<Who>,
     pub wrong_import: Option<RequestId>,
+    /// Its policy says that the technician never becomes a user. Half of the companies do that, once they can.
+    pub names_technician: bool,
+    /// The days of the backup that was restored, and of the restore.
+    pub lost_days: Option<(Day, Day)>,
+    /// The first computer was reinstalled under a new name, which no export had yet.
+    pub has_second_record: bool,
+    exported_name: String,
     pub tally: Tally,
-    backup: Option<Stored>,
+    backup: Option<(Day, Stored)>,
     seed: u64,
 }
 
 pub fn play(seed: u64, level: FeatureLevel, tells_story: bool) -> Tally {
+    play_until(DAYS, seed, level, tells_story).0.tally
+}
+
+/// The company and its world in the evening before the day `end`.
+pub fn play_until(end: Day, seed: u64, level: FeatureLevel, tells_story: bool) -> (Company, World) {
     let (mut life, mut company) = (Life::new(seed), Company::new(seed, level, tells_story));
-    for day in 0..DAYS {
+    for day in 0..end {
         let (deeds, world) = (life.live(day), &life.world);
         company.node.begin(day);
         company.secrets.meet(world, &mut company.node);
@@ -68,10 +80,10 @@ pub fn play(seed: u64, level: FeatureLevel, tells_story: bool) -> Tally {
             company.look_at_reports(world);
         }
     }
-    company.tally
+    (company, life.world)
 }
 
-fn asker(world: &World, who: Who) -> Identity {
+pub fn asker(world: &World, who: Who) -> Identity {
     identity(Role::SelfService, &format!("corp/{}", world.people[who].account))
 }
 
@@ -81,7 +93,19 @@ impl Company {
         let scope = EnrolmentScope::KnownMachines;
         let create = EnrolmentAction::CreateKey { id: ROLLOUT_KEY, scope, devices: 1_000, days: 365 };
         assert_eq!(node.send(&olga(), Action::Enrolment(create)), Reply::EnrolmentChanged);
+        let names_technician = level >= FeatureLevel::VERSION_0_3 && seed.is_multiple_of(2);
+        if names_technician {
+            let policy = r#"{"users": {"never": ["CORP\\tech"]}}"#.to_owned();
+            assert_eq!(
+                node.send(&olga(), Action::SetPolicy(SetPolicy { policy, replaces: 0 })),
+                Reply::PolicySet { version: 1 }
+            );
+        }
         Self {
+            names_technician,
+            lost_days: None,
+            has_second_record: false,
+            exported_name: "pc-1".to_owned(),
             node,
             secrets: Secrets::default(),
             agents: BTreeMap::new(),
@@ -101,11 +125,17 @@ impl Company {
         let Self { node, secrets, importer, .. } = self;
         match *deed {
             Deed::Round { pc, user } => return self.round(world, pc, user),
-            Deed::Wipe { pc } => drop(self.agents.insert(pc, Agent::default())),
+            Deed::Wipe { pc } => {
+                self.has_second_record |= world.computers[pc].host != self.exported_name;
+                self.agents.insert(pc, Agent::default());
+            }
             Deed::PortalSignIn(who) => return self.sign_in(world, who),
             Deed::Recover { pc, drive, who } => self.recover(world, pc, drive, who),
             Deed::Export { pc, ref users, has_keys, has_history } => {
                 importer.export(node, world, pc, users);
+                if pc == 0 {
+                    self.exported_name.clone_from(&world.computers[pc].host);
+                }
                 if !has_keys {
                     return;
                 }
@@ -119,7 +149,7 @@ impl Company {
             Deed::UndoWrongImport => self.undo_wrong_import(world),
             Deed::ImportTag { pc } => {
                 let users = world.computers[pc].people().iter().map(|who| account(&world.people[*who]));
-                importer.named.entry(pc).or_default().extend(world.computers[pc].people());
+                importer.note_named(pc, world.computers[pc].people(), world.day);
                 import_one(node, ASSET_TAG, users.collect());
             }
             Deed::MergeTag { pc } => self.merge_tag(world, pc),
@@ -130,9 +160,11 @@ impl Company {
                 let computer = &world.computers[pc];
                 agent.pose(Round { node, secrets, world, computer, user: Some(STRANGER) }, *own);
             }
-            Deed::Backup => self.backup = Some(node.state.clone()),
+            Deed::Backup => self.backup = Some((world.day, node.state.clone())),
             Deed::RestoreAndSalvage => {
-                node.restore_and_salvage(self.backup.take().unwrap(), &olga());
+                let (day, backup) = self.backup.take().unwrap();
+                node.restore_and_salvage(backup, &olga());
+                self.lost_days = Some((day, world.day));
                 // A namesake asks with a SID, which the restored cluster may have lost.
                 for who in (0..world.people.len()).filter(|who| world.people[*who].namesake.is_some()) {
                     self.sign_in(world, who);
