@@ -15,8 +15,8 @@ use std::process::Stdio;
 
 use crate::common::{program, without_settings};
 
-/// Each step is a script in `manual/`, a page under `docs/`, or both; then the script prepares the page. Later steps
-/// use the nodes and files of earlier ones.
+/// Each step is a script in `manual/`, a page in any folder of `docs/`, or both; then the script prepares the page. Later
+/// steps use the nodes and files of earlier ones.
 const STEPS: [&str; 21] = [
     "cluster",
     "settings",
@@ -24,7 +24,7 @@ const STEPS: [&str; 21] = [
     "import",
     "helpdesk",
     "officers",
-    "assignments",
+    "who-gets-a-key",
     "corrections",
     "leaving",
     "keys",
@@ -96,9 +96,11 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
 fn commands(step: &str) -> String {
     let mut script = String::from("unset STRONGROOM_PROFILE\n");
     let mut add = |line: &str| writeln!(script, "{line}").expect("a text takes everything");
-    let (own, page) = (format!("tests/nodes/manual/{step}.sh"), format!("docs/{step}.md"));
-    let [own_text, page_text] =
-        [&own, &page].map(|path| fs::read_to_string(format!("{REPOSITORY}/{path}")).ok());
+    let (own, page) = (format!("tests/nodes/manual/{step}.sh"), format!("{step}.md"));
+    let own_text = fs::read_to_string(format!("{REPOSITORY}/{own}")).ok();
+    let mut paths = crate::pages::pages().into_iter().filter(|path| path.ends_with(&page));
+    let page_text = paths.next().map(|path| fs::read_to_string(path).expect("a page"));
+    assert_eq!(paths.next(), None, "two pages are called {page}");
     assert!(own_text.is_some() || page_text.is_some(), "there is neither {own} nor {page}");
     if let Some(text) = own_text {
         add(&format!("echo '=== {own}' | tee /dev/stderr\n{text}"));

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The laptop of docs/assignments.md, after it was handed on.
+# The laptop of docs/understand/who-gets-a-key.md, after it was handed on.
 
 cat > handed-on.csv <<'CSV'
 machine,volume,key_id,secret,user
