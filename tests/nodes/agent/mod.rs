@@ -12,5 +12,6 @@ mod members;
 mod outages;
 mod own_key;
 mod recovery;
+pub mod reinstall;
 mod sessions;
 mod way_in;

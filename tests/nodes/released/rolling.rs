@@ -15,6 +15,7 @@ use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::StatusResponse;
 
 use crate::agent::device::{Device, KEY_FILE};
+use crate::agent::reinstall;
 use crate::common::*;
 
 const NEW: &str = env!("CARGO_PKG_VERSION");
@@ -285,6 +286,18 @@ async fn upgrade_from(release: Release) {
     mixed.install(NEW);
     mixed.test.cluster.start(1).await.expect("it comes back");
     mixed.test.cluster.wait_settled(&ALL).await.expect("the attempt did no harm");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "tests/long upgrade"]
+async fn after_a_reinstallation_the_agent_of_9ad9564_stores_its_key_for_its_new_user() {
+    reinstall::reinstall(program_of("9ad9564")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "tests/long upgrade"]
+async fn with_a_new_key_pair_the_agent_of_9ad9564_replaces_the_key_that_it_cannot_prove() {
+    reinstall::replace_key_pair(program_of("9ad9564")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
