@@ -516,8 +516,10 @@ async fn imported_machines_never_override_what_a_device_reports() {
     assert_eq!((&known["status"], &known["users"]), (&json!("unknown"), &json!([r"CORP\user7"])));
     assert_eq!(known["reported_at"], Value::Null, "an import is no report");
 
+    // Ada is a visitor beside the imported user, and would lapse by an old report.
+    let at = strongroom::raft::now().to_string();
     let told = json!({
-        "machine": "PC-00007", "at": "2026-01-31T08:00:00Z", "model": "X15", "users": [r"CORP\ada"],
+        "machine": "PC-00007", "at": at, "model": "X15", "users": [r"CORP\ada"],
         "policy": {"enforcement": "enforced"}, "volumes": [],
     });
     let put = test.strongroom_with_input("importer", &ALL, &["compliance", "put", "-"], &told.to_string());

@@ -332,10 +332,11 @@ test("only an officer changes the users and devices of a computer, and releases 
   const [der] = (await cluster.ok(null, "/api/v1/enrolments", { body })).certificates;
   const tls = { cert: new X509Certificate(Buffer.from(der, "base64")).toString(), key: fs.readFileSync(pem) };
   await cluster.ok(null, "/api/v1/keys", { tls, body: { ...key(130), machine, user: "CORP\\claimed" } });
-  /** The secret of the imported key, if the help desk gets it for this user. */
-  const secretFor = async (/** @type {string} */ user) =>
-    (await cluster.call("helpdesk", `/api/v1/keys/${key(30).key_id}/reveal`, { body: { reason: "x", user } })).json
+  /** The secret of key `n`, by default the imported one, if the help desk gets it for this user. */
+  const secretFor = async (/** @type {string} */ user, n = 30) =>
+    (await cluster.call("helpdesk", `/api/v1/keys/${key(n).key_id}/reveal`, { body: { reason: "x", user } })).json
       .secret;
+  const findings = () => cluster.cli("auditor", "report", "findings", "--machine", machine, "--consistency", "quorum");
 
   const [device] = (await cluster.ok("auditor", `/api/v1/machines/${machine}/access`)).devices;
   for (const role of ["auditor", "helpdesk"]) {
@@ -364,16 +365,20 @@ test("only an officer changes the users and devices of a computer, and releases 
   assert.equal(await secretFor("CORP\\guest"), undefined, BROKEN);
   await says(page, "removed by an officer", "Has not proved a stored key");
   await inspect(page, "machine-access");
+  assert.match(await findings(), /key-not-proved/);
   await press(page, "Accept");
   await says(page, "Named or accepted by an officer");
-  assert.equal(await secretFor("CORP\\claimed"), key(30).secret);
+  assert.doesNotMatch(await findings(), /key-not-proved/);
+  // The imported key is of the installation before.
+  assert.equal(await secretFor("CORP\\claimed"), undefined, BROKEN);
+  assert.equal(await secretFor("CORP\\claimed", 130), key(130).secret);
 
   await press(page, "CORP\\claimed");
   await says(page, "Has not signed in", machine, "By the computer");
   await inspect(page, "person");
   await press(page, "This person has left");
   await says(page, "The name is free");
-  assert.equal(await secretFor("CORP\\claimed"), undefined, BROKEN);
+  assert.equal(await secretFor("CORP\\claimed", 130), undefined, BROKEN);
 });
 
 test("an officer enforces the rules for a group, and a later change keeps the group", async () => {

@@ -47,22 +47,27 @@ async fn a_computer_certificate_enrols_its_machine_also_after_a_reinstall() {
         issue(device, "pc-2");
         device.agent("run --once", 0);
     }
-    assert!(first.agent("run --once", 4).contains("revoked or replaced"));
+    // The new device has revoked no other, and a used certificate enrols again.
+    first.agent("run --once", 0);
+    first.sh("rm profile/client.*");
+    first.agent("run --once", 0);
+    second.agent("run --once", 0);
+
     let ten_requests = format!(
-        "cd profile; curl --silent -o answer -w '%{{num_connects}}' --cacert ca.crt --cert client.crt --key client.key \\
+        "cd profile; curl --silent -o answer -w '%{{num_connects}}' --cacert ca.crt --cert client.crt --key client.key \
             'https://{}/api/v1/cluster?[0-9]'",
         node.web_address().expect("a web port")
     );
-    let [replaced, current] = [&first, &second].map(|device| device.sh(&ten_requests).matches('1').count());
-    assert!(
-        replaced > 1 && current == 1,
-        "only a replaced device loses its connections: {replaced}, {current}"
-    );
-    first.sh("rm profile/client.*");
-    assert!(first.agent("run --once", 4).contains("get a new certificate"));
+    let connections = || [&first, &second].map(|device| device.sh(&ten_requests).matches('1').count());
+    assert_eq!(connections(), [1, 1], "an enrolled device keeps its connection");
     let revoked =
         test.strongroom("officer", &[1], &["enrolment", "revoke", "--machine", "pc-2.corp.example"]);
     assert!(revoked.status.success(), "{revoked:?}");
+    for device in [&first, &second] {
+        assert!(device.agent("run --once", 4).contains("revoked or replaced"));
+    }
+    let counts = connections();
+    assert!(counts.iter().all(|count| *count > 1), "a revoked device loses its connections: {counts:?}");
     second.sh("rm profile/client.*");
     assert!(second.agent("run --once", 4).contains("an officer has revoked"));
 

@@ -30,7 +30,7 @@ async fn an_enrolment_key_only_enrols_devices_until_it_is_revoked() {
     }
     first.agent("encrypt disk", 0);
     assert!(!first.path("profile/enrolment.key").exists());
-    assert!(twin.agent("run --once", 4).contains("--machine lnx-1"));
+    assert!(twin.agent("run --once", 4).contains("--known-machines"));
     let refused = &officer(&test, "refused")["refusals"][0];
     assert!(refused["machine"] == "lnx-1" && refused["authenticated"] == true, "{refused}");
 
