@@ -20,7 +20,7 @@ use crate::state::features::{FeatureLevel, FeatureLevelRecord, LevelFields};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, Identity, KeyId, MachineId, Role, Timestamp};
+use crate::values::ids::{DeviceId, Identity, KeyId, Role, Timestamp};
 use crate::values::named::named;
 
 /// Most devices of a machine. One that loses its place can prove its keys again.
@@ -183,12 +183,7 @@ impl MachineAccess {
         keys: &[MachineKeyState],
         now: Timestamp,
     ) -> Result<(KnownDevice, bool), StateError> {
-        let enrolled = match MachineId::try_from(identity.name.clone()) {
-            Ok(name) => {
-                DeviceRecord::all_named(rows, &name)?.into_iter().find(|enrolled| enrolled.id() == id)
-            }
-            Err(_) => None,
-        };
+        let enrolled = DeviceRecord::of(rows, identity, id)?;
         let mut proved = keys_stored_before_proofs(rows, identity, enrolled.as_ref(), keys)?;
         // A salvaged key may belong to a later owner.
         proved.retain(|key| !self.is_withheld_without_sender(*key));

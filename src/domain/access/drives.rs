@@ -2,6 +2,7 @@
 
 use super::devices::TrustLevel;
 use super::disks::{SystemVolume, is_in_use, made_at, system_volume_of};
+use super::enrolment::DeviceRecord;
 use super::installations::is_data_drive;
 use super::rights::Rights;
 use super::usage::LockedKey;
@@ -71,8 +72,14 @@ impl Rights {
         }
         self.believe_lists(rows, id, report, &keys)?;
         self.note_locks(device, report, &keys, now);
-        if self.trust_level(device) == TrustLevel::Unproved && self.is_only_claimant(id, &keys) {
-            self.promote_device(id, TrustLevel::Alone);
+        let salvaged = self.salvaged_keys_of(rows, id, &keys)?;
+        if self.trust_level(device) == TrustLevel::Unproved {
+            // Only a device from before the upgrade has a certificate and is still unproved.
+            if self.usage.of(device).is_some_and(|own| own.has_certificate) {
+                self.promote_device(id, TrustLevel::Proved);
+            } else if self.is_only_claimant(id, &keys, &salvaged) {
+                self.promote_device(id, TrustLevel::Alone);
+            }
         }
         if !self.is_authoritative(device) {
             return Ok(None);
@@ -84,7 +91,7 @@ impl Rights {
             match volume_of(report, key) {
                 Some(volume) if is_own && !is_locked(volume) => self.reopen(key.id),
                 // The device may have escrowed it after it made this report.
-                None if made_at(rows, key)? < at && self.has_left(device, report, key) => {
+                None if made_at(rows, key)? < at && self.has_left(device, report, key, &salvaged) => {
                     // The users of this device never had a key that it has not sent.
                     let closed_at = if is_own { now } else { self.came_at(device) };
                     self.close(key.id, closed_at);
@@ -159,24 +166,45 @@ impl Rights {
         self.usage.locked = locked;
     }
 
-    /// Whether nothing of the machine is another's: no device, and no key but those that were salvaged.
-    fn is_only_claimant(&self, id: DeviceId, keys: &[MachineKeyState]) -> bool {
-        let is_explained = |key: &KeyRecord| {
-            let is_salvaged = self.is_withheld_without_sender(key.id) && key.escrowed_by.role == Role::Agent;
-            self.has_proved(Some(id), key.id) || is_salvaged
-        };
+    /// The keys that have come back by salvage, and that the device `id` may have stored: it had enrolled by then.
+    fn salvaged_keys_of<R: Rows>(
+        &self,
+        rows: &R,
+        id: DeviceId,
+        keys: &[MachineKeyState],
+    ) -> Result<Vec<KeyId>, StateError> {
+        let mut salvaged = Vec::new();
+        let Some(known) = self.device(id) else { return Ok(salvaged) };
+        for key in keys.iter().map(|own| &own.key).filter(|key| key.escrowed_by == known.identity) {
+            if self.is_withheld_without_sender(key.id) {
+                let enrolled = DeviceRecord::of(rows, &known.identity, id)?.map(|own| own.enrolled_at);
+                salvaged.extend((enrolled.unwrap_or(known.first_seen) <= key.escrowed_at).then_some(key.id));
+            }
+        }
+        Ok(salvaged)
+    }
+
+    /// Whether nothing of the machine is another's, and the device has not come by a revealed secret.
+    fn is_only_claimant(&self, id: DeviceId, keys: &[MachineKeyState], salvaged: &[KeyId]) -> bool {
+        let mut in_use = keys.iter().map(|known| &known.key).filter(|key| is_in_use(key));
+        let learnt = self.usage.of(Some(id)).map_or(&[][..], |own| &own.learnt);
         !self.has_other_device(id)
-            && keys.iter().map(|known| &known.key).filter(|key| is_in_use(key)).all(is_explained)
+            && learnt.is_empty()
+            && in_use.all(|key| self.has_proved(Some(id), key.id) || salvaged.contains(&key.id))
     }
 
     /// Whether `key` has left the computer, whose believed `device` does not report it.
-    fn has_left(&self, device: Option<DeviceId>, report: &MachineReport, key: &KeyRecord) -> bool {
+    fn has_left(
+        &self,
+        device: Option<DeviceId>,
+        report: &MachineReport,
+        key: &KeyRecord,
+        salvaged: &[KeyId],
+    ) -> bool {
         let is_complete = report.volumes.iter().all(|volume| volume.recovery_keys.is_some());
         let is_present = report.volumes.iter().any(|volume| volume.volume.is_same(&key.volume));
         // BitLocker lists every password of a drive. The agent on Linux lists only its own keys.
         let would_be_listed = key.kind == SecretKind::BitlockerPassword && !key.id.is_derived();
-        let is_of_this_agent =
-            device.and_then(|id| self.device(id)).is_some_and(|own| own.identity == key.escrowed_by);
         let mut senders = self.senders(key.id).peekable();
         match senders.peek() {
             _ if key.volume.is_removable() || system_volume_of(report).is_none() => false,
@@ -188,7 +216,7 @@ impl Rights {
                 false
             }
             // Its agent has replaced a salvaged key, because it could not prove it.
-            None if self.is_withheld_without_sender(key.id) && is_of_this_agent => is_present,
+            None if salvaged.contains(&key.id) => is_present,
             None if key.escrowed_by.role == Role::Agent && !would_be_listed => {
                 self.is_vouched_for(device) && !is_present
             }

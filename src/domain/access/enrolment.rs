@@ -235,6 +235,16 @@ impl DeviceRecord {
         rows.row::<Self>(&Self::row_key(machine))?.map_or(Ok(Vec::new()), |newest| newest.with_earlier(rows))
     }
 
+    /// The record of the device `id`, which calls as `identity`. A device with a certificate of another CA has none.
+    pub(crate) fn of<S: Rows>(
+        rows: &S,
+        identity: &Identity,
+        id: DeviceId,
+    ) -> Result<Option<Self>, StateError> {
+        let Ok(name) = MachineId::try_from(identity.name.clone()) else { return Ok(None) };
+        Ok(Self::all_named(rows, &name)?.into_iter().find(|own| own.id() == id))
+    }
+
     /// The earlier devices of the name whose row this is, and then this one.
     pub(crate) fn with_earlier<S: Rows>(self, rows: &S) -> Result<Vec<Self>, StateError> {
         let mut all = Namesakes::of(rows, &self.machine)?.earlier;

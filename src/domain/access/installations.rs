@@ -137,9 +137,11 @@ impl Rights {
 
     /// Whether `earlier` has not called since `later` came, and may have been the same computer.
     pub(super) fn has_given_way(&self, earlier: &Installation, later: &Installation) -> bool {
-        earlier.device.is_some()
-            && earlier.heard_at < self.came_at(later.device)
-            && !self.is_second_computer(later, earlier)
+        self.is_silent_since(earlier, later) && !self.is_second_computer(later, earlier)
+    }
+
+    fn is_silent_since(&self, earlier: &Installation, later: &Installation) -> bool {
+        earlier.device.is_some() && earlier.heard_at < self.came_at(later.device)
     }
 
     /// The first installation that has replaced `device`.
@@ -162,7 +164,7 @@ impl Rights {
     }
 
     /// Whether `later` has the name of its certificate, which `earlier` has given up, and other hardware.
-    fn is_second_computer(&self, later: &Installation, earlier: &Installation) -> bool {
+    pub(super) fn is_second_computer(&self, later: &Installation, earlier: &Installation) -> bool {
         let Some(known) = later.device.and_then(|id| self.device(id)).filter(|known| !known.is_fleet())
         else {
             return false;
@@ -172,6 +174,7 @@ impl Rights {
             && !(earlier.name.is_empty() || earlier.name == name)
             && (later.serial.is_none() || later.serial != earlier.serial)
             && self.came_at(earlier.device) < known.first_seen
+            && !self.leads_to(earlier, later.device)
     }
 
     /// The installations that have taken the old name of a renamed computer.
@@ -224,6 +227,14 @@ impl Rights {
     pub(crate) fn note_own_name(&mut self, device: Option<DeviceId>, name: &str) {
         if !self.is_by_name && device.is_some() && !name.is_empty() {
             self.usage.entry(device).name = host_of(name);
+        }
+    }
+
+    /// As [`reject`](super::MachineAccess::reject). A drive is no longer locked if only that device has said so.
+    pub(crate) fn reject(&mut self, id: DeviceId, keys: Vec<KeyId>, now: Timestamp) {
+        self.released.reject(id, keys, now);
+        if self.devices.iter().all(|own| self.is_rejected(Some(own.id))) && self.usage.of(None).is_none() {
+            self.usage.locked.clear();
         }
     }
 
@@ -286,7 +297,7 @@ impl Rights {
         }
         // A fleet key names no users, so its keys are of use only to those of imports and officers.
         let is_only_fleet = self.is_fleet(id) && !self.has_agent(rows)?;
-        if !is_only_fleet && !holders.into_iter().any(|holder| self.is_authoritative(Some(holder))) {
+        if !is_only_fleet && !self.is_authoritative(device) {
             self.withhold(&[key.id]);
         }
         Ok(())
@@ -309,12 +320,22 @@ impl Rights {
         let mut holders = Vec::new();
         for earlier in self.usage.installations.iter().filter(|own| self.leads_to(own, Some(id))) {
             let Some(known) = earlier.device.and_then(|id| self.device(id)) else { continue };
-            let is_shared = |key: &&KeyId| self.has_proved(Some(id), **key) && !earlier.learnt.contains(key);
-            for shared in known.proved.iter().rev().filter(is_shared) {
-                if lookup::key(rows, *shared)?.is_some_and(|key| key.volume.is_same(volume)) {
-                    holders.push(known.id);
-                    break;
-                }
+            // Its system drive may have become a data drive beside the new one.
+            if !is_data_drive(volume)
+                && Some(earlier.began_at) != self.usage.of(Some(id)).map(|own| own.began_at)
+            {
+                continue;
+            }
+            let (mut shared, mut learnt) = (Vec::new(), Vec::new());
+            for key in known.proved.iter().filter(|key| self.has_proved(Some(id), **key)) {
+                shared.extend(lookup::key(rows, *key)?.filter(|key| key.volume.is_same(volume)));
+            }
+            // A revealed secret may have come again under another id.
+            for key in &earlier.learnt {
+                learnt.extend(lookup::key(rows, *key)?.map(|key| key.fingerprint));
+            }
+            if shared.iter().any(|key| !learnt.contains(&key.fingerprint)) {
+                holders.push(known.id);
             }
         }
         Ok(holders)
@@ -353,11 +374,18 @@ impl Rights {
                 is_evidence && !is_data_drive(volume),
                 super::disks::made_at(rows, key)?,
             );
-            // A secret that only devices have sent says no more of this one than is known of them. A revealed one says nothing.
-            if !others.is_empty() && is_seen && !Mutation::BelieveRevealedKeys.is_active() {
+            if is_seen && !Mutation::BelieveRevealedKeys.is_active() {
                 return Ok(());
             }
-            if !others.is_empty() && !others.iter().any(|other| self.is_vouched_for(Some(*other))) {
+            // A secret that a device has stored says no more of this one than is known of its other senders.
+            let is_of_device = others
+                .iter()
+                .filter_map(|other| self.device(*other))
+                .any(|other| other.identity == key.escrowed_by);
+            if is_of_device && !others.iter().any(|other| self.is_authoritative(Some(*other))) {
+                return Ok(());
+            }
+            if is_of_device && !others.iter().any(|other| self.is_vouched_for(Some(*other))) {
                 standing = TrustLevel::Alone;
             }
             vouched.retain(|_| self.is_trusted(device));
@@ -397,7 +425,7 @@ impl Rights {
         for other in others {
             let Some(earlier) = self.usage.of(Some(*other)) else { continue };
             began_at = began_at.min(earlier.began_at);
-            if self.has_given_way(earlier, &own) && !self.leads_to(earlier, Some(id)) {
+            if self.is_silent_since(earlier, &own) && !self.leads_to(earlier, Some(id)) {
                 self.usage.entry(Some(*other)).successor = Some(id);
             }
         }

@@ -148,8 +148,8 @@ impl Rights {
         let source = AssignedBy::Device(installation.device);
         let seen = || self.assignments.iter().filter(|own| own.source == source);
         let (first, last) = (seen().map(|own| own.rights_from).min()?, seen().map(|own| own.last).max()?);
-        // Without reports, and before its days were counted, a device has no day on which it became settled.
-        let settled_at = if self.reporter.is_some() { installation.settled_at? } else { Timestamp(0) };
+        // A device whose days are not counted has no day on which it became settled.
+        let settled_at = if installation.counts_days { installation.settled_at? } else { Timestamp(0) };
         if since < first && since < settled_at {
             return Some(settled_at);
         }
@@ -182,11 +182,19 @@ impl Rights {
         }
         let people =
             BTreeMap::from_iter(people.into_iter().map(|(who, (days, last))| (who, (days.len(), last))));
+        let last = all().map(|account| account.last).max().unwrap_or_default();
+        let has_signed_in = |own: &Assignment| {
+            let mut believed =
+                self.usage.installations.iter().filter(|other| self.is_authoritative(other.device));
+            believed.any(|other| other.account_of(&own.user).is_some())
+        };
+        // An officer who adds a guest later says nothing against the user so far.
         let is_absent_owner = |own: &Assignment| {
-            !matches!(own.source, AssignedBy::Device(_))
+            (own.source.is_import() || (own.source.is_officer() && own.rights_from <= last))
                 && !self.names_never_user(std::slice::from_ref(&own.user))
-                && all().all(|account| !account.names.contains(&own.user))
+                && !has_signed_in(own)
                 && installation.began_at.is_none_or(|began| began <= self.known_since(&own.user))
+                && self.second_computers().next().is_none()
         };
         // Whoever has lapsed must not displace the main user later, when a visit has pushed one of her days out.
         let has_lapsed = |installation: &Installation, account: &Account| {
@@ -203,14 +211,9 @@ impl Rights {
         });
         let most = scores.max().copied().unwrap_or_default();
         let has_absent_owner = most.0 < SETTLED_DAYS
-            && self.reporter.is_some()
+            && installation.counts_days
             && self.is_authoritative(installation.device)
             && self.current().any(is_absent_owner);
-        Use {
-            most,
-            last: all().map(|account| account.last).max().unwrap_or_default(),
-            people,
-            has_absent_owner,
-        }
+        Use { people, most, last, has_absent_owner }
     }
 }

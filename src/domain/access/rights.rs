@@ -190,7 +190,10 @@ impl Rights {
         // A key that was retired without a successor was never confirmed, and may be in use.
         let retired_at = history.replaced_by.and(history.retired_at);
         let is_retired = retired_at.is_some_and(|at| at <= own.rights_from);
-        let is_closed = self.closed_at(key.id).is_some_and(|at| at <= own.held_since());
+        // An import only guesses that a key has left, and their own device knows better.
+        let is_guessed = || self.closed_keys.iter().any(|closed| closed.key_id == key.id && closed.by_import);
+        let is_closed = self.closed_at(key.id).is_some_and(|at| at <= own.held_since())
+            && (self.is_by_name || !self.has_proved(own.source.device(), key.id) || !is_guessed());
         match key.state {
             _ if self.is_never_user(own) => Some(Reason::NeverUser),
             KeyState::Withdrawn => Some(Reason::Withdrawn),
@@ -280,8 +283,8 @@ impl Rights {
             AssignedBy::Device(_) => came_later || self.account_of(own).is_some_and(|own| !has_opened(own)),
             AssignedBy::Import { .. } => came_later,
             AssignedBy::Officer(_) => {
-                came_later
-                    && !self.senders(key.id).filter_map(|sender| sender.account_of(&own.user)).any(has_opened)
+                let mut owners = self.senders(key.id).flat_map(|sender| self.main_users(sender.device));
+                came_later && !owners.any(|account| account.names.contains(&own.user) && has_opened(account))
             }
         }
     }

@@ -3,7 +3,7 @@
 use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::lapse::{DAYS_OF_USE, SETTLED_DAYS};
 use super::rights::Rights;
-use super::usage::{Account, Order};
+use super::usage::{Account, Installation, Order};
 use crate::machines::reported::record::in_order;
 use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, MachineId, Timestamp, UserName, VolumeId};
@@ -38,8 +38,10 @@ pub(crate) struct Sighting<'a> {
 /// The kinds of calls that name users.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Call<'a> {
-    /// An escrow or a check-in.
-    Escrow,
+    /// An escrow or a check-in with a new key.
+    NewKey,
+    /// One with a stored key.
+    StoredKey,
     /// A report, with the drives that are locked.
     Report(&'a [VolumeId]),
     /// A report that arrives after a newer one. It assigns no user whose assignment has ended.
@@ -64,9 +66,13 @@ impl Rights {
         }
         let mut accounts = accounts_in(sighting.users);
         accounts.retain(|names| !self.names_never_user(names));
-        // A device that sends no reports names its user with each key, and so only the last one counts.
-        if !accounts.is_empty() && self.reporter.is_none() && matches!(sighting.call, Call::Escrow) {
-            self.usage.entry(sighting.device).accounts.iter_mut().for_each(|account| account.days.clear());
+        if !accounts.is_empty() {
+            let installation = self.usage.entry(sighting.device);
+            installation.counts_days |= matches!(sighting.call, Call::StoredKey | Call::Report(_));
+            // Of the users who come with keys that are months apart, only the last one counts.
+            if !installation.counts_days && matches!(sighting.call, Call::NewKey) {
+                installation.accounts.iter_mut().for_each(|account| account.days.clear());
+            }
         }
         for names in accounts {
             let is_blocked = self.is_still_removed(sighting, names);
@@ -98,7 +104,7 @@ impl Rights {
         };
         let accounts = self.usage.of(sighting.device).map_or(&[][..], |own| &own.accounts);
         let last = accounts.iter().find(|account| account.is_called(names)).map(|account| account.last);
-        let away_since = last.map_or(removed_at, |last| last.max(removed_at));
+        let away_since = last.unwrap_or_default().max(removed_at).max(self.usage.observed_since);
         // A leaver who has kept the laptop may still sign in on it.
         let is_released = self
             .assignments
@@ -119,25 +125,28 @@ impl Rights {
         let place = installation.accounts.iter().position(|account| account.is_called(names));
         let mut account = place.map(|place| installation.accounts.remove(place)).unwrap_or_default();
         // A name that comes with another SID has gone to a successor, who inherits nothing.
-        let mut taken = Vec::new();
+        let (mut taken, mut given_up) = (Vec::new(), Vec::new());
         for other in &mut installation.accounts {
             let is_namesake = other.sid().is_some();
-            let given_up = other.names.extract_if(.., |name| names.contains(name));
-            taken.extend(given_up.filter(|_| is_namesake));
+            let shared = other.names.extract_if(.., |name| names.contains(name));
+            taken.extend(shared.filter(|_| is_namesake));
         }
         installation.accounts.retain(|other| !other.names.is_empty());
         if at >= account.last {
             let is_kept = |old: &UserName| names.iter().all(|new| lower(new.domain()) != lower(old.domain()));
-            account.names.retain(is_kept);
+            // The former name of a renamed user may go to somebody else.
+            let former = account.names.extract_if(.., |old| !is_kept(old));
+            given_up.extend(former.filter(|old| !names.contains(old)));
             account.names.extend_from_slice(names);
             account.names.sort_by_key(|name| !name.is_sid());
             // The SID is first, and the newest names are last.
             while account.names.len() > ACCOUNT_NAMES_MAX {
-                account.names.remove(1);
+                given_up.push(account.names.remove(1));
             }
             account.last = at;
         }
-        let is_single_key = matches!(call, Call::Escrow) && !is_of_agent && device.is_none();
+        let is_single_key =
+            matches!(call, Call::NewKey | Call::StoredKey) && !is_of_agent && device.is_none();
         account.is_from_importer = is_single_key && (place.is_none() || account.is_from_importer);
         if let Err(place) = account.days.binary_search(&(at.0 / DAY_MS)) {
             account.days.insert(place, at.0 / DAY_MS);
@@ -155,8 +164,9 @@ impl Rights {
         }
         let is_believed = self.is_authoritative(device);
         self.end(now, EndCause::Lapsed, |own| {
-            taken.contains(&own.user)
-                && (own.source == AssignedBy::Device(device) || (is_believed && own.source.is_import()))
+            let is_own = own.source == AssignedBy::Device(device);
+            (is_own && given_up.contains(&own.user))
+                || (taken.contains(&own.user) && (is_own || (is_believed && own.source.is_import())))
         });
     }
 
@@ -224,6 +234,16 @@ impl Rights {
         });
     }
 
+    /// The new name of a renamed computer, if `typed` is its old one and an unproved device calls under that. The officer may
+    /// mean either.
+    pub(crate) fn rival_name(&self, typed: &MachineId) -> Option<&str> {
+        let mut seconds = self.second_computers().filter(|second| !self.is_authoritative(second.device));
+        let second =
+            seconds.find(|second| typed.has_host_of(&self.machine) && self.is_known_as(second, typed))?;
+        let mut all = self.usage.installations.iter();
+        all.rfind(|earlier| self.is_second_computer(second, earlier)).map(|earlier| earlier.name.as_str())
+    }
+
     /// Notes for which devices an officer assigns `user`: all that have called. Of two computers that call under one name,
     /// it is the one with the `typed` name or serial number. Returns whether that is news.
     pub(crate) fn note_order(&mut self, user: &UserName, typed: &MachineId) -> bool {
@@ -241,7 +261,8 @@ impl Rights {
         true
     }
 
-    /// Drops the accounts and assignments beyond the bounds. Those of a device that is not believed go first.
+    /// Drops the accounts and assignments beyond the bounds. Those of past installations go first, and then those of
+    /// devices that are not believed.
     pub(crate) fn bound_assignments(&mut self) {
         if self.is_by_name {
             return self.released.bound_by_name();
@@ -275,7 +296,14 @@ impl Rights {
         let full = all().find(|own| own.accounts.len() > PEOPLE_MAX);
         let is_crowded = all().map(|own| own.accounts.len()).sum::<usize>() > ACCOUNTS_MAX;
         let largest = all().filter(|own| is_crowded && own.accounts.len() > 1);
-        let largest = largest.max_by_key(|own| (!self.is_authoritative(own.device), own.accounts.len()));
+        let last_use =
+            |own: &Installation| own.accounts.iter().map(|account| account.last).max().unwrap_or_default();
+        let newest = all().map(last_use).max().unwrap_or_default();
+        let largest = largest.max_by_key(|own| {
+            let has_lapsed = last_use(own).0.saturating_add(u64::from(self.lapse_days) * DAY_MS) < newest.0;
+            let is_past = has_lapsed || self.replacement_of(own.device).is_some();
+            (is_past, !self.is_authoritative(own.device), own.accounts.len())
+        });
         full.or(largest).map(|own| own.device)
     }
 
@@ -288,7 +316,9 @@ impl Rights {
             Vec::from_iter(self.assignments.iter().enumerate().filter(|(_, own)| is_selected(self, own)));
         selected.sort_by_key(|(_, own)| {
             let is_of_officer = own.source.is_officer() || own.ended_by_officer().is_some();
-            (is_of_officer, self.is_authoritative(own.source.device()), own.last)
+            // The next run of the import would bring its user back.
+            let is_repeated = own.source.is_import() && own.is_still_named;
+            (is_of_officer, is_repeated, self.is_authoritative(own.source.device()), own.last)
         });
         selected.truncate(selected.len().saturating_sub(max));
         let mut places = Vec::from_iter(selected.into_iter().map(|(place, _)| place));

@@ -22,6 +22,8 @@ pub struct Usage {
     pub orders: Vec<Order>,
     /// The serial number that imports know, if a device has stated another since.
     pub listed_serial: Option<MachineId>,
+    /// The upgrade to level 13, if the machine is older. Before it, the sign-ins of a removed person left no trace.
+    pub observed_since: Timestamp,
 }
 
 /// The system behind one device. A key pair is stored on the system drive, so a reinstallation brings a new device.
@@ -47,6 +49,8 @@ pub struct Installation {
     pub name: String,
     /// The serial number that it has stated.
     pub serial: Option<MachineId>,
+    /// It names its users day by day, and not only with each new key.
+    pub counts_days: bool,
     /// When it had been used on enough days to know its users better than an import.
     pub settled_at: Option<Timestamp>,
     /// Those who have signed in.
@@ -107,6 +111,7 @@ impl Usage {
             locked: Vec::new(),
             orders: Vec::new(),
             listed_serial: None,
+            observed_since: Timestamp(0),
         }
     }
 
@@ -140,6 +145,8 @@ impl Usage {
 
     /// Adds what is known of `other`, which is the same machine under another id.
     pub(super) fn absorb(&mut self, other: Self) {
+        self.listed_serial = self.listed_serial.take().or(other.listed_serial);
+        self.observed_since = self.observed_since.max(other.observed_since);
         for theirs in other.installations {
             match self.installations.iter_mut().find(|own| own.device == theirs.device) {
                 Some(own) => {
@@ -163,6 +170,12 @@ impl Usage {
                 self.orders.push(theirs);
             }
         }
+    }
+
+    /// Whether it has one of these `names`.
+    pub fn mentions(&self, names: &[UserName]) -> bool {
+        let accounts = self.installations.iter().flat_map(|own| &own.accounts).flat_map(|own| &own.names);
+        accounts.chain(self.orders.iter().map(|order| &order.user)).any(|user| names.contains(user))
     }
 
     /// Removes every trace of these `names`.

@@ -74,9 +74,10 @@ impl<'a> JudgedMachine<'a> {
             findings.retain(|own| of_keys.iter().all(|of_key| of_key.kind != own.kind));
             findings.extend(of_keys);
         }
+        let is_lost = bundle.access.as_ref().is_some_and(|access| access.life.loss.is_some());
         let periods = [
             (FindingKind::UnusualRecovery, agent.and_then(AgentRecord::finding)),
-            (FindingKind::DeviceRefused, agent.and_then(AgentRecord::refusal)),
+            (FindingKind::DeviceRefused, agent.filter(|_| !is_lost).and_then(AgentRecord::refusal)),
         ];
         let added = periods.into_iter().filter_map(|(kind, period)| {
             let since = Some(period.filter(|period| at < period.end)?.start);

@@ -322,7 +322,7 @@ impl Service {
 /// This replica may lag, so the client asks the other nodes too.
 fn not_enrolled(machine: &MachineId) -> ServiceError {
     error::degraded(Refusal::Denied(format!(
-        "this device is not enrolled as {machine}, or it was revoked or replaced: it needs a new enrolment key"
+        "this device is not enrolled as {machine}, or it was revoked: it needs a new enrolment key"
     )))
 }
 

@@ -64,7 +64,7 @@ async fn a_computer_certificate_enrols_its_machine_also_after_a_reinstall() {
         test.strongroom("officer", &[1], &["enrolment", "revoke", "--machine", "pc-2.corp.example"]);
     assert!(revoked.status.success(), "{revoked:?}");
     for device in [&first, &second] {
-        assert!(device.agent("run --once", 4).contains("revoked or replaced"));
+        assert!(device.agent("run --once", 4).contains("or it was revoked"));
     }
     let counts = connections();
     assert!(counts.iter().all(|count| *count > 1), "a revoked device loses its connections: {counts:?}");

@@ -24,13 +24,14 @@ impl MachineAccess {
     pub(crate) fn note_users_by_name(&mut self, sighting: Sighting<'_>, now: Timestamp) {
         let Sighting { device, users, at, call, .. } = sighting;
         // An escrow names one user of perhaps several. It is the whole statement only of a device that sends no reports.
-        if matches!(call, Call::Report(_)) || (matches!(call, Call::Escrow) && self.reporter.is_none()) {
+        let is_escrow = matches!(call, Call::NewKey | Call::StoredKey);
+        if matches!(call, Call::Report(_)) || (is_escrow && self.reporter.is_none()) {
             self.note_omitted_users(device, users);
         }
         for (user, seen) in in_order(users, at) {
             match call {
                 Call::LateReport => self.note_user_of_late_report(device, user, seen, now),
-                Call::Escrow | Call::Report(_) => self.note_user(device, user, seen, now),
+                _ => self.note_user(device, user, seen, now),
             }
         }
     }

@@ -6,6 +6,7 @@
 
 use super::level_12::SAME_REPORT_MS;
 use crate::access::assignments::{AssignedBy, Assignment};
+use crate::access::enrolment::devices_of;
 use crate::access::installations::host_of;
 use crate::access::lapse::{DAYS_OF_USE, SETTLED_DAYS};
 use crate::access::rights::Rights;
@@ -15,7 +16,7 @@ use crate::machines::lookup;
 use crate::state::features::FeatureLevelRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, Timestamp, UserName};
+use crate::values::ids::{DeviceId, EnrolmentKeyId, Timestamp, UserName};
 use crate::values::tally::DAY_MS;
 
 impl Rights {
@@ -23,13 +24,15 @@ impl Rights {
         let has_users_by_hand = self.assignments.iter().any(|own| own.source == AssignedBy::Device(None));
         let devices = self.devices.iter().map(|known| Some(known.id));
         let devices = Vec::from_iter(has_users_by_hand.then_some(None).into_iter().chain(devices));
-        if devices.is_empty() {
+        if devices.is_empty() && self.assignments.iter().all(|own| own.ended_by_officer().is_none()) {
             return Ok(());
         }
         let FeatureLevelRecord { raised_at, .. } = rows.required(ONLY_ROW)?;
         self.released.end_lapsed_by_name(rows, raised_at)?;
         self.usage.installations =
             devices.into_iter().map(|device| self.installation_of(device, raised_at)).collect();
+        self.usage.observed_since = raised_at;
+        self.infer_enrolments(rows, raised_at)?;
         let Some(id) = self.reporter.and_then(|(device, _)| device).filter(|id| self.device(*id).is_some())
         else {
             return Ok(());
@@ -43,6 +46,26 @@ impl Rights {
             let mut listed = self.system_volume.clone().map(|system| system.keys).unwrap_or_default();
             listed.retain(|key| !self.withheld.contains(key) && self.senders(*key).next().is_some());
             listed.into_iter().for_each(|key| self.note_proof(id, key, false));
+        }
+        Ok(())
+    }
+
+    /// Level 12 kept only the newest device of a name, and revoked those before it.
+    fn infer_enrolments<R: Rows>(&mut self, rows: &R, raised_at: Timestamp) -> Result<(), StateError> {
+        let mut enrolled = devices_of(rows, &self.machine)?;
+        enrolled.retain(|own| own.enrolled_at < raised_at);
+        for known in self.released.devices.iter().filter(|known| !known.is_fleet()) {
+            let installation = self.usage.entry(Some(known.id));
+            match enrolled.iter().find(|own| own.id() == known.id) {
+                Some(own) => {
+                    installation.is_revoked = own.is_revoked;
+                    installation.has_certificate =
+                        own.enrolment_key == EnrolmentKeyId::NONE && !own.is_revoked;
+                }
+                None => {
+                    installation.is_revoked = enrolled.iter().any(|own| own.enrolled_at > known.first_seen)
+                }
+            }
         }
         Ok(())
     }
@@ -61,7 +84,9 @@ impl Rights {
             accounts: accounts_of(own),
             ..Installation::default()
         };
-        installation.settled_at = (installation.days_of_use().len() >= SETTLED_DAYS).then_some(Timestamp(0));
+        let is_settled = installation.days_of_use().len() >= SETTLED_DAYS;
+        installation.settled_at = is_settled.then_some(Timestamp(0));
+        installation.counts_days = self.reporter.is_some();
         installation
     }
 }

@@ -79,6 +79,13 @@ fn add_user<S: State>(
     let mut edit = AccessEdit::without_caller(context, machine)?;
     let (access, at) = (&mut edit.access, context.at);
     let is_added = |own: &Assignment| own.end.is_none() && own.source.is_officer();
+    if let Some(renamed) = access.rival_name(typed) {
+        return Err(Refusal::Conflict(format!(
+            "{typed} was renamed to {renamed}, and an unproved device calls under its old name: give the name {renamed}, or \
+             first run `strongroom machine device accept {typed}` if you mean that device"
+        ))
+        .into());
+    }
     let has_other_devices = !access.is_by_name && access.note_order(user, typed);
     if let Some(place) = access.assignments.iter().position(|own| is_added(own) && own.user == *user) {
         // The name may mean a successor by now.

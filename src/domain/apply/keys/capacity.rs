@@ -8,7 +8,10 @@
 //!
 //! A daily limit stops a device that stores new keys without end.
 
+use std::collections::BTreeSet;
+
 use super::batch;
+use crate::access::lookup;
 use crate::apply::ApplyContext;
 use crate::keys::rotation::{MachineKeyState, key_of};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
@@ -73,19 +76,28 @@ pub(crate) fn free_slot<S: State>(
         return Ok(has_free_slot(keys));
     };
     let id = first.machine.clone();
+    let access =
+        if legacy::RIGHTS_BY_NAME.holds(context.state)? { None } else { lookup::access(context.state, &id)? };
+    // A stranger must leave some of the day's keys to the real device.
+    let is_believed =
+        access.as_ref().is_none_or(|access| access.is_authoritative(context.command.source.device()));
+    let daily_limit = if is_believed { ARCHIVED_PER_DAY_MAX } else { ARCHIVED_PER_DAY_MAX / 2 };
     let known: Result<Vec<MachineKeyState>, _> =
         keys.iter().map(|row| key_of(context.state, row.key_id)).collect();
     let (mut to_archive, mut others): (Vec<_>, Vec<_>) =
         known?.into_iter().partition(|known| known.history.replaced_by.is_some());
     if to_archive.is_empty() && !has_free_slot(keys) {
-        // Disclosed keys come last, because their rotation is due.
-        others.sort_by_key(|known| (known.history.disclosed_at.is_some(), known.key.position));
+        // A stranger's keys come first. Disclosed keys come last, because their rotation is due.
+        let withheld = BTreeSet::from_iter(access.iter().flat_map(|access| &access.withheld));
+        others.sort_by_key(|known| {
+            (!withheld.contains(&known.key.id), known.history.disclosed_at.is_some(), known.key.position)
+        });
         others.truncate(KEYS_PER_MACHINE_MAX / 4);
         to_archive = others;
     }
     to_archive.sort_by_key(|known| known.key.position);
     for MachineKeyState { key, .. } in to_archive {
-        if has_reached_daily_limit(context, &id)? {
+        if has_archived_today(context, &id, daily_limit)? {
             break;
         }
         archive(context, &id, key.id)?;
@@ -113,14 +125,13 @@ fn last_number<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Resul
     Ok(last.first().map_or(0, |row| row.number))
 }
 
-/// Whether [`ARCHIVED_PER_DAY_MAX`] keys of the machine were archived within the last day.
-fn has_reached_daily_limit<S: State>(
+/// Whether `count` keys of the machine were archived within the last day.
+fn has_archived_today<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
+    count: u64,
 ) -> Result<bool, StateError> {
-    let Some(number) =
-        (last_number(context, id)? + 1).checked_sub(ARCHIVED_PER_DAY_MAX).filter(|number| *number > 0)
-    else {
+    let Some(number) = (last_number(context, id)? + 1).checked_sub(count).filter(|number| *number > 0) else {
         return Ok(false);
     };
     let row: Option<OlderKey> = context.state.row(&OlderKey::row_key(id, number))?;

@@ -172,7 +172,7 @@ pub(crate) fn forget_on<S: State>(
     for id in machines {
         let Some(machine) = lookup::machine(context.state, id)? else { continue };
         let mut edit = AccessEdit::without_caller(context, &machine)?;
-        let mut is_named = edit.access.mentions(names);
+        let mut is_named = edit.access.mentions(names) || edit.access.usage.mentions(names);
         edit.access.forget(names);
         let record = context.state.row::<ComplianceRecord>(&id.row_key())?;
         if let Some(mut record) =

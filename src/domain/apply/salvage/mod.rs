@@ -275,7 +275,9 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
         note_domain(context, key)?;
     }
     edit.access.withhold(&[key.id]);
-    for (user, at) in users_until(salvaged, now) {
+    // On a known machine they would get its other keys too.
+    let takes_users = is_new || edit.access.is_by_name;
+    for (user, at) in users_until(salvaged, now).filter(|_| takes_users) {
         let users = &[user];
         edit.access
             .note_users(Sighting { device: None, users, at, call: Call::LateReport, is_of_agent: false }, at);

@@ -590,3 +590,115 @@ fn a_leave_that_began_before_the_upgrade_keeps_its_main_user() {
     assert_eq!([ADA, BEN, TECH].map(|name| fleet.gets(name).len()), [1, 0, 0]);
     assert_eq!(fleet.why(ADA, 1), Reason::MainUser);
 }
+
+#[test]
+fn the_upgrade_does_not_bring_back_a_removed_user_who_has_kept_the_laptop() {
+    let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_2);
+    let pc = fleet.install(1);
+    fleet.works(&pc, ADA, 1);
+    fleet.change(PC, MachineChange::RemoveUser(user(ADA)));
+    fleet.works(&pc, ADA, 10);
+    fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3));
+    fleet.works(&pc, ADA, 10);
+    assert_eq!(fleet.gets(ADA), NOTHING);
+}
+
+#[test]
+fn a_pc_that_was_reinstalled_by_certificate_before_the_upgrade_needs_no_officer() {
+    let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_2);
+    fleet.join_domain(1);
+    let new = fleet.join_domain(2);
+    fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3));
+    fleet.works(&new, BEN, 1);
+    assert_eq!(fleet.verdict(), (Status::Compliant, vec![]));
+}
+
+#[test]
+fn whoever_saw_an_imported_key_gets_no_later_key_and_improves_no_status() {
+    let mut fleet = Fleet::new();
+    fleet.import(PC, &[(1, Some(ADA), None)]);
+    fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(1));
+    let copy = Pc { agent: self_named(PC, 7), name: "pc-1", key: 1, data: None };
+    fleet.works(&copy, THIEF, 1);
+    fleet.run(&copy.agent, Action::Escrow(Escrow { key_id: key_id(8), ..fleet.key(PC, "", 1, None) }));
+    assert_eq!(fleet.verdict().0, Status::Unknown);
+    let mut real = fleet.install(1);
+    fleet.replace_key(&mut real, 2);
+    assert_eq!(fleet.keys_for(THIEF, [2]), NOTHING);
+}
+
+#[test]
+fn two_key_pairs_and_a_revealed_key_replace_no_device() {
+    let (mut fleet, _) = adas_pc();
+    fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(1));
+    fleet.escrow(&self_named(PC, 7), 1, None);
+    fleet.escrow(&self_named(PC, 7), 2, None);
+    fleet.works(&Pc { agent: self_named(PC, 8), name: "pc-1", key: 2, data: None }, THIEF, 1);
+    assert!(fleet.verdict().1.contains(&"key-not-proved"));
+    assert_eq!((fleet.gets(ADA).first(), fleet.state_of(1)), (Some(&1), KeyState::Disclosed));
+}
+
+#[test]
+fn the_old_system_disk_as_a_data_drive_gives_its_users_no_key_of_the_new_one() {
+    let (mut fleet, _) = adas_pc();
+    let mut new = Pc { data: Some((1, false)), ..fleet.install(2) };
+    fleet.works(&new, BEN, 1);
+    fleet.replace_key(&mut new, 3);
+    assert_eq!(fleet.gets(ADA), [1]);
+}
+
+#[test]
+fn a_mac_that_checks_in_has_a_main_user_too() {
+    let (mut fleet, mac) = (Fleet::new(), self_named(PC, 1));
+    for _ in 0..10 {
+        fleet.wait(1);
+        fleet.escrow(&mac, 1, Some(ADA));
+    }
+    fleet.escrow(&mac, 2, Some(TECH));
+    fleet.wait(40);
+    assert_eq!((fleet.gets(ADA), fleet.gets(TECH)), (vec![1, 2], vec![]));
+}
+
+#[test]
+fn a_guest_of_an_officer_does_not_end_the_only_user() {
+    let mut fleet = Fleet::new();
+    let pc = fleet.install(1);
+    fleet.works(&pc, ADA, 1);
+    fleet.wait(40);
+    fleet.change(PC, MachineChange::AddUser(user(BEN)));
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![1]));
+}
+
+#[test]
+fn a_renamed_user_appears_once_and_leaves_nothing_to_her_former_name() {
+    let (mut fleet, pc) = adas_pc();
+    fleet.round(&pc, &[&sid(ADA), BEN]);
+    assert_eq!(
+        (fleet.people(), fleet.gets(ADA), fleet.why(BEN, 1)),
+        (vec!["ben".to_owned()], vec![], Reason::MainUser)
+    );
+}
+
+#[test]
+fn an_officer_is_asked_which_computer_she_means_if_a_stranger_has_the_old_name() {
+    let (mut fleet, mut pc) = adas_pc();
+    pc.name = "lt-5";
+    fleet.round(&pc, &[]);
+    fleet.install(2);
+    let reply = fleet.try_as_officer(AccessAction::Change(id(PC), MachineChange::AddUser(user(BEN))));
+    assert!(
+        matches!(&reply, Reply::Refused(why) if why.to_string().contains("give the name lt-5")),
+        "{reply:?}"
+    );
+    fleet.change("lt-5", MachineChange::AddUser(user(BEN)));
+    assert_eq!(fleet.gets(BEN), [1]);
+}
+
+#[test]
+fn a_stranger_who_stores_many_keys_does_not_push_the_real_one_out() {
+    let (mut fleet, _) = adas_pc();
+    let stranger = self_named(PC, 2);
+    (1_000..1_050 + crate::keys::KEYS_PER_MACHINE_MAX as u128)
+        .for_each(|key| fleet.escrow(&stranger, key, None));
+    assert_eq!(fleet.why(ADA, 1), Reason::MainUser);
+}

@@ -83,6 +83,16 @@ impl fmt::Display for Cause {
     }
 }
 
+pub const REVEALED_EARLY: &str =
+    "its key was revealed before the rollout: the real device, or whoever saw the key";
+
+/// Whether somebody needed the key before the agent first called, or on that day.
+pub fn was_revealed_before_rollout(computer: &Computer) -> bool {
+    let reveals = [Event::Recovery, Event::Mainboard];
+    computer.rollout > 0
+        && computer.events.iter().any(|(day, event)| *day <= computer.rollout && reveals.contains(event))
+}
+
 /// A fault that comes of a real device being refused.
 pub fn why_shut_out(computer: &Computer, text: &'static str) -> Cause {
     let events = [Event::ReinstallByRolloutKey, Event::NameUsedAgain, Event::Stranger, Event::Restore];
@@ -190,10 +200,19 @@ impl<'a> Case<'a> {
         days.len() < if self.drive.is_reinstalled { 1 } else { FEW_USES }
     }
 
-    /// Whether the cluster learnt of the person or of the key on one of these days.
+    /// Whether the cluster learnt of the person or of the key on one of these days, or of an import that it cannot undo now.
     fn has_lost_something(&self, days: RangeInclusive<Day>) -> bool {
-        let mut learnt = self.mine.iter().chain(&self.added).chain(&self.first_named).chain(&self.key_made);
+        let wrong =
+            self.computer.events.iter().filter(|(_, event)| *event == Event::WrongImport).map(|(day, _)| day);
+        let mut learnt =
+            self.mine.iter().chain(&self.added).chain(&self.first_named).chain(&self.key_made).chain(wrong);
         learnt.any(|day| days.contains(day))
+    }
+
+    fn has_lost_uses(&self) -> bool {
+        let days = BTreeSet::from_iter(self.uses().into_iter().map(|(day, _)| day));
+        let mut last = days.iter().rev().take(RECENT_USES);
+        self.lost_days.is_some_and(|(backup, restore)| last.any(|day| (backup..=restore).contains(day)))
     }
 
     /// The person gets a key of a drive that is not theirs.
@@ -243,6 +262,9 @@ impl<'a> Case<'a> {
                 System::Windows => Cause::fault("the namesake of a leaver with another SID"),
             };
         }
+        if self.has_lost_uses() {
+            return Cause::chosen("some of the last days of use were lost in a restore");
+        }
         if self.is_shut_out {
             return why_shut_out(self.computer, "the device is refused, so nobody lapses");
         }
@@ -260,7 +282,7 @@ impl<'a> Case<'a> {
             }
             () if is_technician && !self.mine.is_empty() => Cause::fault("a technician after 30 days"),
             () if self.mine.is_empty() && self.is_named && self.is_under_new_record => {
-                Cause::chosen("renamed and reinstalled before any import had the new name")
+                Cause::chosen("renamed and reinstalled before an import linked the new name")
             }
             () if self.mine.is_empty() && self.drive.is_reinstalled && self.is_named => {
                 Cause::fault("a stale import gives a later installation")
@@ -326,6 +348,7 @@ impl<'a> Case<'a> {
                 () if self.computer.last_of(&[Event::NameUsedAgain]).is_some() => {
                     Cause::chosen("two computers call under one name, and only an import names them")
                 }
+                () if was_revealed_before_rollout(self.computer) => Cause::undecidable(REVEALED_EARLY),
                 () if self.computer.holders.len() > 1 => {
                     Cause::undecidable("has not signed in, and the inventory lags")
                 }

@@ -99,7 +99,7 @@ fn the_faults_of_level_12_are_found() {
         (0, LockOut, "the key is not stored"),
         (0, Action, "a refused device needs a key"),
         (2, Action, "a key from before the migration is overdue"),
-        (3, Action, "a renamed computer is listed twice"),
+        (63, Action, "a renamed computer is listed twice"),
         (5, LockOut, "removed, and has really got it again"),
         (6, LockOut, "the main user is away, and a visitor has signed in"),
         (6, WrongPerson, "a technician after 30 days"),

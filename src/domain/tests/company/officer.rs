@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use super::agent::account;
-use super::causes::{Case, Cause, why_shut_out};
+use super::causes::{Case, Cause, REVEALED_EARLY, was_revealed_before_rollout, why_shut_out};
 use super::life::EXPORT_EVERY;
 use super::node::{Caller, id, key_id};
 use super::play::{ASSET_TAG, Company};
-use super::world::{Day, Event, People, Proof, Who, World};
+use super::world::{Computer, Day, Event, People, Proof, Who, World};
 use crate::access::changes::{AccessAction, MachineChange};
 use crate::access::devices::TrustLevel;
 use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
@@ -28,6 +28,7 @@ const ERRAND_DAYS: Day = 7;
 const FINDINGS_EVERY: Day = 10;
 
 const ROUTINE: Cause = Cause::chosen("routine: a hand-over, loan or leaver of which she is told");
+const LOST: Cause = Cause::chosen("a restore has lost what vouched for the device, or its new name");
 const MISTAKE: Cause = Cause::chosen("routine: an importer's mistake");
 
 /// What she has ordered. Computers and people are by their places in the world.
@@ -165,6 +166,9 @@ impl Company {
             if let Some(device) = self.agents[&pc].device().filter(|_| is_refused(self)) {
                 self.settle(world, pc, cause, device, true);
             }
+            if is_refused(self) && !self.officer.added.contains_key(&(pc, who)) {
+                self.add_user(world, pc, who, cause);
+            }
         }
         let reveal = Reveal { key_id: key_id(number), user: None, reason: "recovery".to_owned() };
         self.node.send(&Caller::staff(Role::HelpdeskAdvanced, "lead"), Action::Reveal(reveal));
@@ -226,6 +230,13 @@ impl Company {
         }
     }
 
+    fn has_lost_enrolment(&self, computer: &Computer, pc: usize) -> bool {
+        let renames =
+            computer.events.iter().filter(|(_, event)| *event == Event::Rename).map(|(day, _)| *day);
+        let mut days = renames.chain(self.agents[&pc].enrolled_on);
+        self.lost_days.is_some_and(|(backup, restore)| days.any(|day| (backup..=restore).contains(&day)))
+    }
+
     /// The page of a machine shows which of its devices are unproved. If none is, she accepts the one that she knows.
     fn may_be_meant(&self, machine: &MachineId, device: DeviceId) -> bool {
         let access = lookup::access(&self.node.state, machine).unwrap().unwrap();
@@ -262,14 +273,8 @@ impl Company {
                     || (pc > 0 && computer.proof == Proof::RolloutKey);
                 let cause = match is_by_key {
                     true => Cause::undecidable("a new installation by rollout key, or a stranger"),
-                    false
-                        if self.agents[&pc]
-                            .enrolled_on
-                            .zip(self.lost_days)
-                            .is_some_and(|(day, (backup, restore))| (backup..=restore).contains(&day)) =>
-                    {
-                        Cause::chosen("a device that comes back by salvage is vouched for by nothing")
-                    }
+                    false if self.has_lost_enrolment(computer, pc) => LOST,
+                    false if was_revealed_before_rollout(computer) => Cause::undecidable(REVEALED_EARLY),
                     false => Cause::fault("the real device waits for acceptance").after_last_event(computer),
                 };
                 self.settle(world, pc, cause, device, true);
@@ -285,11 +290,12 @@ impl Company {
             && !std::mem::replace(&mut self.officer.has_withdrawn, true)
         {
             let withdraw = Correction::WithdrawKey { key_id: key_id(number), reason: String::new() };
-            self.order(
-                world,
-                Cause::fault("a key from before the migration is overdue"),
-                correction(withdraw),
-            );
+            let cause = match () {
+                () if self.has_lost_enrolment(computer, pc) => LOST,
+                () if was_revealed_before_rollout(computer) => Cause::undecidable(REVEALED_EARLY),
+                () => Cause::fault("a key from before the migration is overdue"),
+            };
+            self.order(world, cause, correction(withdraw));
         }
     }
 }

@@ -44,9 +44,8 @@ pub struct Company {
     pub names_technician: bool,
     /// The days of the backup that was restored, and of the restore.
     pub lost_days: Option<(Day, Day)>,
-    /// The first computer was reinstalled under a new name, which no export had yet.
+    /// The first computer was reinstalled under a new name, which did not mean its machine yet.
     pub has_second_record: bool,
-    exported_name: String,
     pub tally: Tally,
     backup: Option<(Day, Stored)>,
     seed: u64,
@@ -105,7 +104,6 @@ impl Company {
             names_technician,
             lost_days: None,
             has_second_record: false,
-            exported_name: "pc-1".to_owned(),
             node,
             secrets: Secrets::default(),
             agents: BTreeMap::new(),
@@ -126,16 +124,14 @@ impl Company {
         match *deed {
             Deed::Round { pc, user } => return self.round(world, pc, user),
             Deed::Wipe { pc } => {
-                self.has_second_record |= world.computers[pc].host != self.exported_name;
+                let (new, old) = (world.computers[pc].dns_name(), self.agents[&pc].name());
+                self.has_second_record |= old.is_some_and(|old| node.known(old.as_str()) != node.known(&new));
                 self.agents.insert(pc, Agent::default());
             }
             Deed::PortalSignIn(who) => return self.sign_in(world, who),
             Deed::Recover { pc, drive, who } => self.recover(world, pc, drive, who),
             Deed::Export { pc, ref users, has_keys, has_history } => {
                 importer.export(node, world, pc, users);
-                if pc == 0 {
-                    self.exported_name.clone_from(&world.computers[pc].host);
-                }
                 if !has_keys {
                     return;
                 }

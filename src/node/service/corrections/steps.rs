@@ -9,9 +9,11 @@ use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX};
 use strongroom_domain::keys::sources::{ImportLog, KeySources};
 use strongroom_domain::latest::AuditRecord;
+use strongroom_domain::latest::Usage;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::ComplianceRecord;
 use strongroom_domain::reports::lookup::{self, AUDIT_PAGE_MAX};
+use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{Row, Rows, StateError};
 use strongroom_domain::values::ids::{Identity, Invalid, KeyId, MachineId, RequestId};
 use strongroom_protocol::proto::{CorrectionStep, ForgetPersonRequest, StepChange, UndoImportRequest};
@@ -84,7 +86,8 @@ impl Service {
             let is_named = |machine: &MachineRecord| {
                 let report = view.row::<ComplianceRecord>(&machine.key())?.map(|record| record.report.users);
                 Ok(machine.users.iter().chain(report.iter().flatten()).any(|user| all.contains(user))
-                    || lookup::access(view, &machine.id)?.is_some_and(|access| access.mentions(&all)))
+                    || lookup::access(view, &machine.id)?.is_some_and(|access| access.mentions(&all))
+                    || Usage::read(view, &machine.key())?.is_some_and(|usage| usage.mentions(&all)))
             };
             let found = page(view, after.as_bytes(), is_named, |machine| machine.id.clone())?;
             Ok((found, Person::named(view, &meant)?.is_some()))

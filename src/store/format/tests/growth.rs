@@ -140,6 +140,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         learnt: vec![key_id()],
         name: "pc-0001".to_owned(),
         serial: Some("SERIAL-1".parse().unwrap()),
+        counts_days: true,
         settled_at: Some(at),
         accounts: vec![account],
     };
@@ -149,6 +150,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         installations: vec![installation],
         locked: vec![latest::LockedKey { key_id: key_id(), volume, since: at }],
         orders: vec![latest::Order { user, devices: vec![device] }],
+        observed_since: at,
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put(&mut written, &[1]);

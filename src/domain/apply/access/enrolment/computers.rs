@@ -51,7 +51,13 @@ pub(crate) fn enrol<S: State>(
         own.enrolment_key != EnrolmentKeyId::NONE
             && access.as_ref().is_some_and(|access| access.is_rejected(Some(own.id())))
     };
-    let was_revoked = former.iter().any(|own| own.is_revoked && !was_stranger(own));
+    // An officer who has accepted a later device has the computer back.
+    let is_accepted = |own: &&DeviceRecord| {
+        !own.is_revoked && access.as_ref().is_some_and(|access| access.is_trusted(Some(own.id())))
+    };
+    let accepted_at = former.iter().filter(is_accepted).map(|own| own.enrolled_at).max();
+    let was_revoked =
+        former.iter().any(|own| own.is_revoked && !was_stranger(own) && accepted_at < Some(own.enrolled_at));
     let denied = if former.iter().any(|device| device.is_revoked && device.public_key == *public_key) {
         Some(REVOKED_PAIR.to_owned())
     } else {

@@ -173,7 +173,7 @@ fn note_machine<S: State>(
             life::bring_back(context, &mut edit, false);
             edit.access.confirm(edit.device, key);
         }
-        edit.note_users(context, users, now, Call::Escrow);
+        edit.note_users(context, users, now, if has_new_key { Call::NewKey } else { Call::StoredKey });
         if edit.access.is_authoritative(edit.device) {
             edit.access.reopen(key.id);
         }
