@@ -11,6 +11,7 @@ use serde_json::Value;
 use strongroom_domain::values::ids::{Invalid, MachineId, UserName};
 use strongroom_domain::values::text::Utf8;
 use strongroom_domain::values::typed::{letters, lower};
+use uuid::Uuid;
 
 use crate::cli::{Exit, Failure};
 use crate::import::{ImportDefaults, ImportError, ImportFormat, ImportRecord, ImportRows, rows};
@@ -68,10 +69,14 @@ fn names_in(text: &str, column: Option<TargetColumn>) -> Result<Vec<NamedInFile>
         in_json(text, column)?
     } else {
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
-        match table_of(&text) {
+        let names = match table_of(&text) {
             Ok(table) => in_table(table, &text, column)?,
             Err(_) => in_lines(&text, column)?,
+        };
+        if column == Some(TargetColumn::Device) && names.iter().all(|named| named.target.is_empty()) {
+            check_has_no_id(&text)?;
         }
+        names
     };
     if column == Some(TargetColumn::User) {
         for named in &mut names {
@@ -79,6 +84,19 @@ fn names_in(text: &str, column: Option<TargetColumn>) -> Result<Vec<NamedInFile>
         }
     }
     Ok(names)
+}
+
+/// Without its id, a row means the machine's only unproved device, which may be another one.
+fn check_has_no_id(text: &str) -> Result<(), Fault> {
+    let has_id = |line: &str| cells(line, separator(line)).iter().any(|cell| cell.parse::<Uuid>().is_ok());
+    let mut lines = (1_u64..).zip(text.split('\n'));
+    // A machine may be named by an id too.
+    match lines.find(|(_, line)| !is_remark(line) && separator(line).is_some() && has_id(line)) {
+        Some((number, _)) => {
+            Err((Place::Line(number), "device: call the column of this id `device`, or remove it".to_owned()))
+        }
+        None => Ok(()),
+    }
 }
 
 /// A name without a domain is refused, as on the command line. An import would take it for a local user.
@@ -167,7 +185,8 @@ fn in_table(table: ImportRows, text: &str, column: Option<TargetColumn>) -> Resu
         };
         let target = match *header.get_or_insert_with(find) {
             Some((separator, at)) => {
-                lines.get(index).and_then(|line| cells(line, separator).get(at).copied())
+                let whole = lines.get(index).filter(|line| line.matches('"').count() % 2 == 0);
+                whole.and_then(|line| cells(line, separator).get(at).copied())
             }
             None => Some(""),
         };
@@ -336,6 +355,14 @@ mod tests {
         assert_eq!(names("\nPC-1;0a1b2c3d\nPC-2\n", Some(Device)), expected);
         assert_eq!(names("Device ID,machine\n=\"0a1b2c3d\",PC-1\n,PC-2\n", Some(Device)), expected);
         assert_eq!(names("machine,model\nPC-1,X13\n", Some(Device)), ["line 2 PC-1"]);
+        let unnamed = "machine,stolen laptop\nPC-1,0a1b2c3d-0000-4000-8000-000000000001\n";
+        assert_eq!(names_in(unnamed, Some(Device)).unwrap_err().0, Place::Line(2));
+    }
+
+    #[test]
+    fn a_cell_with_a_user_on_each_of_its_lines_is_refused() {
+        let text = "machine,users\nPC-1,\"CORP\\ada\nCORP\\ben\"\n";
+        assert_eq!(names_in(text, Some(User)).unwrap_err().0, Place::Line(2));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use strongroom_client::{Client, ClientError};
 use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::typed::lower;
 use strongroom_protocol::proto::latest::{ChangeMachineRequest, MachineFacts};
 
 use super::list::{NamedInFile, TargetColumn, read};
@@ -56,11 +57,11 @@ impl Machines {
         let change = |named: NamedInFile| async move {
             let answer = async {
                 let Some(machine) = named.meant(client).await? else { return Ok(None) };
-                let mut request = of(machine);
+                let mut request = of(machine.to_string());
                 if column.is_some() {
                     request.target.clone_from(&named.target);
                 }
-                client.change_machine_with_reasons(&request).await.map(Some)
+                Ok(Some((change_once(client, &request).await?, request.target)))
             };
             (named.place, answer.await)
         };
@@ -85,9 +86,9 @@ impl Machines {
         }
         let (refused, before) =
             (count - changed.len(), if dry_run { "nothing was changed: a dry run\n\n" } else { "" });
-        let row = |machine: &MachineFacts| vec![machine.machine.clone(), state(machine).to_owned()];
-        printer.result(&json!({ "dry_run": dry_run, "machines": changed, "refused": refused }), || {
-            format!("{before}{}", table(&["MACHINE", "STATE"], &[], changed.iter().map(row).collect()))
+        let machines = Vec::from_iter(changed.iter().map(|(machine, _)| machine));
+        printer.result(&json!({ "dry_run": dry_run, "machines": machines, "refused": refused }), || {
+            format!("{before}{}", outcomes(&request.change, &changed))
         })?;
         if refused == 0 {
             Ok(())
@@ -99,17 +100,46 @@ impl Machines {
 
 impl NamedInFile {
     /// Two machines may have one name, so the serial number decides if the cluster knows one. `None` if no machine fits.
-    async fn meant(&self, client: &Client) -> Result<Option<String>, ClientError> {
-        let Some(serial) = &self.serial else { return Ok(Some(self.name.to_string())) };
+    /// The name stays as it is written, because it tells which of two computers under one id a user gets.
+    async fn meant(&self, client: &Client) -> Result<Option<&MachineId>, ClientError> {
+        let Some(serial) = &self.serial else { return Ok(Some(&self.name)) };
         let has_serial = |facts: &MachineFacts| facts.serial.eq_ignore_ascii_case(serial.as_str());
         for name in [&self.name, serial] {
             match client.show_machine_with_reasons(name.as_str()).await {
-                Ok(facts) if has_serial(&facts) || facts.serial.is_empty() => return Ok(Some(facts.machine)),
+                Ok(facts) if has_serial(&facts) || facts.serial.is_empty() => return Ok(Some(name)),
                 Ok(_) | Err(ClientError::NotFound(_) | ClientError::Invalid { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
         Ok(None)
+    }
+}
+
+/// A user who is already removed is no failure: a list may be repeated, or have several names of one person.
+async fn change_once(client: &Client, request: &ChangeMachineRequest) -> Result<MachineFacts, ClientError> {
+    match client.change_machine_with_reasons(request).await {
+        Err(error @ ClientError::NotFound(_)) if request.change == "remove-user" => {
+            let facts = client.show_machine_with_reasons(&request.machine).await?;
+            let mut removed = facts.assignments.iter().filter(|own| own.end_cause == "removed");
+            if removed.any(|own| lower(&own.user) == lower(&request.target)) { Ok(facts) } else { Err(error) }
+        }
+        answer => answer,
+    }
+}
+
+/// The table of the machines after `change`, each with the target of its row.
+fn outcomes(change: &str, changed: &[(MachineFacts, String)]) -> String {
+    let of = |title, outcome: &dyn Fn(&MachineFacts, &str) -> String| {
+        let rows = changed.iter().map(|(own, target)| vec![own.machine.clone(), outcome(own, target)]);
+        table(&["MACHINE", title], &[], rows.collect())
+    };
+    match change {
+        "add-user" | "remove-user" => of("USER", &|_, user| user.to_owned()),
+        "accept-device" | "reject-device" => of("DEVICES", &|machine, _| {
+            Vec::from_iter(machine.devices.iter().map(|own| format!("{:.8} {}", own.id, own.standing)))
+                .join(", ")
+        }),
+        _ => of("STATE", &|machine, _| state(machine).to_owned()),
     }
 }
 

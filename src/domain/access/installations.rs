@@ -7,7 +7,7 @@
 //! - A computer that has been renamed is not replaced by one that takes its old name. That is a *second computer*.
 
 use super::assignments::EndCause;
-use super::devices::{DEVICES_MAX, KnownDevice, TrustLevel, remember_key};
+use super::devices::{DEVICES_MAX, KnownDevice, PROVED_KEYS_MAX, TrustLevel, remember_key};
 use super::enrolment::Namesakes;
 use super::rights::Rights;
 use super::usage::Installation;
@@ -90,6 +90,25 @@ impl Rights {
             self.end(now, EndCause::DeviceGone, |own| own.source.device() == gone);
         }
         Ok(())
+    }
+
+    /// Before a merge: a device was the first of its own record, but may be a reinstallation of the `other`'s.
+    pub(super) fn note_installations_after(&mut self, other: &Self) {
+        let Self { released, usage, .. } = self;
+        let agents =
+            || other.devices.iter().filter(|own| !own.is_fleet() && other.is_authoritative(Some(own.id)));
+        for own in usage.installations.iter_mut().filter(|own| own.began_at.is_none()) {
+            let Some(known) = own.device.and_then(|id| released.device(id)) else { continue };
+            let is_same = |old: &KnownDevice| {
+                old.id == known.id || old.proved.iter().any(|key| known.proved.contains(key))
+            };
+            if !known.is_fleet()
+                && agents().any(|old| old.first_seen < known.first_seen)
+                && !agents().any(is_same)
+            {
+                own.began_at = Some(known.first_seen);
+            }
+        }
     }
 
     /// The device with the least worth loses its place. Of unproved ones that is the youngest, so that a stranger with many
@@ -292,7 +311,10 @@ impl Rights {
         };
         let mut holders = self.earlier_holders_of_drive(rows, id, &key.volume)?;
         holders.push(id);
-        for known in self.released.devices.iter_mut().filter(|known| holders.contains(&known.id)) {
+        // A flood of new keys must not push out those that an earlier holder has sent itself.
+        let has_room = |known: &KnownDevice| known.id == id || known.proved.len() < PROVED_KEYS_MAX / 2;
+        for known in self.released.devices.iter_mut().filter(|own| holders.contains(&own.id) && has_room(own))
+        {
             remember_key(&mut known.proved, key.id);
         }
         // A fleet key names no users, so its keys are of use only to those of imports and officers.
@@ -368,13 +390,14 @@ impl Rights {
             for copy in copies.iter().map(|copy| copy.key.id).chain([key.id]) {
                 self.note_proof(id, copy, is_seen);
             }
-            self.take_over(
-                id,
-                &others,
-                is_evidence && !is_data_drive(volume),
-                super::disks::made_at(rows, key)?,
-            );
-            if is_seen && !Mutation::BelieveRevealedKeys.is_active() {
+            // Whoever has seen a secret can send it, without having the drive.
+            let is_hearsay = is_seen && !Mutation::BelieveRevealedKeys.is_active();
+            // But that is how a data drive is opened after a reinstallation.
+            if !is_hearsay || self.is_authoritative(device) || is_data_drive(&key.volume) {
+                let is_system = is_evidence && !is_data_drive(volume);
+                self.take_over(id, &others, is_system, super::disks::made_at(rows, key)?);
+            }
+            if is_hearsay {
                 return Ok(());
             }
             // A secret that a device has stored says no more of this one than is known of its other senders.
@@ -391,6 +414,9 @@ impl Rights {
             vouched.retain(|_| self.is_trusted(device));
             vouched.push(id);
         }
+        vouched.retain(|id| {
+            Some(*id) == device || !copies.iter().any(|copy| self.has_learnt(Some(*id), copy.key.id))
+        });
         for id in vouched.into_iter().filter(|_| is_evidence) {
             if self.trust_level(Some(id)).can_be_promoted() {
                 self.promote_device(id, if self.is_trusted(device) { TrustLevel::Proved } else { standing });
@@ -398,6 +424,11 @@ impl Rights {
         }
         self.doubt_sole_devices(|other| is_evidence && !other.proved.contains(&key.id));
         Ok(())
+    }
+
+    /// Whether a person had seen the secret of `key` before `device` sent it.
+    fn has_learnt(&self, device: Option<DeviceId>, key: KeyId) -> bool {
+        self.usage.of(device).is_some_and(|own| own.learnt.contains(&key))
     }
 
     pub(super) fn note_proof(&mut self, id: DeviceId, key: KeyId, is_seen: bool) {
@@ -443,8 +474,12 @@ impl Rights {
 
     /// Whether `device` may confirm or retire `key`. Not even a trusted one ends the key of another computer of its name.
     pub fn may_confirm_or_retire(&self, device: Option<DeviceId>, key: KeyId) -> bool {
-        let is_anothers = || self.senders(key).any(|other| self.is_in_use(other.device));
-        self.has_proved(device, key) || (self.is_trusted(device) && (device.is_none() || !is_anothers()))
+        let is_anothers =
+            || self.senders(key).any(|other| other.device != device && self.is_in_use(other.device));
+        if self.has_proved(device, key) {
+            return self.is_authoritative(device) || !self.has_learnt(device, key) || !is_anothers();
+        }
+        self.is_trusted(device) && (device.is_none() || !is_anothers())
     }
 
     /// Whether a secret from `device` wins against an imported secret with the same id. A computer certificate is not enough.

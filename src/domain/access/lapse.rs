@@ -153,7 +153,9 @@ impl Rights {
         if since < first && since < settled_at {
             return Some(settled_at);
         }
-        (last > since).then(|| after(since, self.lapse_days).max(settled_at))
+        // Its only user so far may be the technician who has set it up.
+        let from = if installation.counts_days { since } else { since.max(first) };
+        (last > since).then(|| after(from, self.lapse_days).max(settled_at))
     }
 
     /// Whether `own` is of a main user of its device.

@@ -116,6 +116,11 @@ impl Rights {
         self.current().any(|own| names.have(own) && self.objection_to(names, own).is_none())
     }
 
+    /// As [`MachineAccess::is_new_user`], but an account that never becomes a user is no news.
+    pub fn is_new_user(&self, device: Option<DeviceId>, user: &UserName) -> bool {
+        !self.names_never_user(std::slice::from_ref(user)) && self.released.is_new_user(device, user)
+    }
+
     /// The assignments that give `key` to their users.
     pub fn holders<R: Rows>(&self, rows: &R, key: &MachineKeyState) -> Result<Vec<&Assignment>, StateError> {
         let mut holders = Vec::new();
@@ -264,9 +269,15 @@ impl Rights {
             // Its order would have named this device.
             AssignedBy::Officer(_) => self.usage.order_for(&own.user).is_some() && came_at(sender) < since,
             // An import cannot say which of two computers it means.
-            _ => self
-                .second_computers()
-                .any(|second| self.is_authoritative(second.device) && came_at(second) < since),
+            _ => {
+                let believed =
+                    || self.usage.installations.iter().filter(|own| self.is_authoritative(own.device));
+                let mut seconds = self.second_computers().filter(|second| came_at(second) < since);
+                seconds.any(|second| {
+                    self.is_authoritative(second.device)
+                        && believed().any(|earlier| self.is_second_computer(second, earlier))
+                })
+            }
         };
         !is_other_computer && (!is_later || Mutation::GiveLaterInstallations.is_active())
     }
@@ -362,7 +373,9 @@ impl Rights {
     }
 
     /// As [`MachineAccess::absorb`].
-    pub(crate) fn absorb(&mut self, other: Self) {
+    pub(crate) fn absorb(&mut self, mut other: Self) {
+        self.note_installations_after(&other);
+        other.note_installations_after(self);
         self.released.absorb(other.released);
         self.usage.absorb(other.usage);
     }

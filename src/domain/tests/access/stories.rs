@@ -5,7 +5,7 @@ use crate::access::devices::DEVICES_MAX;
 use crate::access::disclosure::reason_for;
 use crate::access::enrolment::is_enrolled;
 use crate::access::sign_ins::PEOPLE_MAX;
-use crate::command::filing::{Filing, RowNotes};
+use crate::command::filing::{Correction, Filing, RowNotes};
 use crate::latest::{self, Reason};
 use crate::machines::reported::words::{Cipher, Conversion, Protection, Status, VolumeKind};
 use crate::reports::MachineQuery;
@@ -634,8 +634,63 @@ fn two_key_pairs_and_a_revealed_key_replace_no_device() {
     fleet.escrow(&self_named(PC, 7), 1, None);
     fleet.escrow(&self_named(PC, 7), 2, None);
     fleet.works(&Pc { agent: self_named(PC, 8), name: "pc-1", key: 2, data: None }, THIEF, 1);
-    assert!(fleet.verdict().1.contains(&"key-not-proved"));
-    assert_eq!((fleet.gets(ADA).first(), fleet.state_of(1)), (Some(&1), KeyState::Disclosed));
+    assert_eq!((fleet.verdict().1, fleet.state_of(1)), (vec!["key-not-proved"], KeyState::Disclosed));
+}
+
+#[test]
+fn a_revealed_key_lets_a_stranger_neither_retire_it_nor_end_its_user_on_leave() {
+    let (mut fleet, _) = adas_pc();
+    fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(1));
+    let mut stranger = fleet.install(7);
+    fleet.escrow(&stranger.agent, 1, None);
+    fleet.replace_key(&mut stranger, 8);
+    fleet.works(&stranger, THIEF, 40);
+    assert_eq!((fleet.gets(ADA), fleet.state_of(1)), (vec![1], KeyState::Disclosed));
+}
+
+#[test]
+fn a_repeated_import_does_not_vouch_for_the_sender_of_a_revealed_key() {
+    let mut fleet = Fleet::new();
+    fleet.import(PC, &[(1, Some(ADA), None)]);
+    fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(1));
+    let stranger = fleet.install(1);
+    fleet.import(PC, &[(1, Some(ADA), None)]);
+    fleet.round(&stranger, &[]);
+    assert_eq!(fleet.verdict().0, Status::Unknown);
+}
+
+#[test]
+fn a_stranger_who_calls_first_under_another_name_keeps_no_imported_user_out() {
+    let mut fleet = Fleet::new();
+    fleet.import(PC, &[(1, None, None)]);
+    let stranger = Pc { name: "other", ..fleet.install(7) };
+    fleet.round(&stranger, &[]);
+    fleet.install(1);
+    fleet.import_users(PC, &[ADA]);
+    assert_eq!(fleet.gets(ADA), [1]);
+}
+
+#[test]
+fn a_merge_with_a_reinstalled_pc_gives_the_former_owner_no_key_of_it() {
+    const NEW: &str = "pc-2.corp.example";
+    for (machine, into) in [(PC, NEW), (NEW, PC)] {
+        let (mut fleet, _) = adas_pc();
+        fleet.import_users(PC, &[ADA]);
+        let agent = fleet.enrol(EnrolmentScope::KnownMachines, NEW, 2).unwrap();
+        fleet.works(&Pc { agent, name: "pc-2", key: 2, data: None }, BEN, 1);
+        fleet.correct(Correction::Merge { machine: id(machine), into: id(into) });
+        assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![1], vec![2]));
+    }
+}
+
+#[test]
+fn the_first_check_in_of_a_mac_by_a_technician_does_not_end_its_imported_owner() {
+    let (mut fleet, mac) = (Fleet::new(), self_named(PC, 1));
+    fleet.import_users(PC, &[ADA]);
+    fleet.wait(40);
+    fleet.escrow(&mac, 1, Some(TECH));
+    fleet.wait(5);
+    assert_eq!(fleet.gets(ADA), [1]);
 }
 
 #[test]

@@ -333,19 +333,16 @@ fn only_unproved(
     Err(ServiceError::invalid_argument(why).with_field("device"))
 }
 
-/// Refuses to accept the unproved device `id` unnamed while a vouched-for one is still in use. It may be a stranger's, and a
+/// Refuses to accept the unproved device `id` unnamed while a believed one is still in use. It may be a stranger's, and a
 /// repeated list would accept it unseen.
 fn check_has_no_rival(rights: &Rights, id: DeviceId) -> Result<(), ServiceError> {
     let came_at = rights.device(id).map(|own| own.first_seen).unwrap_or_default();
     let since = rights.usage.installations.iter().filter(|own| own.heard_at >= came_at);
     let mut callers = since.filter_map(|own| rights.device(own.device?));
-    let Some(rival) = callers.find(|own| matches!(own.standing, TrustLevel::Accepted | TrustLevel::Proved))
-    else {
-        return Ok(());
-    };
+    let Some(rival) = callers.find(|own| rights.is_authoritative(Some(own.id))) else { return Ok(()) };
     let why = format!(
-        "device: the {} device {} of {} is still in use, so the unproved one may be a stranger's; to accept it, name it: {id}",
-        rival.standing, rival.id, rights.machine
+        "device: device {} of {} is still in use, so the unproved one may be a stranger's; to accept it, name it: {id}",
+        rival.id, rights.machine
     );
     Err(ServiceError::invalid_argument(why).with_field("device"))
 }

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::latest::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
 
 use super::assignments::AssignmentRow;
@@ -164,6 +165,13 @@ impl MachinePage<'_> {
         let text = if answer.gets_key { "machine.but_gets" } else { "machine.but_gets_not" };
         let text = self.v.t(text).with("disk", &answer.volume).code("key_id", self.v.short(&answer.key_id));
         text.nested("why", &self.v.word("key_reason", &answer.reason))
+    }
+
+    /// One name for each host name that the machine has or had.
+    fn host_names<'m>(&self, access: &'m MachineFacts) -> Vec<&'m String> {
+        let mut hosts = std::collections::BTreeSet::new();
+        let host = |name: &str| MachineId::called(name).map(|id| id.parts().0.to_lowercase()).ok();
+        access.names.iter().filter(|name| **name != access.serial && hosts.insert(host(name))).collect()
     }
 
     fn is_retired(&self, access: &MachineFacts) -> bool {
