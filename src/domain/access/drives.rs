@@ -95,7 +95,7 @@ impl Rights {
                     // The users of this device never had a key that it has not sent.
                     let closed_at = if is_own { now } else { self.came_at(device) };
                     self.close(key.id, closed_at);
-                    gone.extend((!is_own).then_some(key.id));
+                    gone.extend((!is_own || self.has_learnt(device, key.id)).then_some(key.id));
                 }
                 _ => {}
             }
@@ -221,7 +221,9 @@ impl Rights {
                 self.is_vouched_for(device) && !is_present
             }
             None => {
-                self.is_vouched_for(device)
+                // A sole device may have had only a revealed key to show.
+                let has_shown_key = self.usage.of(device).is_some_and(|own| !own.learnt.is_empty());
+                (self.is_vouched_for(device) || has_shown_key)
                     && would_be_listed
                     && (is_complete || !key.volume.is_of_directory())
             }

@@ -392,7 +392,11 @@ impl Rights {
             }
             // Whoever has seen a secret can send it, without having the drive.
             let is_hearsay = is_seen && !Mutation::BelieveRevealedKeys.is_active();
-            // But that is how a data drive is opened after a reinstallation.
+            // But so a data drive is opened after a reinstallation, and a key may be revealed before the first agent comes.
+            let is_first = is_hearsay && is_evidence && others.is_empty() && !self.has_other_device(id);
+            if is_first && self.trust_level(device) == TrustLevel::Unproved {
+                self.promote_device(id, TrustLevel::Alone);
+            }
             if !is_hearsay || self.is_authoritative(device) || is_data_drive(&key.volume) {
                 let is_system = is_evidence && !is_data_drive(volume);
                 self.take_over(id, &others, is_system, super::disks::made_at(rows, key)?);
@@ -427,7 +431,7 @@ impl Rights {
     }
 
     /// Whether a person had seen the secret of `key` before `device` sent it.
-    fn has_learnt(&self, device: Option<DeviceId>, key: KeyId) -> bool {
+    pub(super) fn has_learnt(&self, device: Option<DeviceId>, key: KeyId) -> bool {
         self.usage.of(device).is_some_and(|own| own.learnt.contains(&key))
     }
 
@@ -474,10 +478,12 @@ impl Rights {
 
     /// Whether `device` may confirm or retire `key`. Not even a trusted one ends the key of another computer of its name.
     pub fn may_confirm_or_retire(&self, device: Option<DeviceId>, key: KeyId) -> bool {
-        let is_anothers =
-            || self.senders(key).any(|other| other.device != device && self.is_in_use(other.device));
+        let is_another = |other: &Installation| other.device != device && self.is_in_use(other.device);
+        let is_anothers = || self.senders(key).any(is_another);
         if self.has_proved(device, key) {
-            return self.is_authoritative(device) || !self.has_learnt(device, key) || !is_anothers();
+            return self.is_authoritative(device)
+                || !self.has_learnt(device, key)
+                || self.senders(key).all(|other| !is_another(other) || self.leads_to(other, device));
         }
         self.is_trusted(device) && (device.is_none() || !is_anothers())
     }

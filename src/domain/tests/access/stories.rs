@@ -614,17 +614,29 @@ fn a_pc_that_was_reinstalled_by_certificate_before_the_upgrade_needs_no_officer(
 }
 
 #[test]
-fn whoever_saw_an_imported_key_gets_no_later_key_and_improves_no_status() {
+fn whoever_saw_an_imported_key_and_calls_first_gets_no_later_key_and_is_noticed() {
     let mut fleet = Fleet::new();
     fleet.import(PC, &[(1, Some(ADA), None)]);
     fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(1));
     let copy = Pc { agent: self_named(PC, 7), name: "pc-1", key: 1, data: None };
     fleet.works(&copy, THIEF, 1);
     fleet.run(&copy.agent, Action::Escrow(Escrow { key_id: key_id(8), ..fleet.key(PC, "", 1, None) }));
-    assert_eq!(fleet.verdict().0, Status::Unknown);
     let mut real = fleet.install(1);
     fleet.replace_key(&mut real, 2);
-    assert_eq!(fleet.keys_for(THIEF, [2]), NOTHING);
+    fleet.works(&real, ADA, 1);
+    assert_eq!([THIEF, ADA].map(|name| fleet.keys_for(name, [2])), [vec![], vec![2]]);
+    assert!(fleet.verdict().1.contains(&"key-not-proved"));
+}
+
+#[test]
+fn a_rotation_that_is_ordered_before_the_rollout_needs_no_officer_after_it() {
+    let mut fleet = Fleet::new();
+    fleet.import(PC, &[(9, None, Some(fleet.days_ago(900))), (1, Some(ADA), None)]);
+    fleet.correct(Correction::Rotate { machine: id(PC) });
+    let mut pc = fleet.install(1);
+    fleet.replace_key(&mut pc, 2);
+    assert_eq!((fleet.verdict(), fleet.keys_for(ADA, [2])), ((Status::Compliant, vec![]), vec![2]));
+    assert_eq!([9, 1].map(|key| fleet.state_of(key)), [KeyState::Retired; 2]);
 }
 
 #[test]
@@ -652,11 +664,13 @@ fn a_revealed_key_lets_a_stranger_neither_retire_it_nor_end_its_user_on_leave() 
 fn a_repeated_import_does_not_vouch_for_the_sender_of_a_revealed_key() {
     let mut fleet = Fleet::new();
     fleet.import(PC, &[(1, Some(ADA), None)]);
+    fleet.install(1);
     fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(1));
-    let stranger = fleet.install(1);
+    let stranger = Pc { agent: self_named(PC, 7), name: "pc-1", key: 1, data: None };
+    fleet.round(&stranger, &[]);
     fleet.import(PC, &[(1, Some(ADA), None)]);
     fleet.round(&stranger, &[]);
-    assert_eq!(fleet.verdict().0, Status::Unknown);
+    assert!(fleet.verdict().1.contains(&"key-not-proved"));
 }
 
 #[test]
@@ -756,4 +770,18 @@ fn a_stranger_who_stores_many_keys_does_not_push_the_real_one_out() {
     (1_000..1_050 + crate::keys::KEYS_PER_MACHINE_MAX as u128)
         .for_each(|key| fleet.escrow(&stranger, key, None));
     assert_eq!(fleet.why(ADA, 1), Reason::MainUser);
+}
+
+#[test]
+fn a_reinstalled_pc_retires_the_revealed_key_of_its_data_drive_before_it_is_accepted() {
+    let mut fleet = Fleet::new();
+    let old = Pc { data: Some((5, false)), ..fleet.install(1) };
+    fleet.works(&old, ADA, 5);
+    let new = fleet.install(2);
+    fleet.run(&caller(Role::SelfService, "CORP/ada"), reveal(5));
+    fleet.works(&Pc { data: Some((5, false)), ..new.clone() }, ADA, 1);
+    let next = Escrow { volume: DATA.parse().unwrap(), ..fleet.key(PC, "", 6, None) };
+    fleet.run(&new.agent, Action::EscrowPending(next));
+    fleet.confirm(&new.agent, 6);
+    assert_eq!(fleet.state_of(5), KeyState::Retired);
 }

@@ -83,16 +83,6 @@ impl fmt::Display for Cause {
     }
 }
 
-pub const REVEALED_EARLY: &str =
-    "its key was revealed before the rollout: the real device, or whoever saw the key";
-
-/// Whether somebody needed the key before the agent first called, or on that day.
-pub fn was_revealed_before_rollout(computer: &Computer) -> bool {
-    let reveals = [Event::Recovery, Event::Mainboard];
-    computer.rollout > 0
-        && computer.events.iter().any(|(day, event)| *day <= computer.rollout && reveals.contains(event))
-}
-
 /// A fault that comes of a real device being refused.
 pub fn why_shut_out(computer: &Computer, text: &'static str) -> Cause {
     let events = [Event::ReinstallByRolloutKey, Event::NameUsedAgain, Event::Stranger, Event::Restore];
@@ -122,8 +112,9 @@ pub struct Case<'a> {
     is_another_served: bool,
     /// The computer has enrolled under a new name that meant no machine.
     is_under_new_record: bool,
-    /// The day on which an export first named the person.
+    /// The day on which an export first had the person's name.
     first_named: Option<Day>,
+    is_another_named: bool,
     lost_days: Option<(Day, Day)>,
     /// The day on which the key of the drive was first stored.
     key_made: Option<Day>,
@@ -148,7 +139,13 @@ impl<'a> Case<'a> {
             added: company.officer.added.get(&(pc, who)).copied(),
             removed: company.officer.removed.get(&(pc, who)).copied(),
             names_technician: company.names_technician,
-            first_named: named.and_then(|named| named.get(&who).copied()),
+            first_named: named
+                .into_iter()
+                .flatten()
+                .filter(|(other, _)| has_name(other))
+                .map(|(_, day)| *day)
+                .min(),
+            is_another_named: named.is_some_and(|named| !named.keys().all(has_name)),
             is_another_served: world.drives[drive]
                 .people
                 .iter()
@@ -348,7 +345,6 @@ impl<'a> Case<'a> {
                 () if self.computer.last_of(&[Event::NameUsedAgain]).is_some() => {
                     Cause::chosen("two computers call under one name, and only an import names them")
                 }
-                () if was_revealed_before_rollout(self.computer) => Cause::undecidable(REVEALED_EARLY),
                 () if self.computer.holders.len() > 1 => {
                     Cause::undecidable("has not signed in, and the inventory lags")
                 }
@@ -369,11 +365,16 @@ impl<'a> Case<'a> {
         if self.is_shut_out {
             return why_shut_out(self.computer, "the device is refused, so no sign-in is told");
         }
+        // On the thirtieth day it depends on the hour.
+        let is_recent = self.mine.last().is_some_and(|last| self.world.day - last < VISIT_DAYS);
         match () {
-            () if self.is_recent() && self.drive.is_locked => Cause::fault("their own locked data drive"),
-            () if self.is_recent() => self.fault("has signed in within 30 days"),
+            () if is_recent && self.drive.is_locked => Cause::fault("their own locked data drive"),
+            () if is_recent => self.fault("has signed in within 30 days"),
             () if self.drive.people.len() > 1 && self.is_another_served => {
                 Cause::chosen("shares a computer, and has not used it for 30 days")
+            }
+            () if own > others && self.mine.len() < FEW_USES && self.is_another_named => {
+                Cause::undecidable("hardly a sign-in, and the inventory names another: away, or a visitor")
             }
             () if own > others => Cause::fault("the main user is away, and a visitor has signed in"),
             () => Cause::undecidable("others have most of the last days of use: away, or gone"),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use super::agent::account;
-use super::causes::{Case, Cause, REVEALED_EARLY, was_revealed_before_rollout, why_shut_out};
+use super::causes::{Case, Cause, why_shut_out};
 use super::life::EXPORT_EVERY;
 use super::node::{Caller, id, key_id};
 use super::play::{ASSET_TAG, Company};
@@ -274,7 +274,6 @@ impl Company {
                 let cause = match is_by_key {
                     true => Cause::undecidable("a new installation by rollout key, or a stranger"),
                     false if self.has_lost_enrolment(computer, pc) => LOST,
-                    false if was_revealed_before_rollout(computer) => Cause::undecidable(REVEALED_EARLY),
                     false => Cause::fault("the real device waits for acceptance").after_last_event(computer),
                 };
                 self.settle(world, pc, cause, device, true);
@@ -292,7 +291,6 @@ impl Company {
             let withdraw = Correction::WithdrawKey { key_id: key_id(number), reason: String::new() };
             let cause = match () {
                 () if self.has_lost_enrolment(computer, pc) => LOST,
-                () if was_revealed_before_rollout(computer) => Cause::undecidable(REVEALED_EARLY),
                 () => Cause::fault("a key from before the migration is overdue"),
             };
             self.order(world, cause, correction(withdraw));
