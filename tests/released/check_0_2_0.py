@@ -71,6 +71,9 @@ def check_access(released: SecondRelease) -> None:
     served = [[is_served(node, profile) for profile in ("auditor", "leaver")] for node in released.servers]
     check("the stored revocation list counts", all(pair == [True, False] for pair in served), served)
     request = json.dumps(expected["computer_enrolment"])
+    # At feature level 13 a used certificate is refused only after an officer has revoked its device.
+    _, error = released.ask("officer", "enrolment", "revoke", "--machine", expected["computer_enrolment"]["machine"])
+    check("the device of a computer certificate is revoked", not error, error)
     for profile, status, what in (("computer", 403, "does not enrol again"), ("unused-computer", 200, "enrols once")):
         said = released.web(1, "POST", "/api/v1/enrolments", request, profile=profile)
         check(f"a computer certificate {what}", said[0] == status, said[::2])

@@ -190,9 +190,10 @@ impl Rights {
                 self.usage.installations.iter().filter(|other| self.is_authoritative(other.device));
             believed.any(|other| other.account_of(&own.user).is_some())
         };
-        // An officer who adds a guest later says nothing against the user so far.
+        // Whoever is named after the last sign-in says nothing against the user so far.
         let is_absent_owner = |own: &Assignment| {
-            (own.source.is_import() || (own.source.is_officer() && own.rights_from <= last))
+            (own.source.is_import() || own.source.is_officer())
+                && own.rights_from <= last
                 && !self.names_never_user(std::slice::from_ref(&own.user))
                 && !has_signed_in(own)
                 && installation.began_at.is_none_or(|began| began <= self.known_since(&own.user))

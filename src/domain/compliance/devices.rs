@@ -18,10 +18,9 @@ pub(crate) fn judge(
 ) -> (Verdict, Vec<Finding>) {
     let reporter = access.reporter.and_then(|(device, _)| device);
     let (mut worst, mut findings) = judge_one(evidence, errors, access, reporter);
-    // Only its own word says that it is this machine.
-    if !access.is_authoritative(reporter) && matches!(worst.status, Status::Compliant | Status::NotEnforced) {
-        (worst.status, worst.until) = (Status::Unknown, None);
-        worst.reasons.insert(0, Reason { volume: None, kind: ReasonKind::StateUnknown, code: None });
+    if agent.is_some_and(|agent| agent.doubted_since.is_some()) {
+        findings.extend(unproved(access, reporter));
+        worst = doubted(worst);
     }
     for other in agent.iter().flat_map(|agent| &agent.other_reports) {
         let state_at = StateAt {
@@ -35,7 +34,7 @@ pub(crate) fn judge(
             continue;
         }
         let (verdict, more) = judge_one(&theirs, &[], access, Some(other.device));
-        findings.extend(more);
+        findings.extend(more.into_iter().chain(unproved(access, Some(other.device))));
         if severity(verdict.status) > severity(worst.status) {
             worst = verdict;
         }
@@ -43,6 +42,15 @@ pub(crate) fn judge(
     findings.sort();
     findings.dedup();
     (worst, findings)
+}
+
+/// The verdict on a report whose device has only its own word that it is this machine.
+pub(crate) fn doubted(mut verdict: Verdict) -> Verdict {
+    if matches!(verdict.status, Status::Compliant | Status::NotEnforced) {
+        (verdict.status, verdict.until) = (Status::Unknown, None);
+        verdict.reasons.insert(0, Reason { volume: None, kind: ReasonKind::StateUnknown, code: None });
+    }
+    verdict
 }
 
 fn judge_one(
@@ -59,11 +67,12 @@ fn judge_one(
     let own = |key: &KeyFacts| KeyFacts { in_use: key.in_use && !is_of_other(key), ..key.clone() };
     let keys = Vec::from_iter(evidence.keys.iter().map(own));
     let evidence = Evidence { keys: &keys, ..*evidence };
-    let mut findings = findings_with_errors(&evidence, errors);
-    if !access.is_authoritative(device) && !access.is_rejected(device) {
-        findings.push(Finding { kind: FindingKind::KeyNotProved, volume: None, key_id: None, since: None });
-    }
-    (verdict(&evidence), findings)
+    (verdict(&evidence), findings_with_errors(&evidence, errors))
+}
+
+fn unproved(access: &MachineAccess, device: Option<DeviceId>) -> Option<Finding> {
+    let finding = Finding { kind: FindingKind::KeyNotProved, volume: None, key_id: None, since: None };
+    (!access.is_authoritative(device) && !access.is_rejected(device)).then_some(finding)
 }
 
 /// An exemption holds for all devices alike.

@@ -231,7 +231,7 @@ impl AccessEdit {
         }
         copy_users(context, &access)?;
         context.state.put(&access.released);
-        others::drop_unused(context, &access)?;
+        others::follow_access(context, &access)?;
         if has_other_usage {
             access.usage.put(context.state, &id.row_key());
         }

@@ -92,8 +92,9 @@ fn keep<S: State>(
     })
 }
 
-/// Drops the reports of devices that are no longer in use, and that of the device which has the machine's own.
-pub(crate) fn drop_unused<S: State>(
+/// Drops the reports of devices that are no longer in use, and that of the device which has the machine's own. Notes whether
+/// that one is believed.
+pub(crate) fn follow_access<S: State>(
     context: &mut ApplyContext<'_, S>,
     access: &Rights,
 ) -> Result<(), StateError> {
@@ -101,7 +102,11 @@ pub(crate) fn drop_unused<S: State>(
     if access.is_by_name || access.devices.is_empty() {
         return Ok(());
     }
+    // The upgrade by itself changes no status.
+    let is_new = access.reporter.is_some_and(|(_, at)| at >= access.usage.observed_since);
+    let (is_doubted, now) = (is_new && !access.is_authoritative(reporter), context.at);
     agents::edit(context, &access.machine, |record| {
+        record.doubted_since = is_doubted.then(|| record.doubted_since.unwrap_or(now));
         record
             .other_reports
             .retain(|other| Some(other.device) != reporter && access.is_in_use(Some(other.device)));

@@ -39,6 +39,8 @@ pub struct AgentRecord {
     pub refused_at: Option<Timestamp>,
     /// The last reports of its other devices in use, beside the one that has sent the stored report.
     pub other_reports: Vec<OtherReport>,
+    /// Since when the stored report comes from a device that is not believed.
+    pub doubted_since: Option<Timestamp>,
 }
 
 /// The last report of a further device.
@@ -103,6 +105,7 @@ impl AgentRecord {
             unusual_at: None,
             refused_at: None,
             other_reports: Vec::new(),
+            doubted_since: None,
         }
     }
 

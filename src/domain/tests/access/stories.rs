@@ -99,10 +99,14 @@ impl Fleet {
 
     /// The status of the machine, and the kinds of its findings.
     fn verdict(&self) -> (Status, Vec<&'static str>) {
+        self.verdict_as_of(None)
+    }
+
+    fn verdict_as_of(&self, at: Option<Timestamp>) -> (Status, Vec<&'static str>) {
         let state = &self.replica.state;
         let bundle = latest::Bundle::read(state, lookup::machine(state, &id(PC)).unwrap().unwrap()).unwrap();
         let line =
-            latest::MachineLine::judge(&bundle, &MachineQuery::of_all(None, self.now), &Default::default())
+            latest::MachineLine::judge(&bundle, &MachineQuery::of_all(at, self.now), &Default::default())
                 .unwrap();
         (line.verdict.status, line.kinds.iter().map(|kind| kind.as_str()).collect())
     }
@@ -784,4 +788,13 @@ fn a_reinstalled_pc_retires_the_revealed_key_of_its_data_drive_before_it_is_acce
     fleet.run(&new.agent, Action::EscrowPending(next));
     fleet.confirm(&new.agent, 6);
     assert_eq!(fleet.state_of(5), KeyState::Retired);
+}
+
+#[test]
+fn a_stranger_improves_no_status_of_a_past_day() {
+    let mut fleet = Fleet::new();
+    fleet.import(PC, &[(1, Some(ADA), None)]);
+    let stranger = fleet.install(7);
+    fleet.works(&stranger, THIEF, 5);
+    assert_eq!(fleet.verdict_as_of(Some(fleet.days_ago(2))).0, Status::Unknown);
 }
