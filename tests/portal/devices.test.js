@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
-import { says, signedIn } from "./browser.js";
+import { inspect, says, signedIn } from "./browser.js";
 import { BROKEN, Cluster, key, run } from "./cluster.js";
 
 const cluster = new Cluster();
@@ -13,7 +13,7 @@ const [rollout, list] = [`${cluster.dir}/rollout.key`, `${cluster.dir}/list.csv`
 before(async () => {
   await cluster.start(1);
   for (const n of [1, 2, 3, 4, 5, 6]) await cluster.escrow(key(n));
-  await cluster.cli("officer", "enrolment", "create", "--known-machines", "--devices", "9", "--out", rollout);
+  await cluster.cli("officer", "enrolment", "create", "--known-machines", "--devices", "12", "--out", rollout);
 });
 after(() => cluster.stop());
 
@@ -98,4 +98,27 @@ test("a refused device is a finding of its computer, until one enrols", async ()
   await says(page, "A device was refused under this name", "strongroom enrolment refused", "a valid rollout key");
   await claim(6, 108);
   assert.doesNotMatch(await report(), /PC-0006/);
+});
+
+test("an officer chooses between a renamed computer and the one that has its old name", async () => {
+  const { machine } = key(7);
+  const tls = await claim(7, 7);
+  const body = { machine, name: "LT-7", at: new Date(), policy: { enforcement: "enforced" }, volumes: [] };
+  await cluster.ok(null, "/api/v1/compliance", { tls, body });
+  await claim(7, 109);
+
+  const page = await signedIn(cluster, "officer");
+  await page.goto(`/computer?name=${machine}`);
+  await page.locator("#meant").selectOption("LT-7");
+  await page.locator("#target").fill("CORP\\kim");
+  await inspect(page, "machine-two-computers");
+  await page.locator('button[value="add-user"]').click();
+  await says(page, "CORP\\kim gets the key");
+  const { keys } = await cluster.ok("auditor", `/api/v1/machines/${machine}/access`);
+  const given = keys.filter((/** @type {{users: string[]}} */ own) => own.users.includes("CORP\\kim"));
+  assert.deepEqual(
+    given.map((/** @type {{key_id: string}} */ own) => own.key_id),
+    [key(7).key_id],
+    BROKEN,
+  );
 });

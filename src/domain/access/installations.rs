@@ -393,7 +393,12 @@ impl Rights {
             // Whoever has seen a secret can send it, without having the drive.
             let is_hearsay = is_seen && !Mutation::BelieveRevealedKeys.is_active();
             // But so a data drive is opened after a reinstallation, and a key may be revealed before the first agent comes.
-            let is_first = is_hearsay && is_evidence && others.is_empty() && !self.has_other_device(id);
+            let is_first = is_hearsay
+                && is_evidence
+                && others.is_empty()
+                && self.is_only_imported(key)
+                && !self.has_other_device(id)
+                && !self.has_agent(rows)?;
             if is_first && self.trust_level(device) == TrustLevel::Unproved {
                 self.promote_device(id, TrustLevel::Alone);
             }

@@ -18,7 +18,7 @@ pub(crate) fn judge(
 ) -> (Verdict, Vec<Finding>) {
     let reporter = access.reporter.and_then(|(device, _)| device);
     let (mut worst, mut findings) = judge_one(evidence, errors, access, reporter);
-    if agent.is_some_and(|agent| agent.doubted_since.is_some()) {
+    if agent.and_then(|agent| agent.doubt).is_some_and(|doubt| doubt.until.is_none()) {
         findings.extend(unproved(access, reporter));
         worst = doubted(worst);
     }

@@ -13,7 +13,7 @@ pub use crate::command::latest::{AddedAction, Answer, AnyAction, Command, NodePl
 pub use crate::command::requests::RequestFields;
 pub(crate) use crate::compliance::latest::Noted;
 pub use crate::compliance::latest::{
-    AgentRecord, AgentReport, CompliancePolicy, HardwareTest, MayChange, OtherReport, Recovery,
+    AgentRecord, AgentReport, CompliancePolicy, Doubt, HardwareTest, MayChange, OtherReport, Recovery,
     RecoveryCause, Requirements, SecureBootBinding,
 };
 pub use crate::policy::latest::Policy;

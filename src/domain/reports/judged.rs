@@ -63,11 +63,11 @@ impl<'a> JudgedMachine<'a> {
         // Only the newest report of the agent, and the last recovery, are kept.
         let agent = bundle.agent.as_ref().filter(|_| !as_of);
         let errors = agent.and_then(|agent| agent.report.as_ref()).map_or(&[][..], |own| &own.errors);
-        let doubted_since = bundle.agent.as_ref().and_then(|agent| agent.doubted_since);
+        let doubt = bundle.agent.as_ref().and_then(|agent| agent.doubt);
         let (verdict, mut findings) = match bundle.access.as_ref().filter(|_| !as_of) {
             Some(access) => devices::judge(&evidence, errors, access, agent),
             // A stranger improves no past status either.
-            None if doubted_since.is_some_and(|since| since <= at) => {
+            None if doubt.is_some_and(|doubt| doubt.covers(at)) => {
                 (devices::doubted(verdict(&evidence)), findings_with_errors(&evidence, errors))
             }
             None => (verdict(&evidence), findings_with_errors(&evidence, errors)),

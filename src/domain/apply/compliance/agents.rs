@@ -119,6 +119,7 @@ pub(crate) fn join<S: State>(
     edit(context, into, |record| {
         theirs.iter().for_each(|theirs| record.absorb(theirs));
         if is_newer {
+            record.doubt = theirs.as_ref().and_then(|theirs| theirs.doubt);
             record.report = theirs.and_then(|theirs| theirs.report);
         }
         Noted::default()

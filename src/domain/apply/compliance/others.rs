@@ -8,7 +8,7 @@ use crate::access::rights::Rights;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::command::UploadOutcome;
-use crate::latest::{AgentRecord, Noted, OtherReport};
+use crate::latest::{AgentRecord, Doubt, Noted, OtherReport};
 use crate::machines::MachineRecord;
 use crate::machines::reported::record::credible_time;
 use crate::machines::reported::{MachineReport, Merged};
@@ -102,16 +102,31 @@ pub(crate) fn follow_access<S: State>(
     if access.is_by_name || access.devices.is_empty() {
         return Ok(());
     }
-    // The upgrade by itself changes no status.
-    let is_new = access.reporter.is_some_and(|(_, at)| at >= access.usage.observed_since);
-    let (is_doubted, now) = (is_new && !access.is_authoritative(reporter), context.at);
+    let now = context.at;
     agents::edit(context, &access.machine, |record| {
-        record.doubted_since = is_doubted.then(|| record.doubted_since.unwrap_or(now));
+        record.doubt = next_doubt(record.doubt, access, now);
         record
             .other_reports
             .retain(|other| Some(other.device) != reporter && access.is_in_use(Some(other.device)));
         Noted::default()
     })
+}
+
+fn next_doubt(doubt: Option<Doubt>, access: &Rights, now: Timestamp) -> Option<Doubt> {
+    // A device that has proved itself was the real one all along.
+    let doubt = doubt.filter(|doubt| !access.is_authoritative(Some(doubt.device)));
+    let open = doubt.filter(|doubt| doubt.until.is_none());
+    match access.reporter {
+        // After a merge, the sender of the stored report is not known.
+        None => doubt,
+        Some((Some(device), at)) if !access.is_authoritative(Some(device)) => {
+            // The upgrade by itself changes no status.
+            let is_new = at >= access.usage.observed_since || access.is_rejected(Some(device));
+            let since = open.map(|open| open.since).or(is_new.then_some(now));
+            since.map(|since| Doubt { device, since, until: None }).or(doubt)
+        }
+        Some(_) => doubt.map(|doubt| Doubt { until: doubt.until.or(Some(now)), ..doubt }),
+    }
 }
 
 /// Makes the last report of `device` count as that of a believed one, because an officer has accepted it.

@@ -39,8 +39,26 @@ pub struct AgentRecord {
     pub refused_at: Option<Timestamp>,
     /// The last reports of its other devices in use, beside the one that has sent the stored report.
     pub other_reports: Vec<OtherReport>,
-    /// Since when the stored report comes from a device that is not believed.
-    pub doubted_since: Option<Timestamp>,
+    /// The last time in which the machine's own reports came from a device that is not believed.
+    pub doubt: Option<Doubt>,
+}
+
+/// While it lasts, a status is at best unknown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Doubt {
+    /// The last device that has reported in it.
+    pub device: DeviceId,
+    /// Its beginning.
+    pub since: Timestamp,
+    /// The first report of a believed sender.
+    pub until: Option<Timestamp>,
+}
+
+impl Doubt {
+    pub(crate) fn covers(self, at: Timestamp) -> bool {
+        self.since <= at && self.until.is_none_or(|until| at < until)
+    }
 }
 
 /// The last report of a further device.
@@ -105,7 +123,7 @@ impl AgentRecord {
             unusual_at: None,
             refused_at: None,
             other_reports: Vec::new(),
-            doubted_since: None,
+            doubt: None,
         }
     }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::agent::{AgentReport, HardwareTest, MayChange, Requirements, SecureBootBinding};
 pub(crate) use self::agent_record::Noted;
-pub use self::agent_record::{AgentRecord, OtherReport, Recovery, RecoveryCause};
+pub use self::agent_record::{AgentRecord, Doubt, OtherReport, Recovery, RecoveryCause};
 use super::groups::GroupSettings;
 use super::lookup;
 use crate::compliance;

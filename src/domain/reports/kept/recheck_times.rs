@@ -43,7 +43,9 @@ pub(super) fn recheck_times(bundle: &latest::Bundle, policy: &CompliancePolicy) 
     times.extend(agent.as_ref().and_then(AgentRecord::finding).map(|period| period.end));
     times.extend(agent.as_ref().and_then(AgentRecord::refusal).map(|period| period.end));
     times.extend(agent.iter().flat_map(|agent| &agent.other_reports).map(|other| stale(other.at)));
-    times.extend(agent.as_ref().and_then(|agent| agent.doubted_since));
+    if let Some(doubt) = agent.as_ref().and_then(|agent| agent.doubt) {
+        times.extend([doubt.since].into_iter().chain(doubt.until));
+    }
     for known in keys {
         times.extend([known.key.escrowed_at].iter().chain(&known.history.retired_at));
     }

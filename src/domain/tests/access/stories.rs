@@ -796,5 +796,18 @@ fn a_stranger_improves_no_status_of_a_past_day() {
     fleet.import(PC, &[(1, Some(ADA), None)]);
     let stranger = fleet.install(7);
     fleet.works(&stranger, THIEF, 5);
+    fleet.change(PC, MachineChange::RejectDevice(stranger.agent.1.device().unwrap()));
+    assert_eq!(fleet.verdict().0, Status::Unknown);
+    fleet.install(1);
+    assert_eq!(fleet.verdict().0, Status::Compliant);
     assert_eq!(fleet.verdict_as_of(Some(fleet.days_ago(2))).0, Status::Unknown);
+}
+
+#[test]
+fn a_revealed_key_makes_nobody_the_first_device_beside_a_certificate_that_was_issued_by_hand() {
+    let mut fleet = Fleet::new();
+    fleet.first_round(Pc { agent: named(PC), name: "pc-1", key: 1, data: None });
+    fleet.correct(Correction::Rotate { machine: id(PC) });
+    fleet.install(1);
+    assert!(fleet.verdict().1.contains(&"key-not-proved"));
 }

@@ -17,6 +17,7 @@ use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
 use crate::access::names::find_by_name;
 use crate::command::filing::{Correction, Filing};
 use crate::command::{Action, Reply, Reveal};
+use crate::keys::KeyState;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
@@ -291,6 +292,9 @@ impl Company {
             let withdraw = Correction::WithdrawKey { key_id: key_id(number), reason: String::new() };
             let cause = match () {
                 () if self.has_lost_enrolment(computer, pc) => LOST,
+                () if self.node.key(number).is_some_and(|key| key.state == KeyState::Retired) => {
+                    Cause::chosen("she blames a retired key for another one, such as that of a locked drive")
+                }
                 () => Cause::fault("a key from before the migration is overdue"),
             };
             self.order(world, cause, correction(withdraw));

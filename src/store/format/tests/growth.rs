@@ -99,7 +99,7 @@ fn the_reports_and_recoveries_of_agents_keep_their_bytes() {
         recovery: Some(latest::Recovery { first_at: at, last_at: at, key_id: key_id() }),
         unusual_at: Some(at),
         refused_at: Some(at),
-        doubted_since: Some(at),
+        doubt: Some(latest::Doubt { device: DeviceId(Uuid::from_u128(7)), since: at, until: Some(at) }),
         other_reports: vec![latest::OtherReport { device: DeviceId(Uuid::from_u128(7)), report, at }],
     }
     .put(&mut written, &[1]);

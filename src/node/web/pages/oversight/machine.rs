@@ -45,8 +45,19 @@ pub(in crate::web::pages) async fn request_exemption(v: &PageRequest) -> PageRes
 }
 
 pub(in crate::web::pages) async fn change_access(v: &PageRequest) -> PageResult {
-    let fields = ["name", "change", "target", "reason"].map(|name| v.field(name));
-    match or_problem(access::change_machine(v.overseer()?, v.request_id(&fields), fields).await)? {
+    let mut fields = ["name", "change", "target", "reason"].map(|name| v.field(name));
+    let (by, meant) = (v.overseer()?, v.field("meant"));
+    let changed = async {
+        if !meant.is_empty() {
+            // A former name may be that of another machine by now.
+            if access::machine(by, meant).await?.machine != fields[0] {
+                return Err(ServiceError::invalid_argument(format!("{meant} is another computer by now")));
+            }
+            fields[0] = meant;
+        }
+        access::change_machine(by, v.request_id(&fields), fields).await
+    };
+    match or_problem(changed.await)? {
         Ok(()) => {
             let is_of_users =
                 fields[1].ends_with("-user") || fields[1].ends_with("-device") || fields[1] == "release";
