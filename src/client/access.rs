@@ -69,10 +69,10 @@ impl Client {
         let person = |names: &Vec<UserName>| proto::ImportedPerson {
             names: names.iter().map(ToString::to_string).collect(),
         };
-        let answers = self
-            .call(|_| proto::ImportPeopleRequest { people: people.iter().map(person).collect() })
-            .await?
-            .answers;
+        let request = proto::ImportPeopleRequest { people: people.iter().map(person).collect() };
+        let proto::latest::ImportPeopleResponse { answers, waiting_users } =
+            self.call(|_| WithAdditions(request.clone())).await?;
+        self.note_waiting(waiting_users);
         if answers.len() != people.len() {
             return Err(ClientError::Malformed { what: "the node answered other people than it was sent" });
         }

@@ -95,7 +95,6 @@ macro_rules! unary {
 unary! {
     AccessServiceClient {
         change_machine(ChangeMachineRequest) -> MachineFacts;
-        import_people(ImportPeopleRequest) -> ImportPeopleResponse;
         list_lapsed(ListLapsedRequest) -> ListLapsedResponse;
         release_person(ReleasePersonRequest) -> PersonFacts;
         show_machine(ShowMachineRequest) -> MachineFacts;
@@ -224,6 +223,7 @@ macro_rules! with_additions {
 
 with_additions! {
     access_service_client::AccessServiceClient.change_machine(ChangeMachineRequest) -> MachineFacts;
+    access_service_client::AccessServiceClient.import_people(ImportPeopleRequest) -> ImportPeopleResponse;
     access_service_client::AccessServiceClient.show_machine(ShowMachineRequest) -> MachineFacts;
     compliance_service_client::ComplianceServiceClient.get(GetComplianceRequest) -> GetComplianceResponse;
     correction_service_client::CorrectionServiceClient.change_key(ChangeKeyRequest) -> MachineFacts;

@@ -1,4 +1,4 @@
-//! The changes of users that two-person control has left out of an importer's calls. Those calls succeed, because
+//! The changes that two-person control has left out of an importer's calls. Those calls succeed, because
 //! everything else in them takes effect.
 
 use strongroom_protocol::proto::latest::WaitingUsers;
@@ -10,7 +10,7 @@ use super::Client;
 const COUNT_DIGITS: usize = 8;
 
 impl Client {
-    /// The newest request that lists changes of users which were left out of the calls of this client or its clones.
+    /// The newest request that lists changes which were left out of the calls of this client or its clones.
     #[doc(hidden)]
     pub fn waiting_users(&self) -> Option<WaitingUsers> {
         lock(&self.waiting_users).clone()

@@ -67,6 +67,20 @@ async fn an_import_that_swaps_all_users_stores_its_keys_and_waits_for_a_second_p
     assert!(repeated.get("waiting_users").is_none());
     assert!(has_new_user());
 
+    let (people, links) = (
+        test.dir.path().join("people.csv"),
+        (0..MACHINES).map(|n| format!("CORP\\new{n},n{n}@corp.example\n")),
+    );
+    std::fs::write(&people, format!("account,upn\n{}", String::from_iter(links))).expect("written");
+    let link = || importer(&["import", "people", people.to_str().expect("UTF-8")]);
+    let linked = printed(&link(), 4);
+    assert_eq!((&linked["changed"], &linked["rejected"]), (&100.into(), &0.into()));
+    let request = linked["waiting_users"]["request"].as_str().expect("an id");
+    let change = &printed(&officer(&["approval", "show", request]), 0)["machines"][0]["other_changes"][0];
+    assert!(change.as_str().expect("a sentence").contains("n100"), "{change}");
+    printed(&officer(&["approval", "grant", request]), 0);
+    assert_eq!(printed(&link(), 0)["changed"], LEFT_OUT);
+
     let (code, error) = failure(&importer(&["import", "undo", summary["import"].as_str().expect("an id")]));
     assert_eq!(code, 4, "{error}");
     assert!(error["message"].as_str().expect("a text").contains("another person must approve"), "{error}");

@@ -42,7 +42,7 @@ pub(super) enum ApprovalCommand {
     /// Switch two-person control on or off, or show whether it is on.
     ///
     /// When it is on, these need a second person: switching it off, changing the policy for keys or the offline
-    /// recipients, admitting people and nodes, purges, large changes of users by imports, and reveals beyond the daily
+    /// recipients, admitting people and nodes, purges, large changes by imports, and reveals beyond the daily
     /// limit. Root on a node counts as the second person.
     Require {
         /// The new state. Without it, nothing changes.

@@ -62,15 +62,24 @@ pub(super) fn whole_request(one: &GuardedRequest, machines: &[RequestedMachine])
         return request(one, "");
     }
     let users = |users: &[String]| if users.is_empty() { "-".to_owned() } else { users.join("\n") };
-    let list = if machines.iter().all(|own| own.added_users.is_empty() && own.ended_users.is_empty()) {
-        table(&["MACHINE"], &[], machines.iter().map(|own| vec![own.machine.clone()]).collect())
-    } else {
-        let row = |own: &RequestedMachine| {
-            vec![own.machine.clone(), users(&own.added_users), users(&own.ended_users)]
-        };
-        table(&["MACHINE", "ADDED USERS", "ENDED USERS"], &[], machines.iter().map(row).collect())
+    let has_users = machines.iter().any(|own| !own.added_users.is_empty() || !own.ended_users.is_empty());
+    let shown = [true, has_users, has_users, machines.iter().any(|own| !own.other_changes.is_empty())];
+    let row = |own: &RequestedMachine| {
+        let cells = [
+            own.machine.clone(),
+            users(&own.added_users),
+            users(&own.ended_users),
+            users(&own.other_changes),
+        ];
+        only(cells, shown)
     };
+    let heads = only(["MACHINE", "ADDED USERS", "ENDED USERS", "OTHER CHANGES"], shown);
+    let list = table(&heads, &[], machines.iter().map(row).collect());
     format!("{}\n\n{list}", request(one, &one.machines.to_string()))
+}
+
+fn only<T>(cells: [T; 4], shown: [bool; 4]) -> Vec<T> {
+    cells.into_iter().zip(shown).filter_map(|(cell, is_shown)| is_shown.then_some(cell)).collect()
 }
 
 pub(super) fn control(TwoPersonControl { on, since_ms, by }: &TwoPersonControl) -> String {

@@ -5,10 +5,13 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 use strongroom_client::MachineNoted;
+use strongroom_domain::access::control::LINK_WAITS;
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
+use strongroom_protocol::proto::latest::WaitingUsers;
 
 use super::run::PRINTED_MAX;
 use super::source::{SourceFile, unreadable};
+use super::waiting;
 use crate::cli::output::facts;
 use crate::cli::{Failure, Global, Printer};
 use crate::import::PeopleRows;
@@ -33,6 +36,8 @@ struct PeopleCounts {
     changed: u64,
     known_before: u64,
     rejected: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting_users: Option<WaitingUsers>,
 }
 
 impl PeopleArgs {
@@ -59,19 +64,22 @@ impl PeopleArgs {
                 match answer {
                     MachineNoted::New => counts.changed += 1,
                     MachineNoted::KnownBefore => counts.known_before += 1,
+                    MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS) => {}
                     MachineNoted::Refused(refused) => counts.reject(printer, line, &refused.message),
                 }
             }
         }
+        counts.waiting_users = client.and_then(|client| client.waiting_users());
         printer.record(&counts, || counts.text())?;
-        match counts {
+        let ended = match counts {
             PeopleCounts { records: 0, .. } => Err(Failure::failed("there is no record in the file")),
             PeopleCounts { rejected: 0, .. } => Ok(()),
             PeopleCounts { records, rejected, .. } => Err(Failure::failed(format!(
                 "{rejected} of {records} records were rejected"
             ))
             .with_hint("if this file moves a name from one of its rows to another, import it once more")),
-        }
+        };
+        waiting::finish(ended, counts.waiting_users, "the other people are stored")
     }
 }
 

@@ -1,4 +1,4 @@
-//! The end of an importer's command whose changes of users were left out for want of a second person.
+//! The end of an importer's command whose changes were left out for want of a second person.
 
 use strongroom_protocol::proto::latest::WaitingUsers;
 
@@ -20,7 +20,7 @@ pub(in crate::cli) fn finish(
     };
     let way = format!("{first_step}; then run the same command again");
     let failure = ended.err().unwrap_or_else(|| Failure::new(Exit::Denied, done));
-    let message = format!("{}; changes of users were left out: {reason}", failure.message);
+    let message = format!("{}; changes were left out: {reason}", failure.message);
     let hint = failure.hint.as_ref().map_or_else(|| way.clone(), |hint| format!("{hint}; {way}"));
     Err(Failure { message, hint: Some(hint), ..failure })
 }

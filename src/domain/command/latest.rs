@@ -94,7 +94,7 @@ pub struct NodePlace {
 pub struct Answer {
     /// The outcome.
     pub reply: Reply,
-    /// The rule behind a denial, from level 13 on. With the reply of an import, it says that some changes of users are left out.
+    /// The rule behind a denial, from level 13 on. With the reply of an import, it says that some changes are left out.
     pub denial: Option<Denial>,
 }
 

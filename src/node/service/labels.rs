@@ -6,7 +6,7 @@ use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::{domain_by, resolve};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::Rights;
+use strongroom_domain::latest::{Denial, Rights};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, Role};
@@ -16,24 +16,28 @@ use super::{Service, ServiceError, now};
 use crate::raft::NodeError;
 
 impl Service {
-    /// Stores `labels`, and returns the machine of each. Below the feature level of labels, that is the one it names.
+    /// Stores `labels`, and returns the machine of each. Below the feature level of labels, that is the one it names. The
+    /// denial says that two-person control has left a unit out.
     pub(super) async fn label(
         &self,
         caller: &Caller,
         labels: Vec<MachineLabel>,
-    ) -> Result<Vec<MachineId>, ServiceError> {
+    ) -> Result<(Vec<MachineId>, Option<Denial>), ServiceError> {
         if labels.is_empty() || !self.has_assignments() {
-            return Ok(labels.into_iter().map(|label| label.machine).collect());
+            return Ok((labels.into_iter().map(|label| label.machine).collect(), None));
         }
         let (mut machines, news) = self.place(caller, labels.clone()).await?;
+        let mut left_out = None;
         for chunk in news.chunks(MACHINES_PER_ENTRY_MAX) {
-            self.commit_and_wait(&caller.import_command(Action::Access(AccessAction::Label(chunk.to_vec()))))
-                .await?;
+            let command = caller.import_command(Action::Access(AccessAction::Label(chunk.to_vec())));
+            let committed = self.unless_removed(self.commit(&command)).await?;
+            self.node.wait_applied(committed.position.index).await?;
+            left_out = committed.denial.or(left_out);
         }
         if !news.is_empty() {
             (machines, _) = self.place(caller, labels).await?;
         }
-        Ok(machines)
+        Ok((machines, left_out))
     }
 
     /// The machine of each label by this replica, and the labels that are news to it.

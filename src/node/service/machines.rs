@@ -67,7 +67,8 @@ impl Service {
             let id = self.resolve_machine(machine, &description.domain)?;
             is_new[*place] = lookup::machine(&self.node.view()?, &id)?.is_none();
         }
-        for (place, id) in places.into_iter().zip(self.label(caller, labels).await?) {
+        let (ids, left_out) = self.label(caller, labels).await?;
+        for (place, id) in places.into_iter().zip(ids) {
             machines[place].machine = id;
         }
         let command = caller.import_command(match self.has_assignments() {
@@ -85,7 +86,7 @@ impl Service {
         let mut outcomes = (outcomes.into_iter().map(answer).zip(is_new))
             .map(|(answer, is_new)| MachineAnswer { known_before: answer.known_before && !is_new, ..answer });
         let answers = refusals.into_iter().filter_map(|refusal| refusal.or_else(|| outcomes.next()));
-        let waiting_users = denial.map(waiting_users);
+        let waiting_users = denial.or(left_out).map(waiting_users);
         Ok(ImportMachinesResponse { answers: answers.collect(), index: position.index, waiting_users })
     }
 
@@ -121,7 +122,7 @@ pub(super) fn answer(outcome: ImportOutcome) -> MachineAnswer {
     }
 }
 
-/// Tells an importer of the `denial` beside a normal reply: apply has left changes of users out.
+/// Tells an importer of the `denial` beside a normal reply: apply has left changes out.
 pub(super) fn waiting_users(denial: Denial) -> WaitingUsers {
     let request =
         if let Denial::Waits { request, .. } = denial { request.to_string() } else { String::new() };

@@ -31,9 +31,13 @@ use crate::values::tally::Slots;
 /// With the control on, so many reveals a day need no second person, unless the policy has a limit of its own.
 pub const REVEALS_PER_DAY: u32 = 50;
 /// With the control on, the imports of one person may change the users of so many machines a day that had some.
+/// They may make as many other changes that keep a key from its users.
 pub const USER_CHANGES_PER_DAY: u64 = 100;
 /// With the control on, a machine is retired for at least so many days before it can be purged.
 pub const PURGE_DAYS_MIN: u32 = 7;
+
+/// The refusal of a person whose import was left out.
+pub const LINK_WAITS: &str = "this change of links waits for a second person";
 
 /// The switch. It is no part of the policy, which a script of an older release would replace whole.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +55,7 @@ impl AddedRow for Control {
     const TABLE: u8 = 160;
 }
 
-/// When the imports of one person have changed the users of machines that had some.
+/// When the imports of one person have made changes of one of those two kinds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UserChanges {

@@ -12,9 +12,7 @@ use crate::access::enrolment::PublicKeyHash;
 use crate::access::invitations::{Invitee, Seat};
 use crate::legacy;
 use crate::policy;
-use crate::state::features::FeatureLevelRecord;
 use crate::state::growth::AddedRow;
-use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{Identity, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
 use crate::values::tally::{DAY_MS, REQUEST_DAYS};
@@ -53,7 +51,7 @@ pub enum Deed {
     EndLoss,
     /// Let these names no longer need approvals for the names that they were once linked to.
     ForgetLinks { names: BTreeSet<UserName> },
-    /// Change the users of the listed machines by an import.
+    /// Change the users, keys or groups of the listed machines by an import.
     ImportUsers,
     /// Undo an import of many keys or machines.
     UndoImport { import: RequestId },
@@ -112,6 +110,9 @@ pub struct UserChange {
     pub added: BTreeSet<UserName>,
     /// Those whose assignments end.
     pub ended: BTreeSet<UserName>,
+    /// What else may keep a key from them, in words.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub other: BTreeSet<String>,
 }
 
 impl Deed {
@@ -185,7 +186,7 @@ impl fmt::Display for Deed {
                 let names = Vec::from_iter(names.iter().map(ToString::to_string)).join(", ");
                 write!(f, "end the need for approval that former links give to {names}")
             }
-            Self::ImportUsers => f.write_str("change the users of machines by an import"),
+            Self::ImportUsers => f.write_str("change the users, keys or groups of machines by an import"),
             Self::UndoImport { import } => write!(f, "undo import {import}, with its keys and users"),
             Self::RevealMany { reason, .. } => {
                 write!(f, "show the current keys of the listed machines, for this reason: {reason}")
@@ -306,13 +307,15 @@ impl Request {
 }
 
 impl UserChange {
-    /// Whether nothing changes.
-    pub fn is_empty(&self) -> bool {
-        self.added.is_empty() && self.ended.is_empty()
+    /// How many changes it has.
+    pub fn count(&self) -> usize {
+        self.added.len() + self.ended.len() + self.other.len()
     }
 
     pub(crate) fn covers(&self, other: &Self) -> bool {
-        self.added.is_superset(&other.added) && self.ended.is_superset(&other.ended)
+        self.added.is_superset(&other.added)
+            && self.ended.is_superset(&other.ended)
+            && self.other.is_superset(&other.other)
     }
 }
 
@@ -322,25 +325,14 @@ pub fn purge_asked_by<R: Rows>(
     access: &MachineAccess,
     at: Timestamp,
 ) -> Result<Option<Identity>, StateError> {
-    if access.life.purge_asked_by(at).is_none() {
-        return Ok(None);
+    let marked = access.life.purge_asked_by(at);
+    if marked.is_none() || legacy::SIX_SECOND_PERSONS.holds(rows)? {
+        return Ok(marked.cloned());
     }
     for request in Request::open_for(rows, &Deed::Purge, at)? {
         if request.entry_of(rows, &access.machine)?.is_some() {
             return Ok(Some(request.asked_by));
         }
     }
-    earlier_purge_request(rows, access, at)
-}
-
-/// The same for a request from before the upgrade, which only the machine's own row has.
-pub(crate) fn earlier_purge_request<R: Rows>(
-    rows: &R,
-    access: &MachineAccess,
-    at: Timestamp,
-) -> Result<Option<Identity>, StateError> {
-    let Some((_, asked_at)) = access.life.purge_request else { return Ok(None) };
-    let is_earlier = legacy::SIX_SECOND_PERSONS.holds(rows)?
-        || (asked_at < rows.required::<FeatureLevelRecord>(ONLY_ROW)?.raised_at && !super::is_on(rows)?);
-    Ok(access.life.purge_asked_by(at).filter(|_| is_earlier).cloned())
+    Ok(None)
 }

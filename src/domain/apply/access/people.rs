@@ -4,9 +4,10 @@
 use super::{denials, edit};
 use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::assignments::{Assignment, EndCause};
+use crate::access::control::LINK_WAITS;
 use crate::access::credential::SessionGeneration;
 use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
-use crate::apply::control::{endings, need};
+use crate::apply::control::{endings, need, users};
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
@@ -62,6 +63,10 @@ pub(crate) fn import<S: State>(
     for names in people {
         let (person, refusal) = Person::after_import(context.state, names, context.at)?;
         if let Some(person) = &person {
+            if !users::may_link(context, context.state.row(&person.key())?.as_ref(), person)? {
+                outcomes.push(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
+                continue;
+            }
             save(context, person)?;
             changed.push(person.names.iter().map(|own| own.name.clone()).collect());
         }

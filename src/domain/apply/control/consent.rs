@@ -114,9 +114,10 @@ impl Wish {
         };
         if let Some(mut entry) = self.entry {
             match request.entry_of(context.state, &entry.machine)? {
-                Some(Listed { users, .. }) if users.added.len() + users.ended.len() < CHANGES_MAX => {
+                Some(Listed { users, .. }) if users.count() < CHANGES_MAX => {
                     entry.users.added.extend(users.added);
                     entry.users.ended.extend(users.ended);
+                    entry.users.other.extend(users.other);
                 }
                 Some(_) => {}
                 None => request.machines += 1,

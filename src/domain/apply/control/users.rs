@@ -1,4 +1,5 @@
-//! The changes of users by imports. They are audited, and with the control on, one person may make only so many a day.
+//! What imports take from users: their machines, their keys, the links of their names, or the group of their desk. Changes of users
+//! are audited. With the control on, one person may make only so many of all these a day.
 //!
 //! A change beyond that is left out, and listed in a request. The rest of its row takes effect, so no key waits for anybody.
 
@@ -9,6 +10,7 @@ use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment};
 use crate::access::control::request::UserChange;
 use crate::access::control::{self, Deed, Listed, USER_CHANGES_PER_DAY, UserChanges};
+use crate::access::people::Person;
 use crate::access::rights::Rights;
 use crate::access::usage::Usage;
 use crate::apply::{ApplyContext, ApplyError};
@@ -16,7 +18,11 @@ use crate::command::Action;
 use crate::command::filing::{Correction, Filing};
 use crate::keys::sources::ImportLog;
 use crate::latest::{AddedEvent, Denial};
+use crate::machines::UserMachine;
+use crate::machines::inventory::InventoryRecord;
 use crate::mutation::Mutation;
+use crate::policy::patterns::{self, PatternSet, PatternTargets};
+use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, UserName};
@@ -64,7 +70,7 @@ impl UsersBefore {
         let stands = self.allow(
             context,
             &rights.machine,
-            UserChange { added: &after - &self.users, ended: &self.users - &after },
+            UserChange { added: &after - &self.users, ended: &self.users - &after, other: BTreeSet::new() },
         )?;
         if let Some((access, usage)) = self.rows.filter(|_| !stands).map(|rows| *rows) {
             let MachineAccess { assignments, imports, closed_keys, new_volume_at, system_volume, .. } =
@@ -97,40 +103,147 @@ impl UsersBefore {
         machine: &MachineId,
         users: UserChange,
     ) -> Result<bool, StateError> {
-        if users.is_empty() {
+        if users.count() == 0 {
             return Ok(true);
         }
-        let deed = match context.command.action.released() {
-            Some(Action::Filing(Filing::Correct(Correction::UndoImport { import, .. }), _)) => {
-                Deed::UndoImport { import: *import }
-            }
-            _ => Deed::ImportUsers,
-        };
-        // An undo has records of its own, and is granted whole.
-        let is_listed = deed == Deed::ImportUsers;
-        if self.rows.is_some() && !Mutation::LetImportsChangeAll.is_active() {
-            let wish = Wish::of(context, deed, is_listed.then_some(machine))?.with_users(&users);
-            // A consent lasts until its request expires, because several rows may be about one machine.
-            let is_granted = wish.granted(context)?;
-            if !is_granted && !count(context)? {
-                context.imported.waits = Some(match wish.ask(context) {
-                    Ok(denial) | Err(ApplyError::Denied(denial)) => denial,
-                    Err(other) => other.into_refusal().map(|_| Denial::QueueFull)?,
-                });
-                return Ok(false);
-            }
+        if self.rows.is_some() {
+            let Some(leave) = Leave::ask(context, machine, &users)? else { return Ok(false) };
+            leave.use_up(context)?;
         }
-        context.imported.changed.extend(is_listed.then(|| Listed { machine: machine.clone(), users }));
+        // An undo has records of its own.
+        if deed_of(context) == Deed::ImportUsers {
+            context.imported.changed.push(Listed { machine: machine.clone(), users });
+        }
         Ok(true)
     }
 }
 
-/// With the control on, the undo of a large import needs a second person before it withdraws the first key.
+/// The leave for one change.
+#[must_use]
+pub(crate) struct Leave {
+    /// The row that counts it, unless it is free.
+    tally: Option<Vec<u8>>,
+}
+
+impl Leave {
+    /// The leave for a change of the keys, the groups or the links of `machine`, which `what` describes.
+    pub fn for_other<S: State>(
+        context: &mut ApplyContext<'_, S>,
+        machine: &MachineId,
+        what: String,
+    ) -> Result<Option<Self>, StateError> {
+        Self::ask(context, machine, &UserChange { other: [what].into(), ..UserChange::default() })
+    }
+
+    /// `None` if the change must wait. It is then listed in a request.
+    fn ask<S: State>(
+        context: &mut ApplyContext<'_, S>,
+        machine: &MachineId,
+        change: &UserChange,
+    ) -> Result<Option<Self>, StateError> {
+        let (free, deed) = (Some(Self { tally: None }), deed_of(context));
+        if !control::is_on(context.state)? || Mutation::LetImportsChangeAll.is_active() {
+            return Ok(free);
+        }
+        // An undo is granted whole.
+        let listed = (deed == Deed::ImportUsers).then_some(machine);
+        let wish = Wish::of(context, deed, listed)?.with_users(change);
+        // A consent lasts until its request expires, because several rows may be about one machine.
+        if wish.granted(context)? {
+            return Ok(free);
+        }
+        let tally = tally_of(context, change.other.is_empty());
+        if room(context, &tally)? > 0 {
+            return Ok(Some(Self { tally: Some(tally) }));
+        }
+        context.imported.waits = Some(match wish.ask(context) {
+            Ok(denial) | Err(ApplyError::Denied(denial)) => denial,
+            Err(other) => other.into_refusal().map(|_| Denial::QueueFull)?,
+        });
+        Ok(None)
+    }
+
+    /// Counts the change. A command that must come again with a sealing has not made it yet.
+    pub fn use_up<S: State>(self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+        if let Some(tally) = self.tally {
+            let mut changes = UserChanges::read(context.state, &tally)?.unwrap_or_default();
+            changes.slots.count(context.at);
+            changes.put(context.state, &tally);
+        }
+        Ok(())
+    }
+}
+
+/// Whether the caller may make the change of [`Leave::for_other`] now. If so, it is counted.
+pub(crate) fn may_change<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    what: String,
+) -> Result<bool, StateError> {
+    let Some(leave) = Leave::for_other(context, machine, what)? else { return Ok(false) };
+    leave.use_up(context).map(|()| true)
+}
+
+/// Whether an import may give a machine this unit or description. A desk that is limited to a group which it leaves would lose it.
+pub(crate) fn may_regroup<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    access: &MachineAccess,
+    (unit, described): (&str, Option<&InventoryRecord>),
+) -> Result<bool, StateError> {
+    if !control::is_on(context.state)? {
+        return Ok(true);
+    }
+    let (id, policy) = (&access.machine, lookup::policy(context.state)?);
+    let stored = lookup::inventory(context.state, id)?;
+    let before = PatternTargets::without_reports(id, stored.as_ref(), Some(access));
+    let after = PatternTargets::without_reports(id, described.or(stored.as_ref()), None);
+    let after = PatternTargets { units: patterns::units(unit), ..after };
+    let keeps = |old: &[String], new: &[String]| old.iter().all(|own| new.contains(own));
+    if keeps(&before.machine_names, &after.machine_names) && keeps(&before.units, &after.units) {
+        return Ok(true);
+    }
+    let left = policy.machine_groups().filter(|(_, patterns)| {
+        let group = PatternSet::new(*patterns);
+        group.matches(&before) && !group.matches(&after)
+    });
+    let left = Vec::from_iter(left.map(|(name, _)| name.as_str())).join(", ");
+    Ok(left.is_empty() || may_change(context, id, format!("it leaves the group {left}"))?)
+}
+
+/// Whether an import may turn the person `before` into `after`. That matters for each name that has a machine: the desk finds its
+/// user by the links, and a new link can end the guess that a name is the same in two domains.
+pub(crate) fn may_link<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    before: Option<&Person>,
+    after: &Person,
+) -> Result<bool, StateError> {
+    if !control::is_on(context.state)? {
+        return Ok(true);
+    }
+    let (domains, mut may) = (lookup::policy(context.state)?.domains, true);
+    let names = before.into_iter().chain([after]).flat_map(|person| &person.names);
+    let linked = Vec::from_iter(after.names.iter().map(|own| own.name.to_string())).join(", ");
+    for name in BTreeSet::from_iter(names.flat_map(|own| domains.names_of(&own.name))) {
+        for row in context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, 1)? {
+            may &= may_change(context, &row.machine, format!("only these names are linked: {linked}"))?;
+        }
+    }
+    Ok(may)
+}
+
+/// With the control on, an undo that would not get through needs a second person before it withdraws the first key.
 pub(crate) fn guard_undo<S: State>(
     context: &mut ApplyContext<'_, S>,
     log: &ImportLog,
 ) -> Result<(), ApplyError> {
-    if log.keys.max(log.machines) <= USER_CHANGES_PER_DAY || !control::is_on(context.state)? {
+    let fits = match log.undone_at {
+        None => {
+            log.keys <= room(context, &tally_of(context, false))?
+                && log.machines <= room(context, &tally_of(context, true))?
+        }
+        Some(_) => log.keys.max(log.machines) <= USER_CHANGES_PER_DAY,
+    };
+    if fits || !control::is_on(context.state)? {
         return Ok(());
     }
     let wish = Wish::of(context, Deed::UndoImport { import: log.id }, None)?;
@@ -156,14 +269,22 @@ fn users_of(rights: &Rights) -> BTreeSet<UserName> {
     rights.current().map(|own| own.user.clone()).collect()
 }
 
-/// Counts a change by the caller, unless that would be one too many.
-fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
-    let person = context.by().person();
-    let mut changes = UserChanges::read(context.state, person.as_bytes())?.unwrap_or_default();
-    let has_room = changes.slots.within(DAY_MS, context.at) < USER_CHANGES_PER_DAY;
-    if has_room {
-        changes.slots.count(context.at);
-        changes.put(context.state, person.as_bytes());
+fn deed_of<S: State>(context: &ApplyContext<'_, S>) -> Deed {
+    match context.command.action.released() {
+        Some(Action::Filing(Filing::Correct(Correction::UndoImport { import, .. }), _)) => {
+            Deed::UndoImport { import: *import }
+        }
+        _ => Deed::ImportUsers,
     }
-    Ok(has_room)
+}
+
+/// The key of the row that counts the caller's changes of users, or their other changes.
+fn tally_of<S: State>(context: &ApplyContext<'_, S>, is_of_users: bool) -> Vec<u8> {
+    [context.by().person().as_bytes(), if is_of_users { b"" } else { b"\0" }].concat()
+}
+
+/// How many more changes the row `tally` takes today.
+fn room<S: State>(context: &ApplyContext<'_, S>, tally: &[u8]) -> Result<u64, StateError> {
+    let changes = UserChanges::read(context.state, tally)?.unwrap_or_default();
+    Ok(USER_CHANGES_PER_DAY.saturating_sub(changes.slots.within(DAY_MS, context.at)))
 }

@@ -5,7 +5,9 @@
 //! remembered.
 
 use super::{earlier, imports, machine};
+use crate::access::MachineAccess;
 use crate::apply::access::AccessEdit;
+use crate::apply::control::users;
 use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::command::filing::RowNotes;
 use crate::command::{ImportOutcome, Reply};
@@ -46,7 +48,9 @@ fn note<S: State>(
     }
     let known = lookup::machine(context.state, id)?;
     let mut edit = AccessEdit::of(context, id, known.as_ref())?;
-    let (says_more, is_new) = (describe(context, id, imported)?, known.is_none());
+    let is_new = known.is_none();
+    let says_more =
+        (is_new || may_describe(context, &edit.access, imported)?) && describe(context, id, imported)?;
     machine::note_machine(context, known, id, Vec::new())?;
     let before = (edit.access.users(), edit.access.life.clone());
     imports::state_users(context, &mut edit, (&imported.users, notes), (None, false))?;
@@ -54,6 +58,20 @@ fn note<S: State>(
     let has_changed = (edit.access.users(), edit.access.life.clone()) != before;
     edit.finish(context)?;
     Ok(if is_new || says_more || has_changed { ImportOutcome::Noted } else { ImportOutcome::KnownBefore })
+}
+
+/// Whether the description may replace the stored one, by which a group may know the machine.
+fn may_describe<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    access: &MachineAccess,
+    imported: &ImportedMachine,
+) -> Result<bool, StateError> {
+    let Some(stored) = lookup::inventory(context.state, &access.machine)? else { return Ok(true) };
+    let description = imported.description.clone().or(&stored.description);
+    if description == stored.description {
+        return Ok(true);
+    }
+    users::may_regroup(context, access, (&access.unit, Some(&InventoryRecord { description, ..stored })))
 }
 
 /// Adds the imported description to the stored one, and returns whether that has changed.

@@ -6,6 +6,7 @@ use crate::access::labels::MachineLabel;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
 use crate::access::{FORMER_IDS_MAX, MachineAccess};
 use crate::apply::access::AccessEdit;
+use crate::apply::control::users;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
 use crate::machines::inventory::InventoryRecord;
@@ -84,7 +85,11 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
     if edit.access.accepts_tpm(edit.device, label.tpm) {
         edit.access.tpm = label.tpm;
     }
-    if is_import && !label.unit.is_empty() && label.unit != edit.access.unit {
+    if is_import
+        && !label.unit.is_empty()
+        && label.unit != edit.access.unit
+        && (known.is_none() || users::may_regroup(context, &edit.access, (&label.unit, None))?)
+    {
         edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
     }
     Ok(edit.finish(context)?)

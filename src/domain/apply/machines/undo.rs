@@ -5,7 +5,7 @@ use super::{erase, life, machine};
 use crate::access::disclosure;
 use crate::access::life::RetiredBy;
 use crate::apply::access::{AccessEdit, access_of};
-use crate::apply::control::users::{self, UsersBefore};
+use crate::apply::control::users::{self, Leave, UsersBefore};
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError, ESCROWS_PER_ENTRY_MAX_BYTES};
@@ -115,6 +115,14 @@ fn undo_key<S: State>(
     sources.claims.retain(|claim| claim.import != Some(import));
     if sources.claims.len() < claims {
         let is_free = access_of(context, &key.machine)?.rests_on_imports(&key);
+        let is_taken = is_free
+            && !key.state.is_disputed_or_withdrawn()
+            && (sources.claims.is_empty() || sources.ruling().is_some_and(|own| own.machine != key.machine));
+        let leave =
+            match is_taken.then(|| Leave::for_other(context, &key.machine, String::new())).transpose()? {
+                Some(None) => return Ok(()),
+                leave => leave.flatten(),
+            };
         // Before the claim goes: it is how a later attempt finds the key.
         if let Some(ruling) = sources.ruling().filter(|_| is_free) {
             let machine = machine::addressed(context, &ruling.machine, "")?;
@@ -143,6 +151,7 @@ fn undo_key<S: State>(
             made_at.into_iter().for_each(|made_at| context.state.put(&KeyOrigin { key_id: id, made_at }));
             batch::keys_changed(context, &moved.machine)?;
         }
+        leave.map(|leave| leave.use_up(context)).transpose()?;
         let stored = KeySources::read(context.state, id)?;
         context.state.put(&KeySources { claims: sources.claims.clone(), ..stored });
         if sources.claims.is_empty() && is_free && sources.withdrawal != Some(Withdrawal::ByOfficer) {

@@ -173,10 +173,12 @@ impl Service {
         wire::check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
         let people = people.iter().map(|person| person.names.iter().map(|name| name.parse()).collect());
         let action = Action::Access(AccessAction::ImportPeople(people.collect::<Result<_, Invalid>>()?));
-        match self.commit(&caller.bulk_command(action)).await?.reply {
-            Reply::PeopleImported(outcomes) => {
-                Ok(ImportPeopleResponse { answers: outcomes.into_iter().map(machines::answer).collect() })
-            }
+        let committed = self.commit(&caller.bulk_command(action)).await?;
+        match committed.reply {
+            Reply::PeopleImported(outcomes) => Ok(ImportPeopleResponse {
+                answers: outcomes.into_iter().map(machines::answer).collect(),
+                waiting_users: committed.denial.map(machines::waiting_users),
+            }),
             other => Err(unexpected(&other)),
         }
     }

@@ -151,7 +151,7 @@ impl Service {
         let labels = documents.iter().map(label).enumerate().filter(|(_, label)| !label.is_blank());
         let (places, labels): (Vec<usize>, Vec<_>) = labels.unzip();
         let mut reports: Vec<_> = documents.into_iter().map(|document| document.report).collect();
-        for (place, id) in places.into_iter().zip(self.label(caller, labels).await?) {
+        for (place, id) in places.into_iter().zip(self.label(caller, labels).await?.0) {
             reports[place].machine = id;
         }
         Ok(reports)

@@ -41,7 +41,6 @@ const READ_ONLY: &[&str] = &[
 
 /// They cannot give a key, destroy one or weaken a guard, for the reason given.
 const HARMLESS: &[(&str, &str)] = &[
-    ("AccessService/ImportPeople", "a name keeps the need for approval of its former links"),
     ("AuditService/ForgetReceiver", "the configuration of the nodes names the receivers"),
     ("AuditService/TestReceivers", "it sends a test message"),
     ("BackupService/Create", "only an offline identity or a node opens its keys"),
@@ -80,10 +79,11 @@ const GUARDED: &[(&str, &str)] = &[
     ("AccessService/ReleasePerson", "the end of a need for approval from former links"),
     ("ClusterService/ChangeMembership", "a new member"),
     ("ComplianceService/PutMany", "an importer's changes of the users of many machines"),
-    ("CorrectionService/UndoImport", "a large import, and the users of many machines"),
+    ("CorrectionService/UndoImport", "the users and keys of many machines"),
     ("EscrowService/Escrow", "an importer's changes of the users of many machines"),
-    ("EscrowService/EscrowMany", "the users of many machines"),
-    ("EscrowService/ImportMachines", "the users of many machines"),
+    ("EscrowService/EscrowMany", "the users, keys and groups of many machines"),
+    ("EscrowService/ImportMachines", "the users and groups of many machines"),
+    ("AccessService/ImportPeople", "the links of many users"),
     ("EscrowService/SalvageChanges", "a recipient and the policy; all else restricts, or needs a signature"),
     ("InvitationService/ApproveInvitation", "the caller is the second person"),
     ("InvitationService/Redeem", "the key that arrives"),

@@ -67,11 +67,12 @@ pub(super) fn page<R: Rows>(
                 page.next = after.map(|last| last.to_string()).unwrap_or_default();
                 return Ok(Some(page));
             }
-            named += users.added.len() + users.ended.len();
+            named += users.count();
             page.machines.push(RequestedMachine {
                 machine: machine.to_string(),
                 added_users: users.added.iter().map(ToString::to_string).collect(),
                 ended_users: users.ended.iter().map(ToString::to_string).collect(),
+                other_changes: users.other.into_iter().collect(),
             });
             after = Some(machine);
         }

@@ -18,7 +18,7 @@ use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, RequestId};
 use strongroom_domain::values::sealed::sealed_bytes;
 use strongroom_domain::values::secrets::SECRET_MAX_BYTES;
 use strongroom_protocol::proto::escrow_many_answer::Answer;
-use strongroom_protocol::proto::latest::EscrowManyResponse;
+use strongroom_protocol::proto::latest::{EscrowManyResponse, WaitingUsers};
 use strongroom_protocol::proto::{EscrowManyAnswer, EscrowRequest, KeptRecord};
 use tokio::time::Instant;
 
@@ -144,18 +144,22 @@ impl Service {
     }
 
     /// Stores the labels of a batch, and seals their records for the machines that they mean.
-    async fn seal_labelled(&self, batch: &mut Batch, caller: &Caller) -> Result<(), ServiceError> {
+    async fn seal_labelled(
+        &self,
+        batch: &mut Batch,
+        caller: &Caller,
+    ) -> Result<Option<WaitingUsers>, ServiceError> {
         let (records, mut labels): (Vec<BatchRecord>, Vec<MachineLabel>) =
             take(&mut batch.labelled).into_iter().unzip();
         for (record, label) in records.iter().zip(&mut labels) {
             self.keep_with_stored_key(label, record.key.deposit.key_id)?;
         }
-        let (machines, keyring) = (self.label(caller, labels).await?, self.node.keyring()?);
+        let ((machines, left_out), keyring) = (self.label(caller, labels).await?, self.node.keyring()?);
         for (mut record, machine) in records.into_iter().zip(machines) {
             record.key.deposit.machine = machine;
             batch.seal(record, &keyring, self)?;
         }
-        Ok(())
+        Ok(left_out.map(waiting_users))
     }
 
     /// Drops a serial number that would take a stored key away from its machine: that has a new mainboard.
@@ -181,10 +185,10 @@ impl Service {
         caller: &Caller,
     ) -> Result<EscrowManyResponse, ServiceError> {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
-        if !batch.labelled.is_empty() {
-            self.seal_labelled(&mut batch, caller).await?;
-        }
         let (mut sealings, mut sealed_again, mut left_out) = (Vec::new(), 0, None);
+        if !batch.labelled.is_empty() {
+            left_out = self.seal_labelled(&mut batch, caller).await?;
+        }
         for _ in 0..ROUNDS_MAX {
             if batch.sealed.is_empty() {
                 let answers = batch.answers.into_iter().flatten().collect();

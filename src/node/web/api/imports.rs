@@ -64,7 +64,7 @@ struct ImportAnswer {
     import: String,
     /// Of each key, in their order.
     answers: Vec<ImportedKeyAnswer>,
-    /// Absent unless changes of users were left out.
+    /// Absent unless changes were left out.
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting_users: Option<WaitingUsers>,
 }

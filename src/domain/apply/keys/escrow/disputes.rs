@@ -14,7 +14,7 @@
 
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
-use crate::access::MachineAccess;
+use crate::access::{MachineAccess, control};
 use crate::apply::access::access_of;
 use crate::apply::keys::copies;
 use crate::apply::machines::imports;
@@ -341,6 +341,26 @@ pub(super) fn is_visiting<S: State>(
 
 pub(super) fn is_elsewhere(holder: &KeyRecord, escrow: &Escrow) -> bool {
     holder.fingerprint == escrow.fingerprint && holder.machine != escrow.machine
+}
+
+/// With the control on: the keys in use that the offer would move or withdraw.
+pub(super) fn overruled_by<S: State>(
+    context: &ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+) -> Result<Vec<KeyRecord>, StateError> {
+    if !offer.notes.overrules || !control::is_on(context.state)? {
+        return Ok(Vec::new());
+    }
+    let (escrow, mut overruled) = (offer.escrow, Vec::<KeyRecord>::new());
+    let secret = SecretRecord::read(context.state, escrow.fingerprint)?;
+    let holder = lookup::key(context.state, escrow.key_id)?.filter(|key| !is_same(key, escrow));
+    for key in copies_elsewhere(context, escrow, &secret, None)?.into_iter().chain(holder) {
+        let is_in_use = !key.state.is_disputed_or_withdrawn() && !key.machine.is_stand_in();
+        if is_in_use && !overruled.contains(&key) && may_overrule(context, offer, &key)? {
+            overruled.push(key);
+        }
+    }
+    Ok(overruled)
 }
 
 /// Whether the offer is an import that overrules `key`.

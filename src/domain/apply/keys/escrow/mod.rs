@@ -22,6 +22,7 @@ pub(crate) use self::classify::covers;
 use self::execute::execute;
 pub(crate) use self::execute::machine_is_full;
 use crate::access::names::{domain_by, speaks_for};
+use crate::apply::control::users::Leave;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::filing::RowNotes;
 use crate::command::{Escrow, Reply};
@@ -95,9 +96,20 @@ pub(crate) fn apply<S: State>(
         return earlier::apply(context, offer);
     }
     check(context, offer.escrow)?;
-    let offer = &Offer { domain: domain_by(context.by(), offer.domain), ..*offer };
+    let mut offer = Offer { domain: domain_by(context.by(), offer.domain), ..*offer };
+    let mut leaves = Vec::new();
+    for key in disputes::overruled_by(context, &offer)? {
+        let what = format!("key {} gives way to one of {}", key.id, offer.escrow.machine);
+        leaves.push(Leave::for_other(context, &key.machine, what)?);
+    }
+    // The row is then kept aside, as any other that contradicts a key.
+    offer.notes.overrules &= leaves.iter().all(Option::is_some);
+    let offer = &offer;
     let case = classify(context, offer)?;
     let reply = execute(context, offer, case)?;
+    if offer.notes.overrules && !matches!(reply, Reply::OldDataKey { .. } | Reply::Unfinished) {
+        leaves.into_iter().flatten().try_for_each(|leave| leave.use_up(context))?;
+    }
     if let Reply::Escrowed(kept) = &reply {
         execute::note_sources(context, offer, kept)?;
     }

@@ -1,9 +1,10 @@
-//! Imports that change the users of many machines.
+//! Imports that change the users of many machines, or keep their keys from them.
 
 use std::ops::Range;
 
 use super::*;
 use crate::access::control::USER_CHANGES_PER_DAY;
+use crate::command::EscrowAnswer;
 use crate::command::filing::RowNotes;
 
 fn importer() -> Staff {
@@ -59,7 +60,7 @@ fn an_import_changes_many_users_only_with_a_second_person() {
     let listed = fleet.queue()[0].listed(&fleet.replica.state, None, 99).unwrap();
     assert_eq!(listed.len() as u64, 130 - USER_CHANGES_PER_DAY);
     let (added, ended) = ([user(r"CORP\new-100")].into(), [user(r"CORP\old-100")].into());
-    assert_eq!(listed[0].users, control::request::UserChange { added, ended });
+    assert_eq!(listed[0].users, control::request::UserChange { added, ended, other: [].into() });
 
     fleet.does(&bob(), grant(request));
     assert!(request_in(&fleet.import_owners(100..101, "eve").1).is_some(), "Bob has seen another user");
@@ -90,6 +91,175 @@ fn an_import_does_not_end_many_users_by_retiring_their_machines() {
         machines(0..130, |_| Vec::new(), RowNotes { is_retired: Some(true), ..RowNotes::default() }),
     );
     assert_eq!([fleet.owner_of(99).len(), fleet.owner_of(100).len()], [0, 1]);
+}
+
+/// The number of the first key of [`with_keys`].
+const FIRST_KEY: u32 = 1_000;
+
+type Edit = fn(&mut Escrow);
+
+impl Fleet {
+    /// A row of Ann's for each of these machines, with its key as `change` leaves it.
+    fn key_rows(&self, numbers: Range<u32>, notes: RowNotes, change: Edit) -> Action {
+        let row = |number: u32| {
+            let mut escrow = self.key(&format!("WS-{number}"), "", (FIRST_KEY + number).into(), None);
+            escrow.fingerprint.0[..4].copy_from_slice(&number.to_be_bytes());
+            change(&mut escrow);
+            let request =
+                RequestId(Uuid::from_u128((u128::from(self.replica.index) << 88) + u128::from(number)));
+            (ImportedKey { request, escrow, domain: String::new(), made_at: None }, notes)
+        };
+        Action::Filing(Filing::ImportKeys(numbers.map(row).collect()), Vec::new())
+    }
+
+    fn serves(&self, name: &str, number: u32) -> bool {
+        let key = u128::from(FIRST_KEY + number);
+        !self.keys_for(name, key..key + 1).is_empty()
+    }
+
+    /// How many of the 130 owners get the first key of their machines.
+    fn served(&self) -> usize {
+        let has_first = |number: &u32| {
+            let key = lookup::key(&self.replica.state, key_id((FIRST_KEY + number).into())).unwrap().unwrap();
+            key.fingerprint.0[..4] == number.to_be_bytes()
+                && self.serves(&format!(r"CORP\old-{number}"), *number)
+        };
+        (0..130).filter(has_first).count()
+    }
+}
+
+/// Each machine of [`migrated`] has a key, from 13 imports. Returns their ids.
+fn with_keys() -> (Fleet, Vec<RequestId>) {
+    let (mut fleet, imports) =
+        (migrated(), Vec::from_iter((1..=13).map(|id| RequestId(Uuid::from_u128(id)))));
+    for (first, import) in (0..).step_by(10).zip(&imports) {
+        fleet.send_as(
+            *import,
+            &importer(),
+            fleet.key_rows(first..first + 10, RowNotes::default(), |_| {}).into(),
+        );
+    }
+    assert_eq!(fleet.served(), 130);
+    (fleet, imports)
+}
+
+#[test]
+fn an_import_takes_many_keys_from_their_users_only_with_a_second_person() {
+    let overrules = RowNotes { overrules: true, ..RowNotes::default() };
+    let ways: [(RowNotes, Edit); 3] = [
+        (RowNotes { is_invalid: true, ..RowNotes::default() }, |_| {}),
+        (overrules, |escrow| escrow.fingerprint.0[0] = 0xff),
+        (overrules, |escrow| escrow.machine = id(&format!("X{}", escrow.machine))),
+    ];
+    for (way, (notes, change)) in ways.into_iter().enumerate() {
+        let (mut fleet, _) = with_keys();
+        let import = |fleet: &mut Fleet| {
+            let mut answer = None;
+            for number in 0..130 {
+                let mut action = fleet.key_rows(number..number + 1, notes, change);
+                loop {
+                    let said = fleet.answer(&importer(), action.clone());
+                    match (&said.reply, &mut action) {
+                        (Reply::EscrowedMany(all), Action::Filing(_, sealed))
+                            if let [EscrowAnswer::NeedsSealing(requests)] = &all[..] =>
+                        {
+                            sealed.extend(sealings(requests.clone()));
+                        }
+                        _ => break answer = Some(said),
+                    }
+                }
+            }
+            answer.and_then(|answer| request_in(&answer))
+        };
+        let request = import(&mut fleet).unwrap();
+        assert_eq!((fleet.served(), fleet.queue()[0].machines), (30, 30), "way {way}");
+        let listed = fleet.queue()[0].listed(&fleet.replica.state, None, 1).unwrap();
+        assert!(listed[0].users.other.first().unwrap().contains(&key_id(1_100).to_string()));
+        fleet.does(&bob(), grant(request));
+        assert_eq!((import(&mut fleet), fleet.served()), (None, 0), "way {way}");
+    }
+}
+
+#[test]
+fn the_undoing_of_small_imports_adds_up() {
+    let (mut fleet, imports) = with_keys();
+    let undo = |place: usize| {
+        let keys =
+            (0..10).map(|number| key_id(u128::from(FIRST_KEY) + 10 * place as u128 + number)).collect();
+        correct(Correction::UndoImport { import: imports[place], keys, machines: Vec::new() })
+    };
+    // An undo that has begun gets no further than any other.
+    fleet.does(
+        &importer(),
+        correct(Correction::UndoImport { import: imports[12], keys: vec![], machines: vec![] }),
+    );
+    (0..10).for_each(|place| drop(fleet.does(&importer(), undo(place))));
+    let request = fleet.waits(&importer(), undo(10));
+    fleet.waits(&importer(), undo(12));
+    assert_eq!(fleet.served(), 30);
+    fleet.does(&bob(), grant(request));
+    fleet.does(&importer(), undo(10));
+    assert_eq!(fleet.served(), 20);
+}
+
+#[test]
+fn an_import_changes_the_links_of_many_users_only_with_a_second_person() {
+    let (mut fleet, _) = with_keys();
+    let links = |numbers: Range<u32>, account: &str| {
+        let names = |number| {
+            vec![user(&format!(r"CORP\old-{number}")), user(&format!("{account}{number}@corp.example"))]
+        };
+        Action::Access(AccessAction::ImportPeople(numbers.map(names).collect()))
+    };
+    let linked = |fleet: &Fleet| {
+        (0..130).filter(|number| fleet.serves(&format!("a{number}@corp.example"), *number)).count()
+    };
+    let request = fleet.waits(&importer(), links(0..128, "a"));
+    assert_eq!(linked(&fleet), 100);
+    fleet.does(&importer(), links(200..328, "they-have-no-machines"));
+    fleet.does(&bob(), grant(request));
+    fleet.does(&importer(), links(0..128, "a"));
+    fleet.waits(&importer(), links(0..128, "b"));
+    assert_eq!(linked(&fleet), 128);
+}
+
+#[test]
+fn an_import_takes_many_machines_from_a_group_only_with_a_second_person() {
+    use crate::access::labels::MachineLabel;
+
+    let by_unit = |place: &str| {
+        let label = |number| {
+            MachineLabel::read(id(&format!("WS-{number}")), "", "", "")
+                .in_unit(&format!("corp.example/{place}"))
+        };
+        Action::Access(AccessAction::Label((0..130).map(label).collect()))
+    };
+    let by_name = |place: &str| {
+        let mut action = machines(0..130, |_| Vec::new(), RowNotes::default());
+        let Action::Filing(Filing::ImportMachines(rows), _) = &mut action else { unreachable!() };
+        rows.iter_mut().for_each(|(row, _)| row.description.name = format!("{place}-{}", row.machine));
+        action
+    };
+    for import in [&by_unit as &dyn Fn(&str) -> Action, &by_name] {
+        let mut fleet = Fleet::staffed();
+        fleet.set_policy(r#"{"groups": {"berlin": ["corp.example/berlin", "berlin*"]}}"#);
+        fleet.does(&ann(), require(true));
+        let in_berlin = |fleet: &Fleet| {
+            let members =
+                Scope::new(["berlin"]).unwrap().members(&lookup::policy(&fleet.replica.state).unwrap());
+            (0..130)
+                .filter(|number| members.has(&fleet.replica.state, &id(&format!("WS-{number}"))).unwrap())
+                .count()
+        };
+        for place in ["rome", "berlin", "berlin/north"] {
+            fleet.does(&importer(), import(place));
+        }
+        let request = fleet.waits(&importer(), import("paris"));
+        assert_eq!(in_berlin(&fleet), 30);
+        fleet.does(&bob(), grant(request));
+        fleet.does(&importer(), import("paris"));
+        assert_eq!(in_berlin(&fleet), 0);
+    }
 }
 
 #[test]
