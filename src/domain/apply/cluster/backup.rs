@@ -91,7 +91,7 @@ fn begin_cluster<S: State>(
         context.state.delete::<Approval>(&approval.key());
     }
     // Any other consent may have been used or withdrawn since, too.
-    endings::drop_waiting_recipients(context, |_, _| true)?;
+    endings::drop_waiting_recipients(context, |_| true)?;
     endings::end_consents(context, &|_| true)?;
     // The backup may be restored for its old audit records, or hold a period that was taken back since.
     if lookup::policy(context.state)?.retention.audit_days().is_some() {

@@ -1,5 +1,6 @@
 //! Refusing the commands of a newer release until every member can apply them, and allowing them then.
 
+use crate::apply::control::upgrade;
 use crate::apply::keys::copies;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
@@ -57,6 +58,9 @@ pub(crate) fn apply<S: State>(
     if before >= FeatureLevel::VERSION_0_2 && LevelFields::read(context.state, ONLY_ROW)?.is_none() {
         let FeatureLevelRecord { raised_at, .. } = context.state.required(ONLY_ROW)?;
         LevelFields { proofs_since: raised_at }.put(context.state, ONLY_ROW);
+    }
+    if before < FeatureLevel::VERSION_0_3 && level >= FeatureLevel::VERSION_0_3 {
+        upgrade::queue_earlier_requests(context)?;
     }
     context.state.put(&FeatureLevelRecord { level, raised_at: context.at });
     context.audit(AuditEvent::FeatureLevelRaised { level });

@@ -7,7 +7,7 @@
 //! follows the stored one was sealed to the current recipients.
 
 use super::nodes;
-use crate::access::control::{self, Deed};
+use crate::access::control::Deed;
 use crate::apply::control::consent::{self, Wish};
 use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
@@ -68,8 +68,8 @@ fn add<S: State>(
             let Some(asked_by) = known.asked_by.clone().filter(|_| known.waits_until().is_some()) else {
                 return Ok(Reply::RecipientsChanged);
             };
-            // A request from before the upgrade is only in this row.
-            let is_second = by.is_second_to(&asked_by.person()) && !control::is_on(context.state)?;
+            let is_second =
+                legacy::SIX_SECOND_PERSONS.holds(context.state)? && by.is_second_to(&asked_by.person());
             let consent = wish.consent(context)?;
             let second = consent.as_ref().map(|consent| consent.second.clone());
             let Some(second) = second.or(is_second.then(|| by.clone())) else { return ask(context, wish) };

@@ -62,8 +62,6 @@ pub(crate) fn end_consents<S: State>(
         }
         has_ended = true;
     }
-    // A request from before the upgrade is only in this row.
-    has_ended |= drop_waiting_recipients(context, |_, asked_by| is_gone(asked_by))?;
     Ok(has_ended)
 }
 
@@ -94,7 +92,7 @@ pub(crate) fn end_requests<S: State>(
 ) -> Result<(), StateError> {
     for request in Request::queue(context.state, context.at)?.into_iter().filter(is_ended) {
         if let Deed::AddRecipient { recipient } = &request.deed {
-            drop_waiting_recipients(context, |own, _| own == recipient)?;
+            drop_waiting_recipients(context, |own| own == recipient)?;
         }
         store(context, Request { expires_at: Timestamp(0), ..request });
     }
@@ -139,19 +137,16 @@ pub(super) fn delete_ended<S: State>(context: &mut ApplyContext<'_, S>) -> Resul
     Ok(left)
 }
 
-/// Takes the selected recipients off the released list, if they only wait there. Returns whether there were any.
+/// Takes the selected recipients off the released list, if they only wait there.
 pub(crate) fn drop_waiting_recipients<S: State>(
     context: &mut ApplyContext<'_, S>,
-    is_dropped: impl Fn(&str, &Identity) -> bool,
-) -> Result<bool, StateError> {
-    let Some(OfflineRecipients(mut all)) = context.state.row(ONLY_ROW)? else { return Ok(false) };
+    is_dropped: impl Fn(&str) -> bool,
+) -> Result<(), StateError> {
+    let Some(OfflineRecipients(mut all)) = context.state.row(ONLY_ROW)? else { return Ok(()) };
     let count = all.len();
-    all.retain(|one| {
-        one.waits_until().is_none() || !one.asked_by.as_ref().is_some_and(|by| is_dropped(&one.recipient, by))
-    });
-    let has_dropped = all.len() < count;
-    if has_dropped {
+    all.retain(|one| one.waits_until().is_none() || !is_dropped(&one.recipient));
+    if all.len() < count {
         context.state.put(&OfflineRecipients(all));
     }
-    Ok(has_dropped)
+    Ok(())
 }

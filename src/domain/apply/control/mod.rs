@@ -6,12 +6,14 @@
 //! | `endings` | what ends a consent |
 //! | `many` | requests for many keys, and their pages |
 //! | `need` | how a key keeps its need for approval |
-//! | `users` | the changes of users by imports |
+//! | `upgrade` | the requests of level 12 |
+//! | `users` | what imports take from users |
 
 pub(super) mod consent;
 pub(super) mod endings;
 pub(super) mod many;
 pub(super) mod need;
+pub(super) mod upgrade;
 pub(super) mod users;
 
 use super::{ApplyContext, ApplyError, requests};
@@ -43,7 +45,6 @@ pub(in crate::apply) fn set<S: State>(
     if control::is_on(context.state)? != is_on {
         // What was agreed under one set of rules is not carried out under the other.
         endings::end_requests(context, |_| true)?;
-        endings::drop_waiting_recipients(context, |_, _| true)?;
         Control { is_on, since: context.at, by: context.by().clone() }.put(context.state, ONLY_ROW);
         context.audit(Grown::Added(AddedEvent::ControlSwitched { is_on }));
     }

@@ -3,7 +3,7 @@
 use super::{labels, machine, review};
 use crate::access::MachineAccess;
 use crate::access::approval::{APPROVALS_MAX, Approval};
-use crate::access::control::request::{earlier_purge_request, purge_asked_by};
+use crate::access::control::request::purge_asked_by;
 use crate::access::control::{self, Deed};
 use crate::access::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::{MachineName, reported_names};
@@ -51,7 +51,7 @@ pub(crate) fn purge<S: State>(
         return Err(Refusal::Conflict(why).into());
     }
     let (by, is_earlier) = (context.by(), legacy::SIX_SECOND_PERSONS.holds(context.state)?);
-    let earlier = earlier_purge_request(context.state, &access, context.at)?;
+    let earlier = life.purge_asked_by(context.at).filter(|_| is_earlier).cloned();
     if life.purge_asked_by(context.at).is_none() {
         // The time is over, or the machine has got a key or was in use since anybody asked.
         endings::strike(context, &Deed::Purge, id)?;

@@ -246,6 +246,27 @@ fn what_one_officer_asked_for_before_the_upgrade_is_finished_by_another() {
 }
 
 #[test]
+fn a_request_from_before_the_upgrade_ends_with_its_officer() {
+    let revoke = || Action::Invitation(InvitationAction::RevokePerson { name: "Ann".to_owned() });
+    let raise = || Action::RaiseFeatureLevel(FeatureLevel::VERSION_0_3);
+    for steps in [[(bob(), revoke()), (root(), raise())], [(root(), raise()), (bob(), revoke())]] {
+        let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_2);
+        fleet.invite(&root(), 101, person("ann", &STAFF));
+        fleet.does(&holder(), redeem(101, 101, ""));
+        fleet.retire_pcs(2);
+        fleet.does(&ann(), purge("PC-1"));
+        fleet.does(&staff(Role::Officer, "cem"), purge("PC-2"));
+        fleet.does(&ann(), fleet.add_recipient("age1anns"));
+        steps.into_iter().for_each(|(by, action)| drop(fleet.does(&by, action)));
+        assert_eq!(Vec::from_iter(fleet.queue().iter().map(|own| &*own.asked_by.name)), ["cem"]);
+        for action in [purge("PC-1"), purge("PC-2"), fleet.add_recipient("age1anns")] {
+            fleet.does(&bob(), action);
+        }
+        assert_eq!(([1, 2].map(|key| fleet.has_key(key)), fleet.recipients().len()), ([true, false], 1));
+    }
+}
+
+#[test]
 fn a_list_is_one_request_and_nobody_grants_more_than_they_saw() {
     let mut fleet = Fleet::controlled();
     fleet.retire_pcs(4);
