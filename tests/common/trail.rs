@@ -55,21 +55,14 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
     storage.replay_committed().await.expect("what is committed applies");
     let (mut records, view) = (Vec::<AuditRecord>::new(), storage.state_store.view().expect("a view"));
     let heads = lookup::heads(&view).expect("read");
-    while let page = lookup::audit(&view, records.last().map_or(0, |last| last.sequence), AUDIT_PAGE_MAX)
-        .expect("the trail")
+    while let page = lookup::audit(&view, records.len() as u64, AUDIT_PAGE_MAX).expect("the trail")
         && !page.is_empty()
     {
         records.extend(page);
     }
-    // The chain has added events too.
-    let mut reached = Ok(ChainHead::default());
-    while let Some(head) = reached.as_ref().ok().copied().filter(|head| head.sequence < heads.audit.sequence)
-    {
-        reached = audit::follow_stored(&view, head).expect("read");
-    }
     drop(view);
     let _judging = Judging;
-    assert_eq!(reached, Ok(heads.audit), "the chain is whole");
+    assert_eq!(audit::follow(&records, ChainHead::default()), Ok(heads.audit), "the chain is whole");
     storage.close().await.expect("closed");
     records
 }

@@ -279,6 +279,10 @@ async fn assert_reported(test: &TestCluster, report: &str) {
         [(Some(4), invalid, Some("secret")), (Some(5), conflict, None), (Some(8), invalid, Some("volume"))];
     assert_eq!(told, expected);
     assert_eq!(lines[1]["machine"], "PC-00001");
+    assert_one_conflict(test).await;
+}
+
+async fn assert_one_conflict(test: &TestCluster) {
     let mut trail =
         test.client("auditor", &ALL).read_audit(&ReadAuditRequest::default()).await.expect("read");
     let mut conflicts = 0;
@@ -305,15 +309,7 @@ async fn errors_in_a_file_name_their_line_and_leak_no_secret() {
     // The report of a run is not lost to the next.
     let (code, error) = failure(&written.note("a second run", test.strongroom("importer", &ALL, &arguments)));
     assert_eq!(code, 5, "{error}");
-    let mut trail =
-        test.client("auditor", &ALL).read_audit(&ReadAuditRequest::default()).await.expect("read");
-    let mut conflicts = 0;
-    while let Some(page) = trail.next().await.expect("read") {
-        let lines = page.records.iter().map(|record| &record.line);
-        conflicts +=
-            lines.filter(|line| line.contains("PC-00001") && !line.contains("users-imported")).count();
-    }
-    assert_eq!(conflicts, 1);
+    assert_one_conflict(&test).await;
 
     let output = written.note("the export", test.strongroom("importer", &ALL, &["import", "ldif", &ldif]));
     let (code, error) = failure(&output);

@@ -142,14 +142,13 @@ async fn audit_of(test: &TestCluster, node: NodeId) -> (ClusterId, Vec<AuditEven
     let data = data.expect("the node is stopped");
     let storage = Storage::open(&data, StorageOptions::default()).await.expect("its storage opens");
     storage.replay_committed().await.expect("what is committed applies");
-    let (cluster, records, heads, reached) = {
+    let (cluster, records, heads) = {
         let view = storage.state_store.view().expect("a view");
         let records = lookup::audit(&view, 0, usize::MAX).expect("the trail");
         let cluster = lookup::cluster(&view).expect("read").expect("a cluster").id;
-        let reached = audit::follow_stored(&view, audit::ChainHead::default()).expect("read");
-        (cluster, records, lookup::heads(&view).expect("read"), reached)
+        (cluster, records, lookup::heads(&view).expect("read"))
     };
-    assert_eq!(reached, Ok(heads.audit), "the chain is whole");
+    assert_eq!(audit::follow(&records, audit::ChainHead::default()), Ok(heads.audit), "the chain is whole");
     storage.close().await.expect("closed");
     (cluster, records.into_iter().map(|record| record.event).collect())
 }

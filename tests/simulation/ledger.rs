@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use strongroom::domain::audit::{self, ChainHead};
+use strongroom::domain::audit::{self, AuditRecord, ChainHead};
 use strongroom::domain::reports::lookup;
 use strongroom::domain::state::memory::Memory;
 use strongroom::domain::values::ids::NodeId;
@@ -193,7 +193,8 @@ impl Ledger {
             self.parted(format!("node {node} is not what a replay gives: {difference}"));
         }
         let heads = lookup::heads(&view).expect("read");
-        let reached = audit::follow_stored(&view, ChainHead::default()).expect("read");
+        let records: Vec<AuditRecord> = lookup::audit(&view, 0, usize::MAX).expect("read");
+        let reached = audit::follow(&records, ChainHead::default());
         if reached != Ok(heads.audit) {
             self.parted(format!("node {node}: the audit chain leads to {reached:?}, not {:?}", heads.audit));
         }

@@ -1,4 +1,5 @@
-//! The audit record of 0.2.0. It cannot hold an added event, so the functions that read the trail pass over those.
+//! The audit record of 0.2.0. It cannot hold an added event. Where a chain must stay whole, such a record has a stand-in: the most
+//! harmless released event, with a position that no trail reaches, and the real event as JSON. Hashes and lines are of the real event.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,10 +11,12 @@ use crate::audit::readers::Reader;
 use crate::audit::{AuditEvent, BrokenChain, ChainHead, expiry, line};
 use crate::latest;
 use crate::reports::AuditedRequest;
-use crate::reports::lookup::AUDIT_PAGE_MAX;
+use crate::state::growth::Grown;
 use crate::state::rows::{number_key, row};
 use crate::state::{LogPosition, Rows, StateError};
 use crate::values::ids::{Identity, Invalid, Timestamp};
+
+const STAND_IN_POSITION: u64 = u64::MAX;
 
 /// One link of the audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,28 +53,37 @@ impl AuditRecord {
     #[doc(hidden)]
     pub fn to_latest(&self) -> latest::AuditRecord {
         let Self { sequence, previous, at, by, source, position, event } = self.clone();
-        latest::AuditRecord { sequence, previous, at, by, source, position, event: event.into() }
+        let added = match &event {
+            AuditEvent::ReceiverForgotten { receiver, position: STAND_IN_POSITION } => {
+                serde_json::from_str(receiver).ok()
+            }
+            _ => None,
+        };
+        let event = added.map_or_else(|| event.into(), Grown::Added);
+        latest::AuditRecord { sequence, previous, at, by, source, position, event }
     }
 }
 
 impl latest::AuditRecord {
-    fn into_released(self) -> Option<AuditRecord> {
+    fn into_released(self) -> AuditRecord {
         let Self { sequence, previous, at, by, source, position, event } = self;
-        let event = event.into_released()?;
-        Some(AuditRecord { sequence, previous, at, by, source, position, event })
+        let event = match event {
+            Grown::Released(event) => event,
+            Grown::Added(added) => AuditEvent::ReceiverForgotten {
+                receiver: serde_json::to_string(&added).expect("names and numbers, and no I/O"),
+                position: STAND_IN_POSITION,
+            },
+        };
+        AuditRecord { sequence, previous, at, by, source, position, event }
     }
 }
 
-/// The audit records after `sequence` (0 for all), in order; at most `limit` and [`AUDIT_PAGE_MAX`] of them. Events that
-/// [`AuditEvent`] lacks are left out.
-pub fn audit<S: Rows>(rows: &S, mut sequence: u64, limit: usize) -> Result<Vec<AuditRecord>, StateError> {
-    let mut records = Vec::new();
-    loop {
-        let page = latest::AuditRecord::after(rows, sequence, limit.min(AUDIT_PAGE_MAX) - records.len())?;
-        let Some(last) = page.last() else { return Ok(records) };
-        sequence = last.sequence;
-        records.extend(page.into_iter().filter_map(latest::AuditRecord::into_released));
-    }
+/// The audit records after `sequence` (0 for all), in order; at most `limit` and
+/// [`AUDIT_PAGE_MAX`](crate::reports::lookup::AUDIT_PAGE_MAX) of them. An event that [`AuditEvent`] lacks comes as JSON in the
+/// `receiver` of a [`AuditEvent::ReceiverForgotten`] with the highest position, so that [`follow`] finds no gap.
+pub fn audit<S: Rows>(rows: &S, sequence: u64, limit: usize) -> Result<Vec<AuditRecord>, StateError> {
+    let page = latest::AuditRecord::after(rows, sequence, limit)?;
+    Ok(page.into_iter().map(latest::AuditRecord::into_released).collect())
 }
 
 /// The SHA-256 hash of a record. It covers the hash of the record before it.
@@ -99,12 +111,11 @@ pub fn render(record: &AuditRecord) -> String {
 /// Reads a record from a line.
 ///
 /// # Errors
-/// [`Invalid`] if the line holds none, or an event that [`AuditEvent`] lacks. [`line::link`] checks any record.
+/// [`Invalid`] if the line holds none, or an event that this release does not know. [`line::link`] checks any record.
 pub fn parse(line: &str) -> Result<StatedRecord, Invalid> {
     let (record, hash) = line::read(line)?;
     let genuine = record.line() == line;
-    let record = record.into_released().ok_or_else(|| Invalid::new("record", "an event of version 0.2.0"))?;
-    Ok(StatedRecord { record, hash, genuine })
+    Ok(StatedRecord { record: record.into_released(), hash, genuine })
 }
 
 /// The identity of the person who approved the reveal in `record`, or
@@ -116,13 +127,12 @@ pub fn approver<S: Rows>(rows: &S, record: &AuditRecord) -> Result<Option<String
     approver_of(rows, &record.to_latest())
 }
 
-/// The last record that expires at `now`, and the period in days. `None` if no record does, or if [`AuditEvent`] lacks its
-/// event.
+/// The last record that expires at `now`, and the period in days. `None` if no record does.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn due<S: Rows>(rows: &S, now: Timestamp) -> Result<Option<(AuditRecord, u32)>, StateError> {
-    Ok(expiry::last_due(rows, now)?.and_then(|(record, days)| Some((record.into_released()?, days))))
+    Ok(expiry::last_due(rows, now)?.map(|(record, days)| (record.into_released(), days)))
 }
 
 impl ChainHead {
@@ -141,7 +151,7 @@ impl Filter {
 
 impl Window {
     /// Reads the next page of at most [`PAGE_RECORDS_MAX`](crate::audit::query::PAGE_RECORDS_MAX) records and removes it
-    /// from the window. Returns those that match, in the order asked for. Events that [`AuditEvent`] lacks are left out.
+    /// from the window. Returns those that match, in the order asked for.
     pub fn next_page<S: Rows>(
         &mut self,
         rows: &S,
@@ -149,7 +159,7 @@ impl Window {
         newest_first: bool,
     ) -> Result<Vec<AuditRecord>, StateError> {
         let page = self.next_records(rows, filter, newest_first)?;
-        Ok(page.into_iter().filter_map(latest::AuditRecord::into_released).collect())
+        Ok(page.into_iter().map(latest::AuditRecord::into_released).collect())
     }
 }
 

@@ -105,8 +105,11 @@ fn an_added_event_is_chained_exported_found_and_expired() {
     );
     assert!(notify::is_event("example-noted") && !record.is_readable_by(Reader::SecondRelease));
 
-    // A released program that reads page by page does not take it for the end of the trail.
-    assert_eq!(reports::lookup::audit(rows, record.sequence - 1, 1).unwrap()[0].sequence, head.sequence);
+    // A released program follows the chain through it, in the state and in an export.
+    let released = reports::lookup::audit(rows, 0, usize::MAX).unwrap();
+    assert_eq!(audit::follow(&released, ChainHead::default()), Ok(head));
+    let parsed = line::parse(&text).unwrap();
+    assert!(parsed.genuine && released.contains(&parsed.record) && line::render(&parsed.record) == text);
     assert_eq!(replica.expire_on(100), record.sequence);
 }
 
