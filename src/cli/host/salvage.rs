@@ -210,6 +210,9 @@ impl DiskSearch {
                 }
             }
             if self.apply {
+                if level >= FeatureLevel::VERSION_0_3 {
+                    self.client.salvage_changes(proof, &copy.needs_of(&opened)?, true).await?;
+                }
                 self.give_back(proof, &opened).await?;
             }
         }

@@ -12,10 +12,12 @@
 //! | file | contents |
 //! |---|---|
 //! | `read` | finds the changes in a state |
+//! | `needs` | the need for approval of a lost key |
 //! | `decisions` | what the cluster remembers, so that nothing comes back twice or too late |
 //! | `revealers` | who can get a key from a state |
 
 mod decisions;
+mod needs;
 mod read;
 mod revealers;
 
@@ -25,9 +27,11 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::decisions::{Cost, Subject};
 pub use self::decisions::{Decision, HANDED_OVER_MAX, HandedOver, LastEnding, Quota, is_ending};
+pub use self::needs::{AwaitedPast, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
 use crate::access::assignments::Assignment;
+use crate::access::control::need::KeyPast;
 use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord};
 use crate::access::invitations::ProfileRecord;
 use crate::access::life::{Loss, RetiredBy};
@@ -133,6 +137,8 @@ pub enum Change {
     ControlSwitchedOn,
     /// The sessions of a person below this generation have ended. A restore ends all, so it holds only in that cluster.
     SignedOut { cluster: ClusterId, person: String, generation: u64 },
+    /// A key that the cluster lacks has needed an approval, or has belonged to other machines.
+    KeyGuarded { key_id: KeyId, fingerprint: Fingerprint, past: KeyPast },
 }
 
 impl LostChange {
@@ -217,6 +223,7 @@ impl Change {
             Self::PolicySet { .. } => "policy-set",
             Self::ControlSwitchedOn => "control-switched-on",
             Self::SignedOut { .. } => "signed-out",
+            Self::KeyGuarded { .. } => "key-guarded",
         }
     }
 
@@ -294,6 +301,7 @@ impl fmt::Display for Change {
             Self::PersonReleased { name, .. } | Self::PersonForgotten { name } => name.fmt(f),
             Self::KeyWithdrawn { key_id, .. }
             | Self::KeyUnimported { key_id, .. }
+            | Self::KeyGuarded { key_id, .. }
             | Self::KeyMoved { key_id, .. } => key_id.fmt(f),
             Self::PolicySet { .. } => f.write_str("the policy of reveals"),
             Self::ControlSwitchedOn => f.write_str("two-person control"),

@@ -83,6 +83,20 @@ impl KeyPast {
     pub fn of<R: Rows>(rows: &R, key: KeyId) -> Result<Self, StateError> {
         Ok(Self::read(rows, &key.row_key())?.unwrap_or_default())
     }
+
+    /// Adds what another history knows. Its policy may be lost too, so a pattern stays although this policy lacks it.
+    pub(crate) fn join(&mut self, other: &Self) {
+        fn add<T: Clone + PartialEq>(own: &mut Vec<T>, other: &[T], max: usize) {
+            for item in other {
+                if own.len() < max && !own.contains(item) {
+                    own.push(item.clone());
+                }
+            }
+        }
+        add(&mut self.machines, &other.machines, FORMER_MACHINES_MAX);
+        add(&mut self.patterns, &other.patterns, KEPT_PATTERNS_MAX);
+        self.was_lost |= other.was_lost;
+    }
 }
 
 /// The policy's patterns that demand a second person.
@@ -94,6 +108,10 @@ pub(crate) struct Demands<'a> {
 impl<'a> Demands<'a> {
     pub fn of(policy: &'a Policy) -> Self {
         Self { policy, all: PatternSet::new(policy.approval_patterns()) }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
     }
 
     pub fn names_people(&self) -> bool {

@@ -50,7 +50,9 @@ fn take<S: State>(
     is_handed_over: bool,
 ) -> Result<SalvageOutcome, ApplyError> {
     let change = &lost.change;
-    if is_in_trail(context.state, lost)? || is_overruled(context, lost)? {
+    let has_key = matches!(change, Change::KeyGuarded { key_id, fingerprint, .. }
+        if super::missing(context.state, *key_id, fingerprint, None)?.is_none());
+    if has_key || is_in_trail(context.state, lost)? || is_overruled(context, lost)? {
         return Ok(SalvageOutcome::KnownBefore);
     }
     let max =
@@ -156,7 +158,7 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
 
 fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost, ApplyError> {
     Ok(match change {
-        Change::Reveal(_) => Cost::Records(1),
+        Change::Reveal(_) | Change::KeyGuarded { .. } => Cost::Records(1),
         Change::Device { device, .. } => devices::cost_of_device(device),
         Change::EnrolmentKeyRevoked { id, with_devices: true } => devices::cost_of_key(context, *id)?,
         Change::PersonRevoked { .. } | Change::NodeRevoked { .. } | Change::AuthorityChanged { .. } => {
@@ -202,6 +204,9 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
             machines::withdraw_key(context, *key_id, *fingerprint, reason)?;
         }
         Change::KeyMoved { key_id, from, .. } => machines::withhold(context, *key_id, from)?,
+        Change::KeyGuarded { fingerprint, past, .. } => {
+            return Ok(machines::await_key(context, *fingerprint, past)?);
+        }
         Change::KeyUnimported { key_id, import } => undo::withdraw_only(context, *import, *key_id)?,
         Change::PolicySet { policy } => policy::restrict(context, policy, lost.at)?,
         // Unless somebody has switched it since.

@@ -2,7 +2,7 @@
 
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment};
-use crate::access::control::need::Demands;
+use crate::access::control::need::{Demands, KeyPast};
 use crate::access::life::{Loss, RetiredBy};
 use crate::access::names::resolve;
 use crate::apply::access::{AccessEdit, edit, edit_id};
@@ -16,6 +16,8 @@ use crate::keys::sources::Withdrawal;
 use crate::keys::{KeyRecord, KeyState};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
+use crate::salvage::AwaitedPast;
+use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
 use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp};
 use crate::values::sealed::Fingerprint;
@@ -159,6 +161,22 @@ pub(super) fn withdraw_key<S: State>(
         refile::change_state(context, id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?;
     }
     Ok(())
+}
+
+/// Keeps the past of a lost secret until it comes back. Returns whether that is news.
+pub(super) fn await_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    secret: Fingerprint,
+    lost: &KeyPast,
+) -> Result<bool, StateError> {
+    let before = AwaitedPast::of(context.state, secret)?.unwrap_or_default();
+    let mut past = before.clone();
+    past.join(lost);
+    let is_news = past != before;
+    if is_news {
+        AwaitedPast { past }.put(context.state, &secret.0);
+    }
+    Ok(is_news)
 }
 
 /// The key `id`, if it is still filed under `name`.

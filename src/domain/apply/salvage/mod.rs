@@ -38,7 +38,7 @@ use crate::legacy;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::salvage::{Cost, Decision, HandedOver, LastEnding, Subject, is_ending};
+use crate::salvage::{AwaitedPast, Cost, Decision, HandedOver, LastEnding, Subject, is_ending};
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
@@ -271,6 +271,10 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
     let (mut edit, is_new) = (AccessEdit::of(context, &key.machine, known.as_ref())?, known.is_none());
     let machine = put_key(context, salvaged, known)?;
     context.state.put(&machine);
+    if let Some(past) = AwaitedPast::of(context.state, key.fingerprint)? {
+        past.put(context.state, &key.id.row_key());
+        AwaitedPast::delete(context.state, &key.fingerprint.0);
+    }
     if is_new {
         note_domain(context, key)?;
     }

@@ -139,6 +139,12 @@ impl OfflineDisk {
         self.0.changes()
     }
 
+    /// What must reach the cluster before `keys`: their need for approval.
+    #[doc(hidden)]
+    pub fn needs_of(&self, keys: &[LostKey]) -> Result<Vec<LostChange>, NodeError> {
+        Ok(self.0.needs_of(keys.iter().map(|lost| &lost.found.key))?)
+    }
+
     /// Opens a key.
     pub fn open_key(&self, key: &KeyRecord) -> Result<OpenedKey, SealError> {
         self.0.keyrings.open_key(key).map(|(opened, _)| opened)

@@ -77,8 +77,10 @@ fn two_person_control_keeps_its_bytes() {
         Deed::ImportUsers,
         Deed::UndoImport { import: id },
     ];
-    let listed =
-        Listed { machine: machine(), users: UserChange { added: [name()].into(), ended: [name()].into() } };
+    let listed = Listed {
+        machine: machine(),
+        users: UserChange { added: [name()].into(), ended: [name()].into(), ..UserChange::default() },
+    };
     let mut written = Written(Vec::new());
     Control { is_on: true, since: at, by: by.clone() }.put(&mut written, &[]);
     UserChanges { slots: Slots(vec![(1, 2)]) }.put(&mut written, &[1]);
@@ -103,6 +105,13 @@ fn two_person_control_keeps_its_bytes() {
     check("rows of the control", &written.0);
     let former = FormerUser { pattern: text(), end: (at, EndCause::Removed) };
     check("deeds", &Grown::<Action, _>::Added((deeds, former, Change::ControlSwitchedOn)));
+    let (past, mut written) = (KeyPast { was_lost: true, ..KeyPast::default() }, Written(Vec::new()));
+    strongroom_domain::salvage::AwaitedPast { past: past.clone() }.put(&mut written, &[8]);
+    Listed { machine: machine(), users: UserChange { other: [text()].into(), ..UserChange::default() } }
+        .put(&mut written, &[9]);
+    let fingerprint = strongroom_domain::values::sealed::Fingerprint([1; 32]);
+    let guarded = Change::KeyGuarded { key_id: KeyId(id.0), fingerprint, past };
+    check("the need of a lost key", &(written.0, Grown::<Action, _>::Added(guarded)));
     let reveal = Reveal { key_id: KeyId(id.0), user: Some(name()), reason: text() };
     let actions =
         [AddedAction::RequireApproval(true), AddedAction::Escalate(reveal), AddedAction::LiftBlock(text())];

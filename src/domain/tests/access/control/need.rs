@@ -105,6 +105,31 @@ fn a_lost_ending_with_a_false_time_keeps_the_need() {
 }
 
 #[test]
+fn a_salvaged_key_keeps_the_need_whose_cause_the_cluster_has_lost() {
+    let mut fleet = guarded();
+    let backup = fleet.replica.state.clone();
+    // Jo uses Ann's PC for a while, a key of her laptop is moved, and a further PC is lost.
+    fleet.escrow(&named("PC-2"), 3, Some(CEO));
+    fleet.import("LT-1", &[(4, None, None)]);
+    fleet.escrow(&named("PC-5"), 5, None);
+    fleet.escrow(&named("PC-6"), 6, None);
+    fleet.does(&ann(), correct(Correction::Lose { machine: id("PC-5"), reason: String::new(), at: None }));
+    for number in [4, 5] {
+        fleet.does(&ann(), correct(Correction::MoveKey { key_id: key_id(number), to: id("PC-6") }));
+    }
+    let all = [2, 3, 4, 5, 6];
+    assert_eq!(all.map(|key| fleet.needs_approval(key)), [true, true, true, true, false]);
+
+    let disk = std::mem::replace(&mut fleet.replica.state, backup);
+    let keys = all.map(|number| lookup::key(&disk, key_id(number)).unwrap().unwrap());
+    let needs = crate::salvage::needs_of(&disk, &keys).unwrap();
+    assert_eq!(fleet.merge(&needs), ["key-guarded"; 3], "no disk decides about a key that the cluster has");
+    fleet.does(&ann(), Action::Salvage(keys.map(|key| crate::apply::salvaged(&disk, key).unwrap()).into()));
+    assert_eq!(all.map(|key| fleet.needs_approval(key)), [false, true, true, true, false]);
+    assert_eq!(control::need::KeyPast::of(&fleet.replica.state, key_id(4)).unwrap().machines, [id("LT-1")]);
+}
+
+#[test]
 fn the_consent_that_one_machine_is_found_is_not_for_another() {
     let mut fleet = guarded();
     fleet.does(&ann(), require(true));

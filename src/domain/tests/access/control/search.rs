@@ -43,6 +43,7 @@ const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "MachineRetired",
             "KeyMoved",
             "KeyUnimported",
+            "KeyGuarded",
             "SignedOut",
             "ControlSwitchedOn",
         ],

@@ -7,7 +7,7 @@ use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::command::deposit::OpenedKey;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::salvage::{Change, ChangeReader, LostChange};
+use strongroom_domain::salvage::{Change, ChangeReader, LostChange, needs_of};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::tls::fingerprint;
@@ -79,6 +79,18 @@ impl Disk {
             (key.sealed, key.sealed_package) = (sealed, sealed_package);
         }
         Ok(found)
+    }
+
+    /// What must reach the cluster before `keys`.
+    pub fn needs_of<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k KeyRecord> + Clone,
+    ) -> Result<Vec<LostChange>, StateError> {
+        let mut needs = needs_of(&self.remains.state, keys.clone())?;
+        for other in self.remains.other_states() {
+            needs.extend(needs_of(other, keys.clone())?);
+        }
+        Ok(needs)
     }
 
     /// All changes, page by page: that of the CA, those of each state, then those of cut-off entries and the journal.

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::salvage::ChangeReader;
+use strongroom_domain::salvage::{ChangeReader, needs_of};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::cut_off::CutOff;
 use strongroom_store::replaced::Replaced;
@@ -181,12 +181,14 @@ impl Salvager {
         loop {
             let old = old.clone();
             let page = on_own_thread(move || {
-                let page = lookup::keys_after(&old, after, STEP_KEYS)?.into_iter();
-                Ok(page.map(|key| salvaged(&old, key)).collect::<Result<Vec<_>, _>>()?)
+                let page = lookup::keys_after(&old, after, STEP_KEYS)?;
+                let needs = needs_of(&old, &page)?;
+                Ok((needs, page.into_iter().map(|key| salvaged(&old, key)).collect::<Result<Vec<_>, _>>()?))
             });
-            let page = page.await?;
+            let (needs, page) = page.await?;
             let Some(last) = page.last() else { break };
             after = Some(last.key.id);
+            changes += self.consensus.merge_all_changes(&needs, &Bringer::Own).await?;
             keys += self.consensus.merge_keys(page, &keyring, &Bringer::Own).await?;
             sleep(STEP_REST).await;
         }

@@ -141,9 +141,20 @@ fn read_disk(
     let disk = disk.map_err(|_| NodeError::NoCluster)?;
     let keyring = Bytes::from(disk.keyrings.newest().seal_to(&[recipient])?);
     let send = |request| requests.blocking_send(request).map_err(|_| failed("it was given up".to_owned()));
+    let send_changes = |changes: &[LostChange]| {
+        LostChange::in_messages(changes).into_iter().try_for_each(|part| {
+            send(HandOverRequest {
+                changes: part.into_iter().map(Bytes::from).collect(),
+                ..Default::default()
+            })
+        })
+    };
     let send_keys = |is_newer: bool| -> Result<(), NodeError> {
         for page in disk.pages() {
-            let page = page?.into_iter().filter(|key| (key.position.index > parted_at) == is_newer);
+            let mut page = page?;
+            page.retain(|key| (key.position.index > parted_at) == is_newer);
+            send_changes(&disk.needs_of(page.iter())?)?;
+            let page = page.into_iter();
             for part in in_entries(page.map(|key| disk.under_newest(key)).collect::<Result<_, _>>()?) {
                 let keys = part.iter().map(|key| format::encode(key).into()).collect();
                 send(HandOverRequest { keyring: keyring.clone(), keys, ..Default::default() })?;
@@ -154,10 +165,7 @@ fn read_disk(
     // The successor lacks the keys after the fork. It has nearly all older ones, so those must not delay a revocation.
     send_keys(true)?;
     for page in disk.changes() {
-        for part in LostChange::in_messages(&page?) {
-            let changes = part.into_iter().map(Bytes::from).collect();
-            send(HandOverRequest { changes, ..Default::default() })?;
-        }
+        send_changes(&page?)?;
     }
     send_keys(false)?;
     disk.remains
