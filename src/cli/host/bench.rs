@@ -1,5 +1,5 @@
-//! `strongroom bench`: closed-loop load. Each client has its own connection, and sends the next request once
-//! the last one is answered. So the measured rate is the one that the cluster sustains.
+//! `strongroom bench`: closed-loop load. Each client sends the next request once the last one is answered.
+//! So the measured rate is the one that the cluster sustains.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,6 +20,9 @@ use crate::cli::{Exit, Failure, Global, Printer};
 
 /// Most clients of one run.
 const CLIENTS_MAX: i64 = 4_096;
+/// Most clients with connections of their own; further ones share those. A node takes 512 connections of one
+/// certificate, and a client that escrows connects to every node.
+const CONNECTED_MAX: usize = 500;
 /// Longest run, in seconds.
 const SECONDS_MAX: i64 = 86_400;
 /// Latencies are recorded with three digits, up to an hour.
@@ -105,10 +108,13 @@ async fn measure(run: &Arc<BenchRun>, global: &Global, printer: Printer) -> Resu
     let load = run.command.load();
     let clients = connect(load.clients, run, global).await?;
     printer.note(&format!("{} clients for {} s", load.clients, load.seconds));
+    if clients.len() < load.clients as usize {
+        printer.note(&format!("they share the connections of {} clients", clients.len()));
+    }
     let started = Instant::now();
     let until = started + Duration::from_secs(load.seconds.into());
     let mut running = JoinSet::new();
-    for (number, client) in clients.into_iter().enumerate() {
+    for (number, client) in clients.into_iter().cycle().take(load.clients as usize).enumerate() {
         running.spawn(closed_loop(client, number, run.clone(), until));
     }
     let mut total = Samples::new()?;
@@ -137,7 +143,7 @@ async fn measure(run: &Arc<BenchRun>, global: &Global, printer: Printer) -> Resu
 async fn connect(count: u32, run: &Arc<BenchRun>, global: &Global) -> Result<Vec<Client>, Failure> {
     let mut clients = Vec::new();
     let mut connecting = JoinSet::new();
-    for number in 0..count as usize {
+    for number in 0..CONNECTED_MAX.min(count as usize) {
         let mut endpoints = global.endpoints();
         let turn = number % endpoints.len().max(1);
         endpoints.rotate_left(turn);
