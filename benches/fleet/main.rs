@@ -8,15 +8,12 @@ mod backup;
 mod bed;
 mod beside;
 mod export;
-mod fill;
 mod nodes;
 mod portal;
 mod questions;
 mod reports;
 mod restart;
-mod sample;
 mod tables;
-mod visitor;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -34,8 +31,8 @@ use nodes::Memory;
 use strongroom_benches::disk::Disk;
 use strongroom_benches::ours::Ours;
 use strongroom_benches::{
-    figures, headline, keys, load, machines, meter, metrics, postgres, process, running, snapshots, steady,
-    trust, upload,
+    figures, fill, headline, keys, load, machines, meter, metrics, postgres, process, running, sample,
+    snapshots, steady, trust, upload, visitor,
 };
 use strongroom_testing as common;
 use visitor::Visitor;

@@ -10,6 +10,7 @@ use strongroom::domain::values::ids::{NodeId, Timestamp};
 
 use crate::bed::Size;
 use crate::common::TestCluster;
+use crate::export::{DETAILS, report, timed};
 use crate::figures::median;
 use crate::headline::{Headline, Unit};
 use crate::keys::key;
@@ -62,6 +63,14 @@ pub async fn show(test: &TestCluster, node: NodeId, size: Size, headline: &mut H
     };
     slowest("slowest page of the portal", |times| times.median);
     slowest("slowest first visit", |times| times.first);
+
+    let export = timed(report(test, node, DETAILS)).await.0.as_secs_f64() * 1_000.0;
+    let mut highest = 0.0_f64;
+    for Times { page, first, .. } in all.iter().filter(|times| times.page.starts_with("/computers?at=")) {
+        println!("- first visit of {page}, to the export of all ({export:.0} ms): {:.2}", first / export);
+        highest = highest.max(first / export);
+    }
+    headline.add("a past day's first page in its slowest order, to the export of all", Unit::Times, highest);
 }
 
 /// Reveals keys and requests exemptions, so that the pages which list those are full.

@@ -27,8 +27,8 @@ use clap::{Parser, ValueEnum};
 use figures::Figures;
 use headline::Headline;
 use strongroom_benches::{
-    disk, figures, headline, keys, load, machines, meter, ours, payload, postgres, process, restart, running,
-    snapshots, steady, trust,
+    disk, figures, headline, keys, load, machines, meter, ours, payload, postgres, process, restart, round,
+    running, snapshots, steady, trust,
 };
 use strongroom_testing as common;
 use systems::Systems;
@@ -47,6 +47,9 @@ struct Arguments {
     /// Duration of each measurement.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
+    /// The rates of writes include the work that a system does after the last answer.
+    #[arg(long)]
+    with_put_off: bool,
     /// Numbers of concurrent clients, up to 2,560.
     #[arg(long, default_value = "1,64,256,640,2560", value_delimiter = ',', value_parser = clients)]
     clients: Vec<usize>,
@@ -145,7 +148,10 @@ async fn main() {
 async fn compare(systems: &Systems, arguments: &Arguments, keys: u64, clients: &[usize], table: &mut Table) {
     for clients in clients.iter().copied() {
         for round in 1..=arguments.rounds {
-            let mut note = |name: &str, run: load::Run| {
+            let mut note = |name: &str, mut run: load::Run| {
+                if arguments.with_put_off {
+                    run.took += run.put_off;
+                }
                 let figures = Figures::of(&run);
                 eprintln!("round {round}, {clients} clients, {name}: {:.0} a second", figures.rate);
                 table.note((keys, clients), name, figures);

@@ -2,15 +2,14 @@
 
 use std::path::PathBuf;
 
-use strongroom::client::{ClientError, ClientOptions, Deposit, EndpointAddress, Preference, QuietRound};
-use strongroom::domain::latest::AgentReport;
+use strongroom::client::{ClientOptions, EndpointAddress, Preference};
 use strongroom::domain::values::ids::{MachineId, Role};
 use strongroom::tls::{Tls, TlsPaths};
 
 use crate::common::ALL;
-use crate::keys::key;
 use crate::load::Client;
 use crate::ours::Ours;
+use crate::round::Round;
 use crate::{machines, payload, running};
 
 /// The number of the first device: behind the machines of the escrows.
@@ -36,8 +35,7 @@ pub struct Device {
     /// The credentials, if they are kept from one visit to the next.
     tls: Option<Tls>,
     endpoints: Vec<EndpointAddress>,
-    /// Its cluster is empty until a node that knows quiet rounds has taken a report.
-    round: QuietRound,
+    round: Round,
 }
 
 /// So many devices.
@@ -49,23 +47,11 @@ pub async fn devices(ours: &Ours, count: usize, visit: Visit) -> Vec<Device> {
     for number in (FIRST..).take(count) {
         let machine = payload::deposit(number).machine;
         let profile = ours.profile(Role::Agent, machine.as_str());
-        let round = QuietRound {
-            cluster: String::new(),
-            machine: machine.clone(),
-            document: String::new(),
-            own: AgentReport::default(),
-            may_change: None,
-            receipts: Vec::new(),
-        };
-        let endpoints = endpoints.clone();
+        let (round, endpoints) = (Round::new(number), endpoints.clone());
         let mut device = Device { visit, number, machine, profile, tls: None, endpoints, round };
         device.tls = (visit != Visit::First).then(|| device.credentials());
-        for (volume, place) in [("C:", 0), ("D:", 1)] {
-            let (volume, key_id) = (volume.parse().expect("a volume"), Some(key(number, place)));
-            let receipt =
-                device.client().escrow(&Deposit { volume, key_id, ..payload::deposit(number) }).await;
-            device.round.receipts.push(receipt.expect("kept"));
-        }
+        let client = device.client();
+        Box::pin(device.round.escrow(&client)).await;
         devices.push(device);
     }
     devices
@@ -83,35 +69,13 @@ impl Device {
         strongroom::client::Client::new(self.endpoints.clone(), self.credentials(), options)
             .expect("a client")
     }
-
-    /// One call if the node can answer it, and otherwise all calls of the Linux agent.
-    async fn run_round(&mut self, client: &strongroom::client::Client) -> Result<(), ClientError> {
-        self.round.document = machines::document(self.number, running::now_ms());
-        let answers =
-            if self.round.cluster.is_empty() { None } else { client.quiet_round(&self.round).await? };
-        match answers {
-            Some(answers) if answers.settled.is_some() => return Ok(()),
-            Some(_) => {}
-            None => {
-                // The oldest builds lack this call.
-                let _ = client.directory().await;
-                client.agent_requirements(&self.machine, None).await?;
-            }
-        }
-        for key_id in [key(self.number, 0), key(self.number, 1)] {
-            client.confirm_key(&self.machine, key_id).await?;
-        }
-        let stored = client.put_agent_report(&self.round.document, Some(&self.round.own)).await?;
-        self.round.cluster = stored.cluster;
-        Ok(())
-    }
 }
 
 impl Client for Device {
     async fn request(&mut self) -> Result<(), String> {
         let client = self.client();
         if self.visit == Visit::QuietRound {
-            return Box::pin(self.run_round(&client)).await.map_err(|error| error.to_string());
+            return Box::pin(self.round.run(&client)).await.map_err(|error| error.to_string());
         }
         client.rotation(&self.machine, 0).await.map_err(|error| error.to_string())?;
         let document = machines::document(self.number, running::now_ms());

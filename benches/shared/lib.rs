@@ -4,6 +4,7 @@
 pub mod disk;
 mod encrypted;
 pub mod figures;
+pub mod fill;
 pub mod headline;
 pub mod keys;
 pub mod load;
@@ -15,10 +16,13 @@ pub mod payload;
 pub mod postgres;
 pub mod process;
 pub mod restart;
+pub mod round;
 pub mod running;
+pub mod sample;
 pub mod snapshots;
 pub mod steady;
 pub mod trust;
 pub mod upload;
+pub mod visitor;
 
 use strongroom_testing as common;

@@ -37,13 +37,16 @@ pub struct Run {
     first_failure: Option<String>,
     /// From the first request to the last answer.
     pub took: Duration,
+    /// The system's processor time after the last answer, spread over all cores.
+    pub put_off: Duration,
     pub used: Used,
 }
 
 impl Run {
     pub fn new() -> Self {
         let times = Histogram::new_with_max(LONGEST_US, DIGITS).expect("fixed bounds");
-        Self { times, failed: 0, first_failure: None, took: Duration::ZERO, used: Used::default() }
+        let (took, put_off) = (Duration::ZERO, Duration::ZERO);
+        Self { times, failed: 0, first_failure: None, took, put_off, used: Used::default() }
     }
 
     pub fn answered(&mut self, took: Duration) {
@@ -78,12 +81,15 @@ pub async fn closed_loop<C: Client>(clients: Vec<C>, time: Duration, meter: &Met
         total.add(ended.expect("no client panics"));
     }
     total.took = began.elapsed();
+    let answered = meter.read();
     if let Some(failure) = &total.first_failure {
         eprintln!("{} failed; the first: {failure}", total.failed);
     }
     tokio::time::sleep(C::AFTERMATH).await;
     meter.rest().await;
     total.used = meter.since(&before);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    total.put_off = Duration::from_secs_f64(meter.since(&answered).cpu.unwrap_or(0.0) / cores as f64);
     total
 }
 

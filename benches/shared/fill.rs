@@ -92,6 +92,16 @@ async fn over_one_stream(
 
 /// Uploads a report of each machine, from the days before `at`.
 pub async fn documents(test: &TestCluster, machines: u64, at: u64) -> Loaded {
+    documents_by(test, machines, at, document).await
+}
+
+/// As [`documents`], with the reports that `document` writes for a machine and a time.
+pub async fn documents_by(
+    test: &TestCluster,
+    machines: u64,
+    at: u64,
+    document: fn(u64, u64) -> String,
+) -> Loaded {
     let began = Instant::now();
     let mut uploaders = JoinSet::new();
     for uploader in 0..UPLOADERS {

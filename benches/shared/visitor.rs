@@ -1,4 +1,4 @@
-//! A visitor of the portal and the JSON API: one kept connection with HTTP/1.1 and a client certificate.
+//! A visitor of the portal and the JSON API: one kept connection with HTTP/1.1.
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
@@ -7,9 +7,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::header::{COOKIE, HOST, LOCATION, REFRESH, SET_COOKIE};
+use http::header::{CONTENT_TYPE, COOKIE, HOST, LOCATION, REFRESH, SET_COOKIE};
 use http::response::Parts;
-use http::{Request, StatusCode};
+use http::{Method, Request, StatusCode};
 use hyper::body::Body as _;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
@@ -17,6 +17,7 @@ use serde_json::Value;
 use strongroom::domain::values::ids::NodeId;
 use strongroom::error::chain;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -56,8 +57,23 @@ impl Visit {
 }
 
 impl Visitor {
-    /// Connects with the first request.
+    /// Connects with the first request, and shows the certificate of `profile`.
     pub fn new(test: &TestCluster, profile: &str, node: NodeId) -> Self {
+        Self::of(test, profile, node, true)
+    }
+
+    /// A browser that has no certificate. Each of its handshakes is a full one.
+    pub fn without_certificate(test: &TestCluster, node: NodeId) -> Self {
+        Self::of(test, "helpdesk", node, false)
+    }
+
+    /// The same visitor in the same session, without a connection yet.
+    pub fn unconnected(&self) -> Self {
+        let (tls, address, session) = (self.tls.clone(), self.address.clone(), self.session.clone());
+        Self { tls, address, connection: None, session }
+    }
+
+    fn of(test: &TestCluster, profile: &str, node: NodeId, shows_certificate: bool) -> Self {
         let layout = test.cluster.layout();
         let profile = layout.profile(profile);
         let certificates = |name: &str| {
@@ -71,9 +87,14 @@ impl Visitor {
         let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .expect("versions of TLS")
-            .with_root_certificates(roots)
-            .with_client_auth_cert(certificates("client.crt").collect(), key)
-            .expect("credentials");
+            .with_root_certificates(roots);
+        let config = if shows_certificate {
+            config.with_client_auth_cert(certificates("client.crt").collect(), key).expect("credentials")
+        } else {
+            let mut config = config.with_no_client_auth();
+            config.resumption = Resumption::disabled();
+            config
+        };
         let address = layout.node(node).expect("a node").web_address().expect("a web port");
         Self { tls: TlsConnector::from(Arc::new(config)), address, connection: None, session: None }
     }
@@ -109,11 +130,11 @@ impl Visitor {
     }
 
     async fn try_get(&mut self, path: &str) -> Result<Vec<u8>, String> {
-        let (mut head, mut body) = self.request(path).await?;
+        let (mut head, mut body) = self.request(path, None).await?;
         // A search with one match leads to its key.
         if let Some(next) = head.headers.get(LOCATION).and_then(|next| next.to_str().ok()).map(str::to_owned)
         {
-            (head, body) = self.request(&next).await?;
+            (head, body) = self.request(&next, None).await?;
         }
         match head.status {
             StatusCode::OK if head.headers.contains_key(REFRESH) && path != ALWAYS_RELOADS => {
@@ -125,7 +146,8 @@ impl Visitor {
         }
     }
 
-    async fn request(&mut self, path: &str) -> Result<(Parts, Vec<u8>), String> {
+    /// One attempt to get `path`, or to post a `form` to it.
+    pub async fn request(&mut self, path: &str, form: Option<String>) -> Result<(Parts, Vec<u8>), String> {
         let mut connection = match self.connection.take().filter(|kept| !kept.is_closed()) {
             Some(kept) => kept,
             None => self.connect().await?,
@@ -134,7 +156,10 @@ impl Visitor {
         if let Some(session) = &self.session {
             request = request.header(COOKIE, session);
         }
-        let request = request.body(String::new()).expect("a request");
+        if form.is_some() {
+            request = request.method(Method::POST).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        }
+        let request = request.body(form.unwrap_or_default()).expect("a request");
         connection.ready().await.map_err(|error| chain(&error))?;
         let (head, mut rest) =
             connection.send_request(request).await.map_err(|error| chain(&error))?.into_parts();
