@@ -67,11 +67,13 @@ impl UsersBefore {
     ) -> Result<bool, StateError> {
         rights.end_lapsed(context.state, context.at)?;
         let after = users_of(rights);
-        let stands = self.allow(
-            context,
-            &rights.machine,
-            UserChange { added: &after - &self.users, ended: &self.users - &after, other: BTreeSet::new() },
-        )?;
+        let mut change =
+            UserChange { added: &after - &self.users, ended: &self.users - &after, ..UserChange::default() };
+        if change.count() == 0 && self.rows.as_ref().is_some_and(|rows| rights.has_more_owners_than(&rows.0))
+        {
+            change.other.insert("its older keys go to an earlier owner".to_owned());
+        }
+        let stands = self.allow(context, &rights.machine, change)?;
         if let Some((access, usage)) = self.rows.filter(|_| !stands).map(|rows| *rows) {
             let MachineAccess { assignments, imports, closed_keys, new_volume_at, system_volume, .. } =
                 access;
@@ -111,7 +113,7 @@ impl UsersBefore {
             leave.use_up(context)?;
         }
         // An undo has records of its own.
-        if deed_of(context) == Deed::ImportUsers {
+        if deed_of(context) == Deed::ImportUsers && users.other.is_empty() {
             context.imported.changed.push(Listed { machine: machine.clone(), users });
         }
         Ok(true)

@@ -354,7 +354,10 @@ pub(super) fn overruled_by<S: State>(
     let (escrow, mut overruled) = (offer.escrow, Vec::<KeyRecord>::new());
     let secret = SecretRecord::read(context.state, escrow.fingerprint)?;
     let holder = lookup::key(context.state, escrow.key_id)?.filter(|key| !is_same(key, escrow));
-    for key in copies_elsewhere(context, escrow, &secret, None)?.into_iter().chain(holder) {
+    // No user gets the key of a removable drive.
+    let mut own = if escrow.volume.is_removable() { own_copies(context, escrow)? } else { Vec::new() };
+    own.retain(|key| !key.volume.is_removable());
+    for key in copies_elsewhere(context, escrow, &secret, None)?.into_iter().chain(holder).chain(own) {
         let is_in_use = !key.state.is_disputed_or_withdrawn() && !key.machine.is_stand_in();
         if is_in_use && !overruled.contains(&key) && may_overrule(context, offer, &key)? {
             overruled.push(key);

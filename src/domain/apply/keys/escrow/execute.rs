@@ -4,6 +4,7 @@ use super::classify::{self, Case, differences, has_package, sealed_with_old_key}
 use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
 use super::{DISPUTED_MAX, Offer, store};
 use crate::apply::access::{AccessEdit, access_of, denials};
+use crate::apply::control::users::Leave;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{capacity, copies, rotation};
 use crate::apply::machines::{imports, machine, merge};
@@ -164,7 +165,17 @@ fn resolve_copy<S: State>(
         CopyCase::Moves if offer.import.is_some() => imports::claim_move(context, offer, copy, here())?,
         CopyCase::Moves => drop(refile::to_place(context, copy, here())?),
         CopyCase::JoinsMachines => merge::join(context, &copy.machine, machine)?,
-        CopyCase::RenamesMachine => merge::rename(context, &copy.machine, machine)?,
+        CopyCase::RenamesMachine => {
+            // It gets the users, the unit and the groups of the new name.
+            let what = format!("it is renamed to {machine}");
+            if let Some(leave) = Leave::for_other(context, &copy.machine, what)? {
+                let renamed = merge::rename(context, &copy.machine, machine);
+                if !matches!(renamed, Err(ApplyError::Unsealed(_))) {
+                    leave.use_up(context)?;
+                }
+                renamed?;
+            }
+        }
         CopyCase::Overruled(import) => overrule(context, copy, import)?,
     }
     Ok(None)

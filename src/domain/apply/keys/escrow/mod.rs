@@ -29,6 +29,7 @@ use crate::command::{Escrow, Reply};
 use crate::keys::KeyState;
 use crate::legacy;
 use crate::policy::Operation;
+use crate::reports::lookup;
 use crate::state::State;
 use crate::values::digest::Canonical;
 use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
@@ -100,16 +101,20 @@ pub(crate) fn apply<S: State>(
     let mut leaves = Vec::new();
     for key in disputes::overruled_by(context, &offer)? {
         let what = format!("key {} gives way to one of {}", key.id, offer.escrow.machine);
-        leaves.push(Leave::for_other(context, &key.machine, what)?);
+        leaves.push((Leave::for_other(context, &key.machine, what)?, key));
     }
     // The row is then kept aside, as any other that contradicts a key.
-    offer.notes.overrules &= leaves.iter().all(Option::is_some);
+    offer.notes.overrules &= leaves.iter().all(|(leave, _)| leave.is_some());
     let offer = &offer;
     let case = classify(context, offer)?;
-    let reply = execute(context, offer, case)?;
-    if offer.notes.overrules && !matches!(reply, Reply::OldDataKey { .. } | Reply::Unfinished) {
-        leaves.into_iter().flatten().try_for_each(|leave| leave.use_up(context))?;
+    let reply = execute(context, offer, case);
+    // A row may take a key out of use, and then be refused.
+    for (leave, key) in leaves {
+        if lookup::key(context.state, key.id)? != Some(key) {
+            leave.map(|leave| leave.use_up(context)).transpose()?;
+        }
     }
+    let reply = reply?;
     if let Reply::Escrowed(kept) = &reply {
         execute::note_sources(context, offer, kept)?;
     }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::*;
 use crate::access::control::USER_CHANGES_PER_DAY;
 use crate::command::EscrowAnswer;
-use crate::command::filing::RowNotes;
+use crate::command::filing::{Renaming, RowNotes};
 
 fn importer() -> Staff {
     staff(Role::Importer, "ann")
@@ -112,6 +112,26 @@ impl Fleet {
         Action::Filing(Filing::ImportKeys(numbers.map(row).collect()), Vec::new())
     }
 
+    /// Imports those rows one by one, with the sealings that they need. Returns the request that the last one waits for.
+    fn import_each(&mut self, notes: RowNotes, change: Edit) -> Option<RequestId> {
+        let mut request = None;
+        for number in 0..130 {
+            let mut action = self.key_rows(number..number + 1, notes, change);
+            request = loop {
+                let said = self.answer(&importer(), action.clone());
+                match (&said.reply, &mut action) {
+                    (Reply::EscrowedMany(all), Action::Filing(_, sealed))
+                        if let [EscrowAnswer::NeedsSealing(requests)] = &all[..] =>
+                    {
+                        sealed.extend(sealings(requests.clone()));
+                    }
+                    _ => break request_in(&said),
+                }
+            };
+        }
+        request
+    }
+
     fn serves(&self, name: &str, number: u32) -> bool {
         let key = u128::from(FIRST_KEY + number);
         !self.keys_for(name, key..key + 1).is_empty()
@@ -146,31 +166,15 @@ fn with_keys() -> (Fleet, Vec<RequestId>) {
 #[test]
 fn an_import_takes_many_keys_from_their_users_only_with_a_second_person() {
     let overrules = RowNotes { overrules: true, ..RowNotes::default() };
-    let ways: [(RowNotes, Edit); 3] = [
+    let ways: [(RowNotes, Edit); 4] = [
         (RowNotes { is_invalid: true, ..RowNotes::default() }, |_| {}),
         (overrules, |escrow| escrow.fingerprint.0[0] = 0xff),
         (overrules, |escrow| escrow.machine = id(&format!("X{}", escrow.machine))),
+        (overrules, |escrow| escrow.volume = "removable-E:".parse().unwrap()),
     ];
     for (way, (notes, change)) in ways.into_iter().enumerate() {
         let (mut fleet, _) = with_keys();
-        let import = |fleet: &mut Fleet| {
-            let mut answer = None;
-            for number in 0..130 {
-                let mut action = fleet.key_rows(number..number + 1, notes, change);
-                loop {
-                    let said = fleet.answer(&importer(), action.clone());
-                    match (&said.reply, &mut action) {
-                        (Reply::EscrowedMany(all), Action::Filing(_, sealed))
-                            if let [EscrowAnswer::NeedsSealing(requests)] = &all[..] =>
-                        {
-                            sealed.extend(sealings(requests.clone()));
-                        }
-                        _ => break answer = Some(said),
-                    }
-                }
-            }
-            answer.and_then(|answer| request_in(&answer))
-        };
+        let import = |fleet: &mut Fleet| fleet.import_each(notes, change);
         let request = import(&mut fleet).unwrap();
         assert_eq!((fleet.served(), fleet.queue()[0].machines), (30, 30), "way {way}");
         let listed = fleet.queue()[0].listed(&fleet.replica.state, None, 1).unwrap();
@@ -178,6 +182,40 @@ fn an_import_takes_many_keys_from_their_users_only_with_a_second_person() {
         fleet.does(&bob(), grant(request));
         assert_eq!((import(&mut fleet), fleet.served()), (None, 0), "way {way}");
     }
+}
+
+#[test]
+fn false_earlier_owners_close_many_keys_only_with_a_second_person() {
+    let mut fleet = Fleet::controlled();
+    let dated = |fleet: &mut Fleet, day: u32, owner: &str| {
+        let mut action = fleet.key_rows(0..130, RowNotes::default(), |_| {});
+        let Action::Filing(Filing::ImportKeys(rows), _) = &mut action else { unreachable!() };
+        for (number, (row, _)) in rows.iter_mut().enumerate() {
+            row.escrow.user = Some(user(&format!(r"CORP\{owner}-{number}")));
+            row.escrow.key_id = key_id(u128::from(FIRST_KEY * day) + number as u128);
+            row.escrow.fingerprint.0[9] = day as u8;
+            row.made_at = Some(Timestamp(u64::from(day) * DAY_MS));
+        }
+        request_in(&fleet.answer(&importer(), action))
+    };
+    fleet.wait(9);
+    assert_eq!(dated(&mut fleet, 1, "old"), None);
+    fleet.wait(2);
+    assert_eq!((dated(&mut fleet, 3, "old"), fleet.served()), (None, 130));
+    assert!(dated(&mut fleet, 2, "eve").is_some());
+    assert_eq!(fleet.served(), 30);
+}
+
+#[test]
+fn an_import_renames_many_machines_only_with_a_second_person() {
+    let (mut fleet, _) = with_keys();
+    fleet.wait(1);
+    let notes = RowNotes { rename: Renaming::Now, ..RowNotes::default() };
+    assert!(
+        fleet.import_each(notes, |escrow| escrow.machine = id(&format!("X{}", escrow.machine))).is_some()
+    );
+    let machine_of = |number| lookup::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine;
+    assert_eq!([1_099, 1_100].map(machine_of), [id("XWS-99"), id("WS-100")]);
 }
 
 #[test]
