@@ -72,27 +72,19 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
 pub async fn audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
     let request = ReadAuditRequest { after: head.sequence, ..ReadAuditRequest::default() };
     let mut trail = test.client("auditor", &[node]).read_audit(&request).await.expect("a local read");
-    let (mut records, mut followed, mut head) = (Vec::new(), 0, head);
+    let mut records = Vec::new();
     while let Some(page) = trail.next().await.expect("it goes on") {
         for read in page.records {
             let _judging = Judging;
-            let Ok(stated) = line::parse(&read.line) else {
-                let (added, hash) = line::read(&read.line).expect("a record");
-                let before = audit::follow(&records[followed..], head).expect("the chain is whole");
-                assert_eq!(
-                    (added.sequence, added.previous, added.hash()),
-                    (before.sequence + 1, before.hash, hash)
-                );
-                (followed, head) = (records.len(), added.head());
-                continue;
-            };
+            let stated = line::parse(&read.line).expect("a record");
             assert!(stated.genuine, "record {} at node {node}", read.seq);
             records.push(stated.record);
         }
     }
     let _judging = Judging;
-    let reached = audit::follow(&records[followed..], head).expect("the chain is whole");
+    let reached = audit::follow(&records, head).expect("the chain is whole");
     assert_eq!(reached.sequence, trail.begin().head, "node {node} gives all it has");
+    records.retain(|record| record.to_latest().event.released().is_some());
     records
 }
 

@@ -117,6 +117,33 @@ async fn missing_keys_are_salvaged_from_the_disk_of_an_old_node() {
     assert_eq!(salvaged.count(), lost.len(), "each is on record once");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_salvaged_key_needs_the_approval_that_it_needed_before() {
+    let mut test = three_nodes().await;
+    test.cluster.wait_settled(&ALL).await.expect("settled");
+    escrow(&test, &ALL, 1, 1).await;
+    test.cluster.wait_settled(&ALL).await.expect("all have it");
+    assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
+    let lost = escrow(&test, &[2, 3], 100, 2).await;
+    let [moved, other] = [0, 1].map(|place| lost[place].1.key_id.to_string());
+    let [from, to] = [0, 1].map(|place| lost[place].0.machine.to_string());
+    done(&test.strongroom("officer", &[2, 3], &["machine", "lost", &from, "--reason", "stolen"]));
+    done(&test.strongroom("officer", &[2, 3], &["key", "move", &moved, "--to", &to]));
+    test.cluster.wait_settled(&[2, 3]).await.expect("both have them");
+    recover_from_node_1(&mut test).await;
+
+    done(&salvage(
+        &test,
+        "officer",
+        &data(&test, 2),
+        &test.cluster.layout().offline_identity(),
+        &["--apply"],
+    ));
+    let reveal = |key| test.strongroom("helpdesk-advanced", &[1], &["reveal", key, "--reason", "locked out"]);
+    refused(&reveal(&moved), 4, &["approv"]);
+    done(&reveal(&other));
+}
+
 /// A cluster of one node, which has one key.
 async fn one_node() -> TestCluster {
     let mut test = laid_out(&ClusterPlan { nodes: 1, members: 1, ..plan("") });

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::decisions::{Cost, Subject};
 pub use self::decisions::{Decision, HANDED_OVER_MAX, HandedOver, LastEnding, Quota, is_ending};
-pub use self::needs::{AwaitedPast, needs_of};
+pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
 use crate::access::assignments::Assignment;

@@ -8,10 +8,11 @@ use super::{Change, LostChange};
 use crate::access::control::need::{Demands, KeyPast};
 use crate::access::rights::Rights;
 use crate::keys::KeyRecord;
+use crate::policy::patterns::is_of_people;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError};
 use crate::values::sealed::Fingerprint;
-use crate::{audit, machines, policy};
+use crate::{access, audit, machines, policy};
 
 /// The past of a secret that the cluster lacks, by its fingerprint. It goes to the key when that comes back.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +44,8 @@ pub fn needs_of<'k, R: Rows>(
     let (demands, mut changes) = (Demands::of(&policy), Vec::new());
     for key in keys {
         let mut past = KeyPast::of(rows, key.id)?;
+        past.was_lost |=
+            access::lookup::access(rows, &key.machine)?.is_some_and(|own| own.life.loss.is_some());
         if !demands.is_empty()
             && let Some(machine) = machines::lookup::machine(rows, &key.machine)?
         {
@@ -51,10 +54,26 @@ pub fn needs_of<'k, R: Rows>(
                 demands.on_machine(rows, &Rights::read(rows, &machine, now)?, key)?,
             );
         }
-        if past != KeyPast::default() {
-            let change = Change::KeyGuarded { key_id: key.id, fingerprint: key.fingerprint, past };
-            changes.push(LostChange { origin: None, at: key.escrowed_at, by: None, change });
-        }
+        changes.extend(change_for(key, past));
     }
     Ok(changes)
+}
+
+/// The same for a key that only a log entry has. Its user is dropped, so on a machine that `rows` lack, it may be anybody's.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn need_of_logged<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Option<LostChange>, StateError> {
+    let (policy, mut past) = (policy::lookup::policy(rows)?, KeyPast::default());
+    if machines::lookup::machine(rows, &key.machine)?.is_none() {
+        let of_people = policy.approval_patterns().filter(|pattern| is_of_people(pattern));
+        Demands::of(&policy).keep(&mut past.patterns, of_people.map(|pattern| pattern.to_lowercase()));
+    }
+    Ok(change_for(key, past))
+}
+
+fn change_for(key: &KeyRecord, past: KeyPast) -> Option<LostChange> {
+    let past = Some(past).filter(|past| *past != KeyPast::default())?;
+    let change = Change::KeyGuarded { key_id: key.id, fingerprint: key.fingerprint, past };
+    Some(LostChange { origin: None, at: key.escrowed_at, by: None, change })
 }

@@ -122,6 +122,8 @@ fn a_salvaged_key_keeps_the_need_whose_cause_the_cluster_has_lost() {
 
     let disk = std::mem::replace(&mut fleet.replica.state, backup);
     let keys = all.map(|number| lookup::key(&disk, key_id(number)).unwrap().unwrap());
+    let logged = |key| crate::salvage::need_of_logged(&fleet.replica.state, key).unwrap().is_some();
+    assert_eq!([&keys[1], &keys[4]].map(logged), [false, true], "nobody knows the user of a new machine");
     let needs = crate::salvage::needs_of(&disk, &keys).unwrap();
     assert_eq!(fleet.merge(&needs), ["key-guarded"; 3], "no disk decides about a key that the cluster has");
     fleet.does(&ann(), Action::Salvage(keys.map(|key| crate::apply::salvaged(&disk, key).unwrap()).into()));

@@ -7,7 +7,7 @@ use strongroom_domain::command::SalvagedKey;
 use strongroom_domain::command::deposit::OpenedKey;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::salvage::{Change, ChangeReader, LostChange, needs_of};
+use strongroom_domain::salvage::{Change, ChangeReader, LostChange, need_of_logged, needs_of};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_protocol::tls::fingerprint;
@@ -89,6 +89,9 @@ impl Disk {
         let mut needs = needs_of(&self.remains.state, keys.clone())?;
         for other in self.remains.other_states() {
             needs.extend(needs_of(other, keys.clone())?);
+        }
+        for key in keys.filter(|key| self.loose_keys.is_only_in_log(key)) {
+            needs.extend(need_of_logged(&self.remains.state, key)?);
         }
         Ok(needs)
     }

@@ -253,6 +253,8 @@ impl Consensus {
                 Action::Reconcile((**entry).clone())
             }
             Change::Reveal(entry) => Action::Backup(BackupAction::Inherit(entry.clone())),
+            // No key keeps a need at those levels, and none must wait for the upgrade.
+            Change::KeyGuarded { .. } => return Ok(SalvageOutcome::KnownBefore),
             _ => return Ok(SalvageOutcome::Refused(too_new(FeatureLevel::VERSION_0_3, level))),
         };
         Ok(match self.commit_as(&Bringer::Own, action.into()).await? {

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use strongroom_domain::apply::salvaged;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::salvage::{ChangeReader, needs_of};
+use strongroom_domain::salvage::{ChangeReader, need_of_logged, needs_of};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_store::cut_off::CutOff;
 use strongroom_store::replaced::Replaced;
@@ -212,6 +212,8 @@ impl Salvager {
         for offered in found.keys {
             let consensus = self.consensus.clone();
             if let Some(judged) = on_own_thread(move || Ok(offered.judged(&consensus.view()?)?)).await? {
+                let need = need_of_logged(&self.consensus.view()?, &judged.key)?;
+                self.consensus.merge_all_changes(need.as_slice(), &Bringer::Own).await?;
                 keys += self.consensus.merge_keys(vec![judged], &found.keyrings, &Bringer::Own).await?;
             }
         }
