@@ -57,6 +57,11 @@ impl Block {
         Ok(Self(rows))
     }
 
+    /// Its size in memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
     /// Its rows, in order.
     pub fn iter(&self) -> impl Iterator<Item = Result<(&[u8], &[u8]), StoreError>> {
         let mut rest = &self.0[..];

@@ -1,6 +1,7 @@
 //! The database: all rows up to some entry, in sled, as [`block`](super::block)s. It is a cache of snapshot
 //! and log, and is treated as one.
 
+mod recent;
 mod write;
 
 use std::io;
@@ -10,8 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use sled::{Db, IVec};
+use sled::Db;
 
+use self::recent::{Found, RecentBlocks};
 pub(super) use self::write::is_being_written;
 use super::StoreError;
 use super::applied::Applied;
@@ -38,6 +40,7 @@ const LOCK_RETRY: Duration = Duration::from_millis(10);
 pub(super) struct Database {
     db: Db,
     pub filter: Arc<RowFilter>,
+    recent: Arc<RecentBlocks>,
     path: Arc<Path>,
 }
 
@@ -60,7 +63,7 @@ impl Database {
             match opened {
                 Ok(Ok(db)) => {
                     let filter = Arc::new(RowFilter::new(cache_bytes / FILTER_SHARE));
-                    return Ok(Self { db, filter, path: path.into() });
+                    return Ok(Self { db, filter, recent: Arc::default(), path: path.into() });
                 }
                 Ok(Err(error)) if is_locked(&error) && Instant::now() < deadline => {
                     std::thread::sleep(LOCK_RETRY);
@@ -147,10 +150,18 @@ impl Database {
 
     /// The first block whose bound is not before `from`, with that bound. For a key, it is the block that
     /// holds it, if any does.
-    fn block(&self, from: Bound<&[u8]>) -> Result<Option<(IVec, Block)>, StoreError> {
+    fn block(&self, from: Bound<&[u8]>) -> Result<Option<Found>, StoreError> {
+        match from {
+            Bound::Included(key) => self.recent.of(key, || self.stored_block(from)),
+            // A scan goes on, and will not come back.
+            _ => self.stored_block(from),
+        }
+    }
+
+    fn stored_block(&self, from: Bound<&[u8]>) -> Result<Option<Found>, StoreError> {
         let Some(found) = self.db.range::<&[u8], _>((from, Bound::Unbounded)).next() else { return Ok(None) };
         let (bound, packed) = found?;
-        Ok(Some((bound, Block::unpack(&packed)?)))
+        Ok(Some((bound, Arc::new(Block::unpack(&packed)?))))
     }
 
     /// Hands everything written to the operating system: it survives this process, but not a power loss.

@@ -124,8 +124,9 @@ impl Database {
         });
         let mut changes = fitting.peekable();
         while let Some((key, _)) = changes.peek().filter(|_| blocks < BATCH_FULL_BLOCKS) {
-            let (bound, before) =
-                self.block(Bound::Included(key))?.unwrap_or_else(|| (LAST_BOUND.into(), Block::empty()));
+            let (bound, before) = self
+                .stored_block(Bound::Included(key))?
+                .unwrap_or_else(|| (LAST_BOUND.into(), Block::empty().into()));
             let rows = before.changed(&mut changes, &bound)?;
             let packed = packer.pack(&rows, &bound);
             blocks += packed.len().max(1);
@@ -155,7 +156,9 @@ impl Database {
             }
         }
         let _writing = Writing::begin();
-        Ok(self.db.apply_batch(batch)?)
+        let applied = self.db.apply_batch(batch);
+        self.recent.forget();
+        Ok(applied?)
     }
 
     /// Writes the file of a flush, and returns its SHA-256.
