@@ -49,8 +49,10 @@ use super::census::TREND_WEEKS;
 use super::latest::Bundle;
 use super::search::term::{Field, Needle};
 use crate::compliance::CompliancePolicy;
+use crate::machines::reported::history::CHANGES_MAX;
+use crate::machines::reported::{LastContact, StateAt};
 use crate::policy::document::Policy;
-use crate::state::LogPosition;
+use crate::state::{LogPosition, Rows, StateError};
 use crate::values::ids::Timestamp;
 
 /// Most machines in a segment. A change packs the changed columns of its segment again.
@@ -109,6 +111,26 @@ impl KeptCensus {
             }
             census.replace(step);
         }
+    }
+
+    /// A copy whose lists are in the order of the reports at the time `past`. That reads two tables, and judges no machine.
+    /// `view` gives the rows for one segment.
+    ///
+    /// # Errors
+    /// The first error of `view` or of the storage.
+    #[doc(hidden)]
+    pub fn with_reports_of<R: Rows, E: From<StateError>>(
+        &self,
+        past: Timestamp,
+        mut view: impl FnMut() -> Result<R, E>,
+    ) -> Result<Self, E> {
+        let mut census = self.clone();
+        for segment in &mut census.segments {
+            let rows = view()?;
+            let times = segment.ids().into_iter().map(|id| last_report_by(&rows, id, past));
+            *segment = Arc::new(segment.with_reports(times.collect::<Result<_, _>>()?));
+        }
+        Ok(census)
     }
 
     /// The policy that judges the machines.
@@ -196,4 +218,16 @@ impl KeptCensus {
             self.segments.splice(place..place + usize::from(old.is_some()), new);
         }
     }
+}
+
+/// The time of the last report by `past` of the machine with the row key `id`; 0 if there is none.
+fn last_report_by<R: Rows>(rows: &R, mut id: Vec<u8>, past: Timestamp) -> Result<Timestamp, StateError> {
+    let contact: Option<LastContact> = rows.row(&id)?;
+    let Some(said) = contact.as_ref().and_then(|contact| contact.said.as_ref()) else {
+        return Ok(Timestamp(0));
+    };
+    id.push(0);
+    let mut changes = rows.rows(&id, None, CHANGES_MAX)?;
+    said.add_repeats_to(&mut changes);
+    Ok(StateAt::then(&changes, contact.as_ref(), past).reported_at.unwrap_or_default())
 }

@@ -13,7 +13,7 @@ use crate::reports::census::{LineOrder, name_key};
 use crate::values::ids::Timestamp;
 
 /// A part of a census.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Segment {
     /// The row key of the first machine.
     first: Vec<u8>,
@@ -59,24 +59,26 @@ impl Segment {
             }
         };
         let marks: Vec<_> = entries.iter().map(|entry| entry.mark).collect();
-        let ranks = LineOrder::ALL.map(|order| {
-            let ranks = entries.iter().map(|entry| order.rank(entry.mark, entry.reported_at));
-            [ranks.clone().min(), ranks.max()].map(Option::unwrap_or_default)
-        });
+        let reported_at: Vec<_> = entries.iter().map(|entry| entry.reported_at).collect();
         Self {
             first: entries[0].id().to_vec(),
             name_keys,
-            ranks,
+            ranks: ranks_of(&marks, &reported_at),
             any_mark: Mark::union(&marks),
             marks,
             combinations: entries.iter().map(|entry| entry.combination).collect(),
-            reported_at: entries.iter().map(|entry| entry.reported_at).collect(),
+            reported_at,
             due_at: texts[TextKind::Times as usize].iter().map(due_at).min().unwrap_or_default(),
             bloom,
             packed: std::array::from_fn(|kind| {
                 same_in(kind).map_or_else(|| texts[kind].pack(), |old| old.packed[kind].clone())
             }),
         }
+    }
+
+    /// A copy with other times of reports. It shares the texts.
+    pub(super) fn with_reports(&self, reported_at: Vec<Timestamp>) -> Self {
+        Self { ranks: ranks_of(&self.marks, &reported_at), reported_at, ..self.clone() }
     }
 
     pub(super) fn first(&self) -> &[u8] {
@@ -186,6 +188,13 @@ impl Packed {
                 .expect("this program packed it, and a saved census has a checksum"),
         )
     }
+}
+
+fn ranks_of(marks: &[Mark], reported_at: &[Timestamp]) -> [[u64; 2]; LineOrder::ALL.len()] {
+    LineOrder::ALL.map(|order| {
+        let ranks = marks.iter().zip(reported_at).map(|(mark, at)| order.rank(*mark, *at));
+        [ranks.clone().min(), ranks.max()].map(Option::unwrap_or_default)
+    })
 }
 
 /// The Bloom filter of a segment. For the search, it has the folded names and users. For filters, it has substrings of

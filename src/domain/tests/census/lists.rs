@@ -60,7 +60,7 @@ proptest! {
         order in select(&LineOrder::ALL[..]),
         groups in subsequence(vec!["berlin", "sevens"], 0..3),
         past in prop::option::weighted(0.3, (1..40_u64).prop_map(|days| Timestamp((TODAY - days) * DAY_MS - 1))),
-        (limit, names_users) in (20..70_usize, any::<bool>()),
+        (limit, names_users, by_pass) in (20..70_usize, any::<bool>(), any::<bool>()),
     ) {
         let (state, bundles, kept) = &*FLEET;
         let (scope, reveals) = (Scope::new(groups).unwrap(), lookup::policy(state).unwrap());
@@ -72,7 +72,10 @@ proptest! {
         lines.sort_by_cached_key(|line| line.sort_key(order));
 
         let counted;
-        let selection = if past.is_some() && matches!(order, LineOrder::OldestReport | LineOrder::NewestReport) {
+        let selection = if let Some(day) = past.filter(|_| !by_pass) {
+            counted = kept.with_reports_of(day, || Ok::<_, crate::state::StateError>(state.clone())).unwrap();
+            counted.select(past, &scope, &filter)
+        } else if past.is_some() && matches!(order, LineOrder::OldestReport | LineOrder::NewestReport) {
             counted = KeptCensus::count_machines(bundles.iter().cloned().map(Ok::<_, ()>), &query, policy.clone(), &reveals).unwrap();
             counted.select(None, &scope, &filter)
         } else {

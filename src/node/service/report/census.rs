@@ -1,5 +1,5 @@
 //! The figures of the fleet and pages of its list, from the node's [census](strongroom_domain::reports::kept). What that
-//! does not keep takes a pass over all machines: a past time within a day, or the order of reports in the past.
+//! does not keep takes a pass: over all machines for a past time within a day, and over their reports for that order in the past.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,7 +111,9 @@ impl Service {
                 let Ok(counted) = timeout(patience, self.count_once(past, &kept)).await else {
                     return Ok(None);
                 };
-                (counted?, None)
+                let census = counted?;
+                let day = (census.at != past).then_some(past);
+                (census, day)
             }
             _ => (kept.clone(), past),
         };
@@ -202,25 +204,53 @@ impl Service {
         }
     }
 
-    /// The count of the time `past`. It goes on if the caller leaves, and serves the next pages too. A small fleet is counted
+    /// The count of the time `past`, or the census with the reports of then. It goes on if the caller leaves, and serves the next pages too. A small fleet is counted
     /// again if it has changed.
-    async fn count_once(&self, past: Timestamp, kept: &KeptCensus) -> Result<Arc<KeptCensus>, ServiceError> {
+    async fn count_once(
+        &self,
+        past: Timestamp,
+        kept: &Arc<KeptCensus>,
+    ) -> Result<Arc<KeptCensus>, ServiceError> {
         let mut last = self.censuses.past.clone().lock_owned().await;
-        if let Some((_, census)) = last.as_ref()
-            && (census.at, census.policy()) == (past, kept.policy())
+        if let Some((_, at, census)) = last.as_ref()
+            && (*at, census.policy()) == (past, kept.policy())
             && (census.position >= kept.position || kept.machines() > PASS_FROM_MACHINES)
         {
             return Ok(census.clone());
         }
-        let service = self.clone();
+        let (service, kept) = (self.clone(), kept.clone());
         let count = spawn(async move {
             *last = None;
-            let count = service.draining.run_until_cancelled(service.count(Some(past))).await;
-            let census = count.unwrap_or_else(|| Err(stopping()))?;
-            *last = Some((Instant::now(), census.clone()));
+            let count = async {
+                if kept.has_past(past) {
+                    service.read_reports(past, kept).await
+                } else {
+                    service.count(Some(past)).await
+                }
+            };
+            let census =
+                service.draining.run_until_cancelled(count).await.unwrap_or_else(|| Err(stopping()))?;
+            *last = Some((Instant::now(), past, census.clone()));
             Ok(census)
         });
         count.await.map_err(|panic| ServiceError::internal(panic.to_string()))?
+    }
+
+    async fn read_reports(
+        &self,
+        past: Timestamp,
+        kept: Arc<KeptCensus>,
+    ) -> Result<Arc<KeptCensus>, ServiceError> {
+        let (slot, node, draining) = (self.streams.reports.take()?, self.node.clone(), self.draining.clone());
+        let read = move || {
+            let _slot = slot;
+            let view = || -> Result<View, NodeError> {
+                check_is_wanted(&draining)?;
+                node.view()
+            };
+            kept.with_reports_of(past, view).map(Arc::new)
+        };
+        Ok(on_own_thread(read).await?)
     }
 
     /// Counts the fleet in one pass, as it was at the time `past`, or else as it is. That takes the slot of a report.

@@ -49,11 +49,11 @@ const SAVE_EVERY: Duration = Duration::from_secs(3_600);
 pub struct Censuses {
     /// Held from taking the changes to the end of a step, so that older rows never replace newer ones.
     keeper: Arc<Mutex<CensusKeeper>>,
-    /// The last count of a past time that the keeper does not have, and when it ended. Held during such a count.
+    /// The last count of a past time that the keeper does not have: when it ended, that time, and the count. Held during such a count.
     pub(super) past: Arc<tokio::sync::Mutex<Option<PastCount>>>,
 }
 
-pub(super) type PastCount = (Instant, Arc<KeptCensus>);
+pub(super) type PastCount = (Instant, Timestamp, Arc<KeptCensus>);
 
 /// How long a reader waits for the census to catch up.
 #[derive(Clone, Copy)]
@@ -151,7 +151,7 @@ impl Upkeep {
     /// Takes one step.
     async fn turn(&mut self) -> Result<Next, NodeError> {
         if let Ok(mut past) = self.service.censuses.past.try_lock() {
-            past.take_if(|(ended, _)| ended.elapsed() > PAST_KEPT_FOR);
+            past.take_if(|(ended, ..)| ended.elapsed() > PAST_KEPT_FOR);
         }
         let began = Instant::now();
         let step = |keeper: &mut CensusKeeper, node: &Node| {
