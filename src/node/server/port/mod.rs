@@ -3,7 +3,8 @@
 //! A connection passes three gates. During its handshake it holds a place for handshakes, so that clients without
 //! a certificate cannot displace those that are connected. Then its certificate must admit it to the port, and it
 //! takes a place for connections, out of the share of its identity. Then it must send a request soon. At both
-//! bounds, idle and stalled connections give way to new ones (`places`).
+//! bounds, idle and stalled connections give way to new ones (`places`). In a crowd, the newest handshakes begin first
+//! (`starts`).
 //!
 //! A trusted proxy may name the client: before the handshake (`proxy_protocol`), or in each request (`forwarded`).
 
@@ -13,7 +14,9 @@ mod places;
 mod proxy_protocol;
 mod requests;
 pub(super) mod sockets;
+mod starts;
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,20 +30,25 @@ use hyper_util::server::conn::auto;
 use strongroom_config::TrustedProxies;
 use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::tls::{PeerCertificate, Tls, WebTls};
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt as _;
 
 use self::places::{Place, Places, Standing};
 use self::proxy_protocol::ProxyHeader;
+use self::starts::{Start, Starts};
 use crate::duties::{Duties, Failure, report};
 use crate::metrics::{ConnectionMetrics, Label as _, PortName};
 use crate::web::StaffMark;
 
 /// Connections of one port that are in their handshakes, or wait for a place after them.
 const HANDSHAKES_MAX: usize = 1_024;
+/// Handshakes of one port that have begun within [`STALL_TIME`], and not ended. With round trips of 100 ms, they keep a core busy.
+const STARTS_MAX: usize = 128;
 /// Further sockets of one port, for evicted connections that have not closed yet.
 const LEAVING_MAX: usize = 1_024;
 /// A client that keeps the node waiting so long has stalled. A handshake across the world takes less.
@@ -107,6 +115,8 @@ pub(super) struct PortLimits {
     pub connections: usize,
     /// Concurrent handshakes.
     pub handshakes: usize,
+    /// Those of them that have just begun.
+    pub starts: usize,
     /// Longest a new connection may wait for a place, and then stay without a request.
     pub first_request: Duration,
     /// How long a client may keep the node waiting before it counts as stalled.
@@ -121,6 +131,7 @@ impl PortLimits {
         Self {
             connections,
             handshakes: HANDSHAKES_MAX,
+            starts: STARTS_MAX,
             first_request: FIRST_REQUEST_TIMEOUT,
             stall: STALL_TIME,
             proxies: TrustedProxies::default(),
@@ -141,6 +152,7 @@ struct PortState {
     /// One permit for each open socket, whatever its state.
     sockets: Arc<Semaphore>,
     handshakes: Places,
+    starts: Starts,
     connections: Places,
     http: auto::Builder<Tasks>,
     handler: Box<dyn RequestHandler>,
@@ -172,6 +184,7 @@ impl Port {
         let state = Arc::new(PortState {
             sockets: Arc::new(Semaphore::new(limits.handshakes + limits.connections + LEAVING_MAX)),
             handshakes: places(limits.handshakes),
+            starts: Starts::new(limits.starts),
             connections: places(limits.connections),
             http: requests::http(&access, tasks.clone()),
             access,
@@ -256,6 +269,7 @@ impl PortState {
             }
             Access::Clients(tls) | Access::Nodes(tls) | Access::Visitors(WebTls { node: tls, .. }) => tls,
         };
+        let Some(Ok(start)) = self.unless_ended(&handshake, self.start(&tcp)).await else { return };
         let handshaking = async {
             let (stream, certificate) = match &self.access {
                 Access::Visitors(web) => return web.accept(tcp).await,
@@ -265,7 +279,16 @@ impl PortState {
             Ok((stream, Some(certificate), None))
         };
         // Boxed, so that a connection does not keep the memory of its handshake.
-        let Some(accepted) = self.unless_ended(&handshake, Box::pin(handshaking)).await else { return };
+        let mut handshaking = Box::pin(handshaking);
+        let in_turn = async move {
+            let early = timeout(STALL_TIME, &mut handshaking).await;
+            drop(start);
+            match early {
+                Ok(accepted) => accepted,
+                Err(_) => handshaking.await,
+            }
+        };
+        let Some(accepted) = self.unless_ended(&handshake, in_turn).await else { return };
         let (stream, certificate, device) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -287,6 +310,18 @@ impl PortState {
         self.serve(stream, remote, place, credentials, device).await;
     }
 
+    /// Waits until the handshake of `tcp` may begin. A silent client needs no turn. The error says that the client has given up.
+    async fn start(&self, tcp: &TcpStream) -> io::Result<Option<Start>> {
+        if timeout(STALL_TIME, tcp.readable()).await.is_err() {
+            return Ok(None);
+        }
+        let start = timeout(self.limits.first_request, self.starts.take()).await?;
+        match tcp.ready(Interest::READABLE).now_or_never().transpose()? {
+            Some(ready) if ready.is_read_closed() => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(Some(start)),
+        }
+    }
+
     /// The result of `step`, unless the port closes or the `handshake` is evicted first.
     async fn unless_ended<F: Future>(&self, handshake: &Place, step: F) -> Option<F::Output> {
         tokio::select! {
@@ -302,7 +337,7 @@ impl PortState {
         if !proxies.contains(address.ip()) {
             return Some(Remote { address, forwards: false });
         }
-        let reading = tokio::time::timeout(self.limits.first_request, proxy_protocol::read(tcp));
+        let reading = timeout(self.limits.first_request, proxy_protocol::read(tcp));
         match reading.await.unwrap_or_else(|late| Err(late.into())) {
             Ok(ProxyHeader::Absent) => Some(Remote { address, forwards: true }),
             // A balancer that sends a header passes TLS through, so its client writes the requests.
@@ -311,7 +346,7 @@ impl PortState {
                 Some(Remote { address, forwards: proxies.contains(address.ip()) })
             }
             // A port check.
-            Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => None,
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => None,
             Err(error) => {
                 self.metrics.handshake_failures.count(self.access.port());
                 tracing::warn!(%address, %error, "a connection was refused: its PROXY header cannot be read");
@@ -355,7 +390,7 @@ impl PortState {
         });
         // A device may be evicted while it queues. Otherwise a crowd of them would keep the desk from its handshake.
         let _busy = (standing != Standing::Device).then(|| handshake.activity.begin());
-        let taking = tokio::time::timeout(self.limits.first_request, self.connections.take(standing, share));
+        let taking = timeout(self.limits.first_request, self.connections.take(standing, share));
         match self.unless_ended(&handshake, taking).await? {
             Ok(Some(place)) => Some(place),
             Ok(None) => refused("this identity has too many connections"),
@@ -392,7 +427,7 @@ impl Tasks {
     /// Whether all tasks end within `limit`.
     async fn ended(&self, limit: Duration) -> bool {
         self.tracker.close();
-        tokio::time::timeout(limit, self.tracker.wait()).await.is_ok()
+        timeout(limit, self.tracker.wait()).await.is_ok()
     }
 }
 

@@ -137,6 +137,22 @@ async fn connections_that_stall_before_or_in_the_handshake_give_way() {
 }
 
 #[tokio::test]
+async fn no_handshake_begins_for_a_client_that_has_left_and_a_stalled_one_gives_up_its_turn() {
+    let ca = TestCa::new("acme");
+    let node = ca.tls(Role::Node, "1").with_handshake_timeout(NEVER);
+    let served = serve(Access::Clients(node), PortLimits { starts: 1, ..limits(4) }, hello()).await;
+    let _stalled = served.sending(b"\x16\x03\x01\x02\x00\x01").await;
+    // A handshake would answer this with an alert. Both steps happen before the port's task runs.
+    let mut gone = std::net::TcpStream::connect(served.address).unwrap();
+    io::Write::write_all(&mut gone, b"no handshake").unwrap();
+    gone.shutdown(std::net::Shutdown::Write).unwrap();
+    gone.set_nonblocking(true).unwrap();
+    let answer = TcpStream::from_std(gone).unwrap().read_u8().await;
+    assert!(answer.is_err(), "{answer:?}");
+    assert!(served.admitted(&ca.tls(Role::Auditor, "desk")).await.is_some());
+}
+
+#[tokio::test]
 async fn a_connection_that_stalls_in_a_head_a_body_or_an_answer_gives_way() {
     for (begins, is_answered) in [
         ("", false),
