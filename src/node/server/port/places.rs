@@ -3,9 +3,9 @@
 //! A newcomer gets the place of the connection that has kept the node waiting longest (see `activity`). Staff and
 //! members give way last. If no connection can go, the newcomer queues: staff first, devices last.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use strongroom_domain::values::ids::Identity;
 use strongroom_util::mutex::lock;
@@ -43,14 +43,19 @@ pub(super) struct Places {
 #[derive(Default)]
 struct Table {
     next_id: u64,
-    taken: HashMap<u64, Occupant>,
+    /// The oldest first.
+    taken: BTreeMap<u64, Occupant>,
     /// The number of places that each identity holds.
     shares: HashMap<Identity, usize>,
     /// In the order of service. Each newcomer has a socket, so the port's bound on sockets bounds the queue.
     queue: VecDeque<Newcomer>,
 }
 
+/// Who gives way first: the reasons to spare a connection, the start of its lull, and its id.
+type Rank = ([bool; 3], Instant, u64);
+
 struct Occupant {
+    seated_at: Instant,
     holder: Option<Identity>,
     activity: Arc<Activity>,
 }
@@ -136,20 +141,25 @@ impl Places {
     fn evict(&self, table: &mut Table, newcomer: Standing, own: Option<&Identity>) -> bool {
         // A pause between two calls is no reason for one device, or one connection of a client, to displace the next.
         let is_urgent = newcomer != Standing::Device && own.is_none();
-        let now = std::time::Instant::now();
+        let now = Instant::now();
         let can_go = |lull: Lull| (lull.is_idle && is_urgent) || lull.has_lasted(self.patience, now);
-        let first = table
-            .taken
-            .iter()
-            .filter(|(_, occupant)| own.is_none() || occupant.holder.as_ref() == own)
-            .filter_map(|(id, occupant)| {
-                Some((*id, occupant.activity.lull()?, occupant.activity.staff.is_set()))
-            })
+        let mut first: Option<(Rank, Lull)> = None;
+        for (id, occupant) in &table.taken {
+            // No lull is older than its connection, so a crowd costs no scan of all places.
+            if first.is_some_and(|((ranks, since, _), _)| ranks == [false; 3] && since <= occupant.seated_at)
+            {
+                break;
+            }
+            let is_meant = own.is_none() || occupant.holder.as_ref() == own;
+            let Some(lull) = occupant.activity.lull().filter(|_| is_meant) else { continue };
+            let is_staff = occupant.activity.staff.is_set();
             // Others do not displace staff even if they must wait a moment for another place.
-            .min_by_key(|&(id, lull, is_staff)| {
-                (is_staff && newcomer != Standing::Staff, !can_go(lull), is_staff, lull.since, id)
-            });
-        let Some((id, lull, _)) = first.filter(|&(_, lull, _)| can_go(lull)) else { return false };
+            let rank = ([is_staff && newcomer != Standing::Staff, !can_go(lull), is_staff], lull.since, *id);
+            if first.is_none_or(|(best, _)| rank < best) {
+                first = Some((rank, lull));
+            }
+        }
+        let Some(((.., id), lull)) = first.filter(|&(_, lull)| can_go(lull)) else { return false };
         if let Some(occupant) = table.remove(id) {
             occupant.activity.evict(lull);
             self.evicted.count(self.port);
@@ -158,7 +168,7 @@ impl Places {
     }
 
     fn seat(&self, table: &mut Table, standing: Standing, holder: Option<Identity>) -> Place {
-        let (id, activity) = (table.next_id, Arc::new(Activity::new()));
+        let (id, seated_at, activity) = (table.next_id, Instant::now(), Arc::new(Activity::new()));
         table.next_id += 1;
         if standing == Standing::Staff {
             activity.staff.set();
@@ -166,7 +176,7 @@ impl Places {
         if let Some(holder) = &holder {
             *table.shares.entry(holder.clone()).or_default() += 1;
         }
-        table.taken.insert(id, Occupant { holder, activity: activity.clone() });
+        table.taken.insert(id, Occupant { seated_at, holder, activity: activity.clone() });
         Place { id, table: self.table.clone(), activity }
     }
 }
