@@ -24,8 +24,8 @@ use crate::{Arguments, meter};
 const CLIENTS_PER_IDENTITY: u32 = 400;
 /// Pause of a member of a crowd after a failure.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Time in which a survivor notices that it is alone.
-const ALONE_AFTER: Duration = Duration::from_secs(10);
+/// Time after which a survivor no longer waits for a quorum.
+const ALONE_AFTER: Duration = Duration::from_secs(32);
 const LEADER_CHANGES: &str = "strongroom_leader_changes_total";
 
 #[derive(Debug, Clone, Copy)]

@@ -139,9 +139,7 @@ impl Service {
             (wire::request_id(&request.request_id)?, RequestId(wire::uuid("id", &request.id)?));
         let after: Option<MachineId> = wire::optional(&request.after, str::parse)?;
         // Otherwise every page would wait for a quorum that is long gone.
-        let is_long_alone = self.has_no_leader()
-            && self.node.freshness().quorum_age.is_some_and(|age| age > 2 * self.reveal_timeout);
-        let no_quorum = if is_long_alone {
+        let no_quorum = if self.is_alone_for(2 * self.reveal_timeout) {
             Some(NodeError::NoQuorum(self.reveal_timeout))
         } else {
             self.no_quorum().await?

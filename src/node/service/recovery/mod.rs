@@ -35,6 +35,9 @@ use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
 use crate::raft::{Committed, Consensus, NodeError};
 use crate::seal::{Keyring, Part, context_of};
 
+/// After this time without a quorum, a reveal no longer waits for one. No election takes so long.
+const LONG_ALONE: Duration = Duration::from_secs(30);
+
 impl Service {
     /// Finds keys. The answer has no secrets.
     pub async fn find(&self, caller: &Caller, request: FindRequest) -> Result<FindResponse, ServiceError> {
@@ -295,7 +298,7 @@ impl Service {
         hop: Hop,
     ) -> Result<Result<Committed, NodeError>, ServiceError> {
         let has_no_leader = self.has_no_leader();
-        if has_no_leader && hop == Hop::Relayed {
+        if (has_no_leader && hop == Hop::Relayed) || self.is_alone_for(LONG_ALONE) {
             return Ok(Err(NodeError::NoQuorum(self.reveal_timeout)));
         }
         let commit = async {
@@ -379,6 +382,11 @@ impl Service {
     fn approves_without_quorum(&self) -> Result<bool, NodeError> {
         let policy = lookup::policy(&self.node.view()?)?;
         Ok(policy.without_quorum == WithoutQuorum::Approve)
+    }
+
+    /// Whether this node has had no contact with a quorum for more than `time`.
+    pub(super) fn is_alone_for(&self, time: Duration) -> bool {
+        self.has_no_leader() && self.node.freshness().quorum_age.is_some_and(|age| age > time)
     }
 
     /// Checks for a quorum. Returns the error if none answers within the time that a reveal waits for one.
