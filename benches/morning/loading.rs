@@ -13,27 +13,29 @@ enum Step {
     Machines,
     Keys,
     Reports,
-    /// The fleet's page at each node. 5651a1f takes its census only then.
-    Page,
+    /// What was put off, and the fleet's page at each node. 5651a1f takes its census only then.
+    Rest,
 }
 
-/// Loads `count` machines into each build, step by step in turn, and prints the times.
+const STEPS: [Step; 4] = [Step::Machines, Step::Keys, Step::Reports, Step::Rest];
+
+/// Loads `count` machines into each build, and prints the times.
 pub async fn show(builds: &[Ours], count: u64, headline: &mut Headline) {
     let names = Vec::from_iter(builds.iter().map(|build| build.name.as_str()));
     println!("\nseconds of processor time for {count} machines: {}", names.join(", "));
-    let (at, mut sums) = (running::now_ms(), vec![0.0; builds.len()]);
-    for step in [Step::Machines, Step::Keys, Step::Reports, Step::Page] {
-        let mut seconds = Vec::new();
-        for (build, sum) in builds.iter().zip(&mut sums) {
-            let meter = meter(build);
+    let (at, mut seconds) = (running::now_ms(), STEPS.map(|_| Vec::new()));
+    let mut sums = Vec::new();
+    for build in builds {
+        let meter = meter(build);
+        let first = meter.read();
+        for (step, seconds) in STEPS.into_iter().zip(&mut seconds) {
             let before = meter.read();
             Box::pin(step.run(build, count, at)).await;
-            let used = meter.since(&before).cpu.expect("the nodes run");
-            seconds.push(used);
-            *sum += used;
+            seconds.push(meter.since(&before).cpu.expect("the nodes run"));
         }
-        show_line(&format!("{step:?}"), &seconds);
+        sums.push(meter.since(&first).cpu.expect("the nodes run"));
     }
+    STEPS.iter().zip(&seconds).for_each(|(step, seconds)| show_line(&format!("{step:?}"), seconds));
     show_line("Sum", &sums);
     headline.add(
         &format!("processor time for loading {count} machines"),
@@ -46,7 +48,6 @@ pub async fn show(builds: &[Ours], count: u64, headline: &mut Headline) {
 }
 
 impl Step {
-    /// Returns when the nodes are at rest.
     async fn run(self, build: &Ours, count: u64, at: u64) {
         let test = &build.test;
         match self {
@@ -54,14 +55,14 @@ impl Step {
             Self::Keys => fill::keys(test, count).await,
             // Without serial numbers, which 5651a1f refuses.
             Self::Reports => fill::documents_by(test, count, at, machines::document).await,
-            Self::Page => {
+            Self::Rest => {
+                rest(build).await;
                 for node in ALL {
                     Visitor::new(test, "auditor", node).get("/computers").await;
                 }
                 return meter(build).rest().await;
             }
         };
-        rest(build).await;
     }
 }
 
