@@ -29,7 +29,7 @@ use futures_util::future::{BoxFuture, join3};
 use hyper_util::server::conn::auto;
 use strongroom_config::TrustedProxies;
 use strongroom_domain::values::ids::{Identity, Role};
-use strongroom_protocol::tls::{PeerCertificate, Tls, WebTls};
+use strongroom_protocol::tls::{DESK_MARK, PeerCertificate, Tls, WebTls};
 use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -49,6 +49,8 @@ use crate::web::StaffMark;
 const HANDSHAKES_MAX: usize = 1_024;
 /// Handshakes of one port that have begun within [`STALL_TIME`], and not ended. With round trips of 100 ms, they keep a core busy.
 const STARTS_MAX: usize = 128;
+/// So much is read of a client's first message, which has a post-quantum key and perhaps a ticket.
+const HELLO_BYTES: usize = 4_096;
 /// Further sockets of one port, for evicted connections that have not closed yet.
 const LEAVING_MAX: usize = 1_024;
 /// A client that keeps the node waiting so long has stalled. A handshake across the world takes less.
@@ -310,11 +312,15 @@ impl PortState {
         self.serve(stream, remote, place, credentials, device).await;
     }
 
-    /// Waits until the handshake of `tcp` may begin. A silent client needs no turn. The error says that the client has given up.
+    /// Waits until the handshake of `tcp` may begin. A silent client needs no turn, nor does one that says it is of the desk: a lie
+    /// gains only what every client has without a crowd. The error says that the client has given up.
     async fn start(&self, tcp: &TcpStream) -> io::Result<Option<Start>> {
-        if timeout(STALL_TIME, tcp.readable()).await.is_err() {
+        let mut hello = vec![0; HELLO_BYTES];
+        let Ok(length) = timeout(STALL_TIME, tcp.peek(&mut hello)).await else { return Ok(None) };
+        if hello[..length?].windows(DESK_MARK.len()).any(|part| part == DESK_MARK) {
             return Ok(None);
         }
+        drop(hello);
         let start = timeout(self.limits.first_request, self.starts.take()).await?;
         match tcp.ready(Interest::READABLE).now_or_never().transpose()? {
             Some(ready) if ready.is_read_closed() => Err(io::ErrorKind::UnexpectedEof.into()),

@@ -1,7 +1,7 @@
 //! The order in which handshakes begin when more clients connect than the node can serve.
 //!
 //! A client gives up after two seconds. If the node began all handshakes at once, or the oldest first, it would finish each of them too
-//! late, and every client would come again. So it works on a few, and takes the newest next. That is also the desk's.
+//! late, and every client would come again. So it works on a few, and takes the newest next.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -60,6 +60,13 @@ impl Drop for Start {
 }
 
 #[cfg(test)]
+impl Starts {
+    pub(super) fn free(&self) -> usize {
+        lock(&self.0).free
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
 
@@ -76,6 +83,6 @@ mod tests {
         // Its turn has come, but it leaves before it knows.
         drop(new);
         drop(old.now_or_never().unwrap());
-        assert_eq!(lock(&starts.0).free, 1);
+        assert_eq!(starts.free(), 1);
     }
 }

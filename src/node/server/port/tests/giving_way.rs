@@ -142,7 +142,8 @@ async fn no_handshake_begins_for_a_client_that_has_left_and_a_stalled_one_gives_
     let node = ca.tls(Role::Node, "1").with_handshake_timeout(NEVER);
     let served = serve(Access::Clients(node), PortLimits { starts: 1, ..limits(4) }, hello()).await;
     let _stalled = served.sending(b"\x16\x03\x01\x02\x00\x01").await;
-    // A handshake would answer this with an alert. Both steps happen before the port's task runs.
+    served.wait_for("it has the turn", |served| served.port.state.starts.free() == 0).await;
+    // A handshake would answer this with an alert.
     let mut gone = std::net::TcpStream::connect(served.address).unwrap();
     io::Write::write_all(&mut gone, b"no handshake").unwrap();
     gone.shutdown(std::net::Shutdown::Write).unwrap();
@@ -150,6 +151,19 @@ async fn no_handshake_begins_for_a_client_that_has_left_and_a_stalled_one_gives_
     let answer = TcpStream::from_std(gone).unwrap().read_u8().await;
     assert!(answer.is_err(), "{answer:?}");
     assert!(served.admitted(&ca.tls(Role::Auditor, "desk")).await.is_some());
+}
+
+#[tokio::test]
+async fn the_handshake_of_the_desk_needs_no_turn() {
+    let ca = TestCa::new("acme");
+    let access = Access::Clients(ca.tls(Role::Node, "1"));
+    let served = serve(access, PortLimits { starts: 0, ..limits(4) }, hello()).await;
+    let (device, desk) = (ca.tls(Role::Agent, "PC-1"), ca.tls(Role::Helpdesk, "ada"));
+    tokio::select! {
+        biased;
+        _ = served.admitted(&device) => panic!("a device has had no turn"),
+        admitted = served.admitted(&desk) => assert!(admitted.is_some()),
+    }
 }
 
 #[tokio::test]
