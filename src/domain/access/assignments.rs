@@ -127,7 +127,7 @@ impl Assignment {
     }
 
     /// Since when its user has had the machine. For an import, the dates of its keys tell that.
-    pub(super) fn held_since(&self) -> Timestamp {
+    pub(crate) fn held_since(&self) -> Timestamp {
         if self.source.is_import() { self.first } else { self.rights_from }
     }
 

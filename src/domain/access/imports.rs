@@ -176,21 +176,6 @@ impl MachineAccess {
         }
     }
 
-    /// Whether a row has told of an earlier owner since the state `before`. The present users do not get that owner's keys.
-    pub(crate) fn has_more_owners_than(&self, before: &Self) -> bool {
-        let began_later = |own: &Assignment| {
-            let same = |other: &&Assignment| other.user == own.user;
-            let since = |access: &Self| access.current().filter(same).map(Assignment::held_since).min();
-            since(self) > since(before)
-        };
-        let owners = |access: &Self| {
-            let others =
-                dated_users(&access.imports).flat_map(|(at, users)| users.iter().map(move |user| (at, user)));
-            others.filter(|(_, user)| self.current().all(|own| own.user != **user)).map(|(at, _)| at).max()
-        };
-        self.current().any(began_later) || owners(self) > owners(before)
-    }
-
     /// Forgets what `import` has said. The caller must then [recompute the closed keys](Self::recompute_closed_keys).
     pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
         let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty());

@@ -10,12 +10,14 @@ use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment};
 use crate::access::control::request::UserChange;
 use crate::access::control::{self, Deed, Listed, USER_CHANGES_PER_DAY, UserChanges};
+use crate::access::disks::ClosedKey;
 use crate::access::people::Person;
 use crate::access::rights::Rights;
 use crate::access::usage::Usage;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Action;
 use crate::command::filing::{Correction, Filing};
+use crate::keys::KeyRecord;
 use crate::keys::sources::ImportLog;
 use crate::latest::{AddedEvent, Denial};
 use crate::machines::UserMachine;
@@ -25,7 +27,7 @@ use crate::policy::patterns::{self, PatternSet, PatternTargets};
 use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, UserName};
+use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
 use crate::values::tally::DAY_MS;
 
 /// What the rows of one command have done to users.
@@ -69,10 +71,11 @@ impl UsersBefore {
         let after = users_of(rights);
         let mut change =
             UserChange { added: &after - &self.users, ended: &self.users - &after, ..UserChange::default() };
-        if change.count() == 0 && self.rows.as_ref().is_some_and(|rows| rights.has_more_owners_than(&rows.0))
-        {
-            change.other.insert("its older keys go to an earlier owner".to_owned());
-        }
+        let before = self.rows.as_ref().filter(|_| change.count() == 0).map(|rows| &rows.0);
+        let closed = before.map(|before| newly_closed(context, rights, before)).transpose()?;
+        let (new, old): (Vec<_>, _) =
+            closed.into_iter().flatten().partition(|key| key.position == context.position);
+        change.other.extend(old.iter().map(|key| format!("key {} goes to an earlier owner", key.id)));
         let stands = self.allow(context, &rights.machine, change)?;
         if let Some((access, usage)) = self.rows.filter(|_| !stands).map(|rows| *rows) {
             let MachineAccess { assignments, imports, closed_keys, new_volume_at, system_volume, .. } =
@@ -86,6 +89,12 @@ impl UsersBefore {
                 ..rights.released.clone()
             };
             rights.usage = usage;
+            // The row's own key is that owner's, whether or not anybody believes it.
+            rights.closed_keys.extend(new.iter().map(|key| ClosedKey {
+                key_id: key.id,
+                at: Timestamp(0),
+                by_import: true,
+            }));
         }
         Ok(stands)
     }
@@ -135,6 +144,17 @@ impl Leave {
         what: String,
     ) -> Result<Option<Self>, StateError> {
         Self::ask(context, machine, &UserChange { other: [what].into(), ..UserChange::default() })
+    }
+
+    /// Whether a second person has granted that change.
+    pub fn is_granted<S: State>(
+        context: &ApplyContext<'_, S>,
+        machine: &MachineId,
+        what: String,
+    ) -> Result<bool, StateError> {
+        let change = UserChange { other: [what].into(), ..UserChange::default() };
+        Ok(control::is_on(context.state)?
+            && Wish::of(context, Deed::ImportUsers, Some(machine))?.with_users(&change).granted(context)?)
     }
 
     /// `None` if the change must wait. It is then listed in a request.
@@ -265,6 +285,27 @@ pub(crate) fn audit<S: State>(context: &mut ApplyContext<'_, S>) {
         let machines = rest.drain(..count).collect();
         context.audit(Grown::Added(AddedEvent::UsersImported { import: context.import, machines }));
     }
+}
+
+/// The keys that an earlier owner in `access` takes from the present users, who got them `before`.
+fn newly_closed<S: State>(
+    context: &ApplyContext<'_, S>,
+    access: &MachineAccess,
+    before: &MachineAccess,
+) -> Result<Vec<KeyRecord>, StateError> {
+    let changes = access.changes_of_owner();
+    if changes == before.changes_of_owner() {
+        return Ok(Vec::new());
+    }
+    let mut trial = access.clone();
+    trial.close_keys_at(context.state, &changes)?;
+    let is_closed_in = |access: &MachineAccess, id: KeyId| {
+        let mut own = access.closed_keys.iter().filter(|closed| closed.key_id == id);
+        own.any(|closed| access.current().any(|user| closed.at <= user.held_since()))
+    };
+    let ids = trial.closed_keys.iter().map(|closed| closed.key_id);
+    let ids = ids.filter(|id| is_closed_in(&trial, *id) && !is_closed_in(before, *id));
+    ids.filter_map(|id| lookup::key(context.state, id).transpose()).collect()
 }
 
 fn users_of(rights: &Rights) -> BTreeSet<UserName> {

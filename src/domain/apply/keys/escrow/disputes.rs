@@ -16,6 +16,7 @@ use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
 use crate::access::{MachineAccess, control};
 use crate::apply::access::access_of;
+use crate::apply::control::users::Leave;
 use crate::apply::keys::copies;
 use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError};
@@ -143,7 +144,7 @@ pub(super) fn classify_copy<S: State>(
     }
     let may_be_renamed = copy.id == escrow.key_id
         && !other.is_named_by(import)
-        && imports::is_new_machine(context, &escrow.machine)?
+        && (imports::is_new_machine(context, &escrow.machine)? || Leave::is_granted(context, &copy.machine, renaming_to(&escrow.machine))?)
         // One misfiled key must not join a computer in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()
             || first_keys_of(context.state, &escrow.machine, 1)?.is_empty());
@@ -154,6 +155,11 @@ pub(super) fn classify_copy<S: State>(
         _ if copy.id == escrow.key_id => CopyCase::Moves,
         _ => CopyCase::Overruled(import),
     })
+}
+
+/// A rename, as a request lists it.
+pub(super) fn renaming_to(machine: &MachineId) -> String {
+    format!("it is renamed to {machine}")
 }
 
 /// Whether `other` is the record that an import made of `machine`: no device has called under it, it has the same

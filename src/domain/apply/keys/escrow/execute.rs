@@ -167,14 +167,20 @@ fn resolve_copy<S: State>(
         CopyCase::JoinsMachines => merge::join(context, &copy.machine, machine)?,
         CopyCase::RenamesMachine => {
             // It gets the users, the unit and the groups of the new name.
-            let what = format!("it is renamed to {machine}");
-            if let Some(leave) = Leave::for_other(context, &copy.machine, what)? {
-                let renamed = merge::rename(context, &copy.machine, machine);
-                if !matches!(renamed, Err(ApplyError::Unsealed(_))) {
-                    leave.use_up(context)?;
-                }
-                renamed?;
+            let Some(leave) = Leave::for_other(context, &copy.machine, disputes::renaming_to(machine))?
+            else {
+                // A copy under the new name would speak against the rename later.
+                let why = format!(
+                    "the key is kept under {}, whose new name waits for a second person",
+                    copy.machine
+                );
+                return Err(Refusal::Conflict(why).into());
+            };
+            let renamed = merge::rename(context, &copy.machine, machine);
+            if !matches!(renamed, Err(ApplyError::Unsealed(_))) {
+                leave.use_up(context)?;
             }
+            renamed?;
         }
         CopyCase::Overruled(import) => overrule(context, copy, import)?,
     }

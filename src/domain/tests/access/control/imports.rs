@@ -192,9 +192,10 @@ fn false_earlier_owners_close_many_keys_only_with_a_second_person() {
         let Action::Filing(Filing::ImportKeys(rows), _) = &mut action else { unreachable!() };
         for (number, (row, _)) in rows.iter_mut().enumerate() {
             row.escrow.user = Some(user(&format!(r"CORP\{owner}-{number}")));
-            row.escrow.key_id = key_id(u128::from(FIRST_KEY * day) + number as u128);
+            row.escrow.key_id =
+                key_id(u128::from(FIRST_KEY * if day == 0 { 9 } else { day }) + number as u128);
             row.escrow.fingerprint.0[9] = day as u8;
-            row.made_at = Some(Timestamp(u64::from(day) * DAY_MS));
+            row.made_at = Some(Timestamp(u64::from(day) * DAY_MS + 1));
         }
         request_in(&fleet.answer(&importer(), action))
     };
@@ -204,6 +205,9 @@ fn false_earlier_owners_close_many_keys_only_with_a_second_person() {
     assert_eq!((dated(&mut fleet, 3, "old"), fleet.served()), (None, 130));
     assert!(dated(&mut fleet, 2, "eve").is_some());
     assert_eq!(fleet.served(), 30);
+    assert!(!fleet.serves(r"CORP\old-129", FIRST_KEY + 129), "nor does the wait give away Eve's key");
+    // The key of a first owner takes nothing from anybody, so it waits for nobody.
+    assert_eq!((dated(&mut fleet, 0, "first"), fleet.served()), (None, 30));
 }
 
 #[test]
@@ -211,11 +215,17 @@ fn an_import_renames_many_machines_only_with_a_second_person() {
     let (mut fleet, _) = with_keys();
     fleet.wait(1);
     let notes = RowNotes { rename: Renaming::Now, ..RowNotes::default() };
-    assert!(
-        fleet.import_each(notes, |escrow| escrow.machine = id(&format!("X{}", escrow.machine))).is_some()
-    );
-    let machine_of = |number| lookup::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine;
-    assert_eq!([1_099, 1_100].map(machine_of), [id("XWS-99"), id("WS-100")]);
+    let rename = |fleet: &mut Fleet| {
+        let request = fleet.import_each(notes, |escrow| escrow.machine = id(&format!("X{}", escrow.machine)));
+        let machine_of = |number| lookup::key(&fleet.replica.state, key_id(number)).unwrap().unwrap().machine;
+        (request, [1_099, 1_100].map(machine_of))
+    };
+    let (request, names) = rename(&mut fleet);
+    assert_eq!(names, [id("XWS-99"), id("WS-100")]);
+    // The inventory has the new name by the next night.
+    fleet.import_users("XWS-100", &[]);
+    fleet.does(&bob(), grant(request.unwrap()));
+    assert_eq!(rename(&mut fleet), (None, [id("XWS-99"), id("XWS-100")]));
 }
 
 #[test]
