@@ -208,12 +208,15 @@ impl Salvager {
     async fn return_cut_off(&self, file: &Path) -> Result<u64, NodeError> {
         let path = file.to_owned();
         let (found, changes) = on_own_thread(move || Ok(CutOff::read_any(&path)?)).await?;
-        let mut keys = Tally::default();
+        let (mut keys, mut needs) = (Tally::default(), Vec::new());
+        // Before the first key makes its machine known.
+        for offered in &found.keys {
+            needs.extend(need_of_logged(&self.consensus.view()?, &offered.key)?);
+        }
+        self.consensus.merge_all_changes(&needs, &Bringer::Own).await?;
         for offered in found.keys {
             let consensus = self.consensus.clone();
             if let Some(judged) = on_own_thread(move || Ok(offered.judged(&consensus.view()?)?)).await? {
-                let need = need_of_logged(&self.consensus.view()?, &judged.key)?;
-                self.consensus.merge_all_changes(need.as_slice(), &Bringer::Own).await?;
                 keys += self.consensus.merge_keys(vec![judged], &found.keyrings, &Bringer::Own).await?;
             }
         }
