@@ -95,13 +95,22 @@ impl Service {
 
     /// The node that has applied the most, if that is more than this one has, by a survey that is at most `age` old.
     pub(super) async fn node_ahead(&self, age: Duration) -> Option<NodeId> {
+        let furthest = self.recent_survey(age).await.furthest;
+        furthest.filter(|(applied, _)| *applied > self.node.applied()).map(|(_, node)| node)
+    }
+
+    /// Whether there are other members, and none of them serves this node now.
+    pub(super) async fn reaches_nobody(&self) -> bool {
+        self.node.members().len() > 1 && self.recent_survey(Duration::ZERO).await.furthest.is_none()
+    }
+
+    async fn recent_survey(&self, age: Duration) -> Survey {
         let asked = Instant::now();
         let mut last = self.last_survey.0.lock().await;
-        let survey = match *last {
+        match *last {
             Some(survey) if survey.ended + age >= asked => survey,
             _ => *last.insert(self.survey().await),
-        };
-        survey.furthest.filter(|(applied, _)| *applied > self.node.applied()).map(|(_, node)| node)
+        }
     }
 
     async fn survey(&self) -> Survey {

@@ -35,7 +35,7 @@ use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
 use crate::raft::{Committed, Consensus, NodeError};
 use crate::seal::{Keyring, Part, context_of};
 
-/// After this time without a quorum, a reveal no longer waits for one. No election takes so long.
+/// After this time without a quorum, a node that reaches no other reveals without waiting for one. No election takes so long.
 const LONG_ALONE: Duration = Duration::from_secs(30);
 
 impl Service {
@@ -298,7 +298,9 @@ impl Service {
         hop: Hop,
     ) -> Result<Result<Committed, NodeError>, ServiceError> {
         let has_no_leader = self.has_no_leader();
-        if (has_no_leader && hop == Hop::Relayed) || self.is_alone_for(LONG_ALONE) {
+        if (has_no_leader && hop == Hop::Relayed)
+            || (self.is_alone_for(LONG_ALONE) && Box::pin(self.reaches_nobody()).await)
+        {
             return Ok(Err(NodeError::NoQuorum(self.reveal_timeout)));
         }
         let commit = async {

@@ -214,6 +214,7 @@ impl Service {
         let mut last = self.censuses.past.clone().lock_owned().await;
         if let Some((_, at, census)) = last.as_ref()
             && (*at, census.policy()) == (past, kept.policy())
+            && (census.is_current || !kept.is_current)
             && (census.position >= kept.position || kept.machines() > PASS_FROM_MACHINES)
         {
             return Ok(census.clone());
