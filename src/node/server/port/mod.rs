@@ -3,7 +3,7 @@
 //! A connection passes three gates. During its handshake it holds a place for handshakes, so that clients without
 //! a certificate cannot displace those that are connected. Then its certificate must admit it to the port, and it
 //! takes a place for connections, out of the share of its identity. Then it must send a request soon. At both
-//! bounds, idle and stalled connections give way to new ones (`places`). In a crowd, the newest handshakes begin first
+//! bounds, idle and stalled connections give way to new ones (`places`). In a crowd at the API, the newest handshakes begin first
 //! (`starts`).
 //!
 //! A trusted proxy may name the client: before the handshake (`proxy_protocol`), or in each request (`forwarded`).
@@ -312,12 +312,17 @@ impl PortState {
         self.serve(stream, remote, place, credentials, device).await;
     }
 
-    /// Waits until the handshake of `tcp` may begin. A silent client needs no turn, nor does one that says it is of the desk: a lie
-    /// gains only what every client has without a crowd. The error says that the client has given up.
+    /// Waits until the handshake of `tcp` may begin. It takes a turn once the client has spoken, unless that says it is of
+    /// the desk: a lie gains only what every client has without a crowd. The error says that the client is silent, or has given up.
     async fn start(&self, tcp: &TcpStream) -> io::Result<Option<Start>> {
+        // A browser and a member cannot say so, and a stranger's single byte would hold a turn.
+        if !matches!(self.access, Access::Clients(_)) {
+            return Ok(None);
+        }
         let mut hello = vec![0; HELLO_BYTES];
-        let Ok(length) = timeout(STALL_TIME, tcp.peek(&mut hello)).await else { return Ok(None) };
-        if hello[..length?].windows(DESK_MARK.len()).any(|part| part == DESK_MARK) {
+        let length = timeout(self.limits.first_request, tcp.peek(&mut hello)).await;
+        let length = length.inspect_err(|_| self.metrics.handshake_failures.count(self.access.port()))??;
+        if hello[..length].windows(DESK_MARK.len()).any(|part| part == DESK_MARK) {
             return Ok(None);
         }
         drop(hello);
