@@ -312,21 +312,18 @@ impl PortState {
         self.serve(stream, remote, place, credentials, device).await;
     }
 
-    /// Waits until the handshake of `tcp` may begin. It takes a turn once the client has spoken, unless that says it is of
-    /// the desk: a lie gains only what every client has without a crowd. The error says that the client is silent, or has given up.
+    /// Waits until the handshake of `tcp` may begin. Slow clients hold their turns longer, so fewer begin while the crowd or its
+    /// network lags. The error says that the client has given up.
     async fn start(&self, tcp: &TcpStream) -> io::Result<Option<Start>> {
-        // A browser and a member cannot say so, and a stranger's single byte would hold a turn.
+        // Browsers and members cannot say that they are urgent.
         if !matches!(self.access, Access::Clients(_)) {
             return Ok(None);
         }
-        let mut hello = vec![0; HELLO_BYTES];
-        let length = timeout(self.limits.first_request, tcp.peek(&mut hello)).await;
-        let length = length.inspect_err(|_| self.metrics.handshake_failures.count(self.access.port()))??;
-        if hello[..length].windows(DESK_MARK.len()).any(|part| part == DESK_MARK) {
-            return Ok(None);
-        }
-        drop(hello);
-        let start = timeout(self.limits.first_request, self.starts.take()).await?;
+        let start = tokio::select! {
+            biased;
+            start = timeout(self.limits.first_request, self.starts.take()) => start?,
+            true = is_of_desk(tcp) => return Ok(None),
+        };
         match tcp.ready(Interest::READABLE).now_or_never().transpose()? {
             Some(ready) if ready.is_read_closed() => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(Some(start)),
@@ -408,6 +405,13 @@ impl PortState {
             Err(_) => refused("all connections of the port are busy"),
         }
     }
+}
+
+/// Whether the first message of a client says that it is of the desk. A lie gains only what every client has without a crowd.
+async fn is_of_desk(tcp: &TcpStream) -> bool {
+    let mut hello = vec![0; HELLO_BYTES];
+    let length = tcp.peek(&mut hello).await.unwrap_or(0);
+    hello[..length].windows(DESK_MARK.len()).any(|part| part == DESK_MARK)
 }
 
 /// Most connections of one identity with `role` to a port.

@@ -171,8 +171,8 @@ async fn an_identity_gets_no_more_than_its_share_of_the_slots() {
 #[tokio::test]
 async fn stalled_handshakes_take_no_slot_and_delay_others_only_until_their_timeout() {
     let ca = TestCa::new("acme");
-    let limits = PortLimits { handshakes: 2, first_request: Duration::from_secs(2), ..limits(4) };
-    let served = serve(Access::Clients(ca.tls(Role::Node, "1")), limits, hello()).await;
+    let tls = ca.tls(Role::Node, "1").with_handshake_timeout(Duration::from_millis(500));
+    let served = serve(Access::Clients(tls), PortLimits { handshakes: 2, ..limits(4) }, hello()).await;
     let client = ca.tls(Role::Auditor, "desk");
     let mut before = served.admitted(&client).await.expect("admitted");
     let more = [served.admitted(&client).await, served.admitted(&client).await];
