@@ -34,7 +34,9 @@ impl Starts {
                 line.free -= 1;
                 return Start(Some(self.0.clone()));
             }
-            while line.waiting.pop_front_if(|oldest| oldest.is_closed()).is_some() {}
+            while line.waiting.front().is_some_and(oneshot::Sender::is_closed) {
+                line.waiting.pop_front();
+            }
             let (answer, answered) = oneshot::channel();
             line.waiting.push_back(answer);
             answered
