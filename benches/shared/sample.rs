@@ -1,4 +1,4 @@
-//! What the machines of a loaded fleet have beside those of [`machines`](crate::machines).
+//! What the machines of a loaded fleet have beside those of [`machines`].
 
 use crate::machines::{self, Flaw, flaw};
 
