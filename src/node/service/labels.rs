@@ -30,9 +30,7 @@ impl Service {
         let mut left_out = None;
         for chunk in news.chunks(MACHINES_PER_ENTRY_MAX) {
             let command = caller.import_command(Action::Access(AccessAction::Label(chunk.to_vec())));
-            let committed = self.unless_removed(self.commit(&command)).await?;
-            self.node.wait_applied(committed.position.index).await?;
-            left_out = committed.denial.or(left_out);
+            left_out = self.commit_and_wait(&command).await?.denial.or(left_out);
         }
         if !news.is_empty() {
             (machines, _) = self.place(caller, labels).await?;

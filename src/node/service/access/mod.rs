@@ -26,7 +26,7 @@ use super::authz::Caller;
 use super::corrections::CORRECTIONS;
 use super::error::unexpected;
 use super::{Service, ServiceError, machines, now, wire};
-use crate::raft::NodeError;
+use crate::raft::{Committed, NodeError};
 
 /// Fewest characters by which a device is named.
 const DEVICE_ID_MIN_CHARS: usize = 8;
@@ -157,7 +157,7 @@ impl Service {
         let (request, name) = (wire::request_id(&request_id)?, self.meant_person(&name)?);
         let action = AccessAction::ReleasePerson { name: name.clone(), keeps_machines: keep_machines };
         let command = caller.command(request, Action::Access(action));
-        while self.commit_and_wait(&command).await? == Reply::Unfinished {}
+        while self.commit_and_wait(&command).await?.reply == Reply::Unfinished {}
         Ok(self.person_facts(Members::default(), name).await?)
     }
 
@@ -219,10 +219,10 @@ impl Service {
     }
 
     /// Commits `command`, and waits until this replica has it.
-    pub(super) async fn commit_and_wait(&self, command: &Command) -> Result<Reply, ServiceError> {
+    pub(super) async fn commit_and_wait(&self, command: &Command) -> Result<Committed, ServiceError> {
         let committed = self.unless_removed(self.commit(command)).await?;
         self.node.wait_applied(committed.position.index).await?;
-        Ok(committed.reply)
+        Ok(committed)
     }
 
     /// The machine of this name, or else the only one that a search for it finds.

@@ -203,7 +203,7 @@ impl Service {
     ) -> Result<(), ServiceError> {
         self.require_level(FeatureLevel::VERSION_0_3)?;
         let command = caller.command(wire::request_id(request_id)?, Grown::Added(action));
-        match self.commit_and_wait(&command).await? {
+        match self.commit_and_wait(&command).await?.reply {
             Reply::Noted => Ok(()),
             other => Err(unexpected(&other)),
         }

@@ -97,7 +97,7 @@ impl Service {
             None => {
                 let mut id = None;
                 for part in asked.machines.chunks(ASKED_PER_ENTRY_MAX) {
-                    id = match self.commit_and_wait(&command(part)).await? {
+                    id = match self.commit_and_wait(&command(part)).await?.reply {
                         Reply::ApprovalAsked(waiting) => Some(waiting.approval),
                         other => return Err(unexpected(&other)),
                     };
