@@ -4,6 +4,7 @@ mod desk;
 mod imports;
 mod many;
 mod need;
+mod not_drawn;
 mod search;
 mod table;
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::not_drawn::NOT_DRAWN;
 use super::*;
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::invitations::Seat;
@@ -27,56 +28,6 @@ const POLICY: &str = r#"{"approval": {"machines": ["CEO-*", "ceo@corp.example", 
     "domains": {"corp.example": "CORP"}, "limits": {"person_per_day": 3}, "retention": {"purge_after_days": 0}}"#;
 const MACHINES: [&str; 9] = ["CEO-1", "JO-1", "JO-2", "BOARD-1", "LOST-1", "PC-1", "PC-2", "EVE-1", "NEW-1"];
 const NAMES: [&str; 5] = [JO, "ceo@corp.example", "jo@corp.example", EVE, ADA];
-
-/// The commands that Eve does not draw, and why they cannot help her.
-const NOT_DRAWN: [(&str, &[&str]); 6] = [
-    (
-        "this lost change does what a command does that she draws, or only restricts",
-        &[
-            "ApprovalUsed",
-            "RotationDue",
-            "DeviceRevoked",
-            "DeviceRejected",
-            "EnrolmentKeyRevoked",
-            "InvitationWithdrawn",
-            "MachineLost",
-            "MachineRetired",
-            "KeyMoved",
-            "KeyUnimported",
-            "KeyGuarded",
-            "SignedOut",
-            "ControlSwitchedOn",
-        ],
-    ),
-    ("apply only notes this lost change", &["NodeRemoved", "AuthorityChanged", "ListStored", "ImportUndone"]),
-    (
-        "only nodes send it, and apply refuses every other role",
-        &[
-            "Initialize",
-            "RaiseFeatureLevel",
-            "RecoverCluster",
-            "Reconcile",
-            "Reseal",
-            "DropDataKeys",
-            "Review",
-            "ExpireAudit",
-            "MoveNode",
-            "HandedOverKeys",
-            "IndexSecrets",
-            "AdoptAuthority",
-            "RegisterNode",
-            "Joined",
-            "NoteAuthority",
-            "Verified",
-            "Restore",
-            "RestoreCopy",
-            "Inherit",
-        ],
-    ),
-    ("it needs a certificate or a list that a CA of the company has signed", &["EnrolComputer", "StoreList"]),
-    ("it is about no key, user or guard", &["NoteSignIn", "Notify", "Drilled"]),
-    ("it repeats a report, which she draws", &["NoteContact", "ReportAgent"]),
-];
 
 struct Search {
     fleet: Fleet,
