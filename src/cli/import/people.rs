@@ -36,6 +36,9 @@ struct PeopleCounts {
     changed: u64,
     known_before: u64,
     rejected: u64,
+    /// The rows that wait for a second person.
+    #[serde(skip)]
+    waiting: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     waiting_users: Option<WaitingUsers>,
 }
@@ -64,7 +67,9 @@ impl PeopleArgs {
                 match answer {
                     MachineNoted::New => counts.changed += 1,
                     MachineNoted::KnownBefore => counts.known_before += 1,
-                    MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS) => {}
+                    MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS) => {
+                        counts.waiting += 1;
+                    }
                     MachineNoted::Refused(refused) => counts.reject(printer, line, &refused.message),
                 }
             }
@@ -94,9 +99,25 @@ impl PeopleCounts {
     fn text(&self) -> String {
         let stored = [("changed", self.changed), ("known before", self.known_before)];
         let stored = stored.into_iter().filter(|_| !self.dry_run);
-        let lines =
-            [("records", self.records)].into_iter().chain(stored).chain([("rejected", self.rejected)]);
+        let waiting = (self.waiting > 0).then_some(("waiting for approval", self.waiting));
+        let lines = [("records", self.records)].into_iter().chain(stored).chain(waiting);
+        let lines = lines.chain([("rejected", self.rejected)]);
         let facts = facts(&lines.map(|(name, count)| (name, count.to_string())).collect::<Vec<_>>());
         if self.dry_run { format!("nothing was sent: a dry run\n\n{facts}") } else { facts }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_counts_the_rows_that_wait() {
+        let waiting = |waiting| {
+            let text = PeopleCounts { records: 9, waiting, ..PeopleCounts::default() }.text();
+            text.lines().find(|line| line.contains("waiting for approval")).map(str::to_owned)
+        };
+        assert!(waiting(7).is_some_and(|line| line.trim_end().ends_with('7')));
+        assert_eq!(waiting(0), None);
     }
 }
