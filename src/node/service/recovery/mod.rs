@@ -101,6 +101,15 @@ pub(super) enum Hop {
     Relayed,
 }
 
+/// Whether a node without a leader goes on with a reveal without trying for a quorum.
+async fn skips_quorum<F: Future<Output = bool>>(
+    hop: Hop,
+    quorum_age: Option<Duration>,
+    reaches_nobody: impl FnOnce() -> F,
+) -> bool {
+    hop == Hop::Relayed || (quorum_age.is_some_and(|age| age > LONG_ALONE) && reaches_nobody().await)
+}
+
 /// A key of this replica, and the keyring of the same entry, which opens it.
 pub(super) struct SealedKey {
     pub key: KeyRecord,
@@ -298,9 +307,8 @@ impl Service {
         hop: Hop,
     ) -> Result<Result<Committed, NodeError>, ServiceError> {
         let has_no_leader = self.has_no_leader();
-        if (has_no_leader && hop == Hop::Relayed)
-            || (self.is_alone_for(LONG_ALONE) && Box::pin(self.reaches_nobody()).await)
-        {
+        let reaches_nobody = || Box::pin(self.reaches_nobody());
+        if has_no_leader && skips_quorum(hop, self.node.quorum_age(), reaches_nobody).await {
             return Ok(Err(NodeError::NoQuorum(self.reveal_timeout)));
         }
         let commit = async {

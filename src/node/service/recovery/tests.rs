@@ -137,3 +137,18 @@ async fn denials_by_role_are_audited_for_recover_and_approval() {
     assert!(records.iter().all(|record| record.by.role == Role::Auditor));
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_node_that_is_long_alone_tries_for_a_quorum_only_if_it_reaches_a_member() {
+    use std::future::{Ready, ready};
+
+    let long = Some(LONG_ALONE + Duration::from_millis(1));
+    assert!(skips_quorum(Hop::First, long, || ready(true)).await);
+    assert!(!skips_quorum(Hop::First, long, || ready(false)).await, "the two may be a quorum");
+
+    let no_survey = || -> Ready<bool> { panic!("a survey would only delay this reveal") };
+    for age in [None, Some(Duration::ZERO), Some(LONG_ALONE)] {
+        assert!(!skips_quorum(Hop::First, age, no_survey).await, "{age:?}");
+        assert!(skips_quorum(Hop::Relayed, age, no_survey).await, "the first node has waited");
+    }
+}
