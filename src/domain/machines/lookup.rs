@@ -52,9 +52,17 @@ pub fn compliance_changes<S: Rows>(
     rows: &S,
     machine: &MachineId,
 ) -> Result<Vec<ComplianceChange>, StateError> {
-    let mut changes: Vec<ComplianceChange> =
-        rows.rows(&ComplianceChange::prefix(machine), None, CHANGES_MAX)?;
-    if let Some(last) = last_report(rows, machine)? {
+    changes_until(rows, machine, last_report(rows, machine)?.as_ref())
+}
+
+/// As [`compliance_changes`], for a caller who has read the `last` report.
+pub(crate) fn changes_until<S: Rows>(
+    rows: &S,
+    machine: &MachineId,
+    last: Option<&LastReport>,
+) -> Result<Vec<ComplianceChange>, StateError> {
+    let mut changes = rows.rows(&ComplianceChange::prefix(machine), None, CHANGES_MAX)?;
+    if let Some(last) = last {
         last.add_repeats_to(&mut changes);
     }
     Ok(changes)

@@ -49,8 +49,8 @@ use super::census::TREND_WEEKS;
 use super::latest::Bundle;
 use super::search::term::{Field, Needle};
 use crate::compliance::CompliancePolicy;
-use crate::machines::reported::history::CHANGES_MAX;
-use crate::machines::reported::{LastContact, StateAt};
+use crate::machines::lookup::{changes_until, last_contact};
+use crate::machines::reported::StateAt;
 use crate::policy::document::Policy;
 use crate::state::{LogPosition, Rows, StateError};
 use crate::values::ids::Timestamp;
@@ -127,7 +127,7 @@ impl KeptCensus {
         let mut census = self.clone();
         for segment in &mut census.segments {
             let rows = view()?;
-            let times = segment.ids().into_iter().map(|id| last_report_by(&rows, id, past));
+            let times = segment.ids().into_iter().map(|id| last_report_by(&rows, &id, past));
             *segment = Arc::new(segment.with_reports(times.collect::<Result<_, _>>()?));
         }
         Ok(census)
@@ -221,13 +221,12 @@ impl KeptCensus {
 }
 
 /// The time of the last report by `past` of the machine with the row key `id`; 0 if there is none.
-fn last_report_by<R: Rows>(rows: &R, mut id: Vec<u8>, past: Timestamp) -> Result<Timestamp, StateError> {
-    let contact: Option<LastContact> = rows.row(&id)?;
+fn last_report_by<R: Rows>(rows: &R, id: &[u8], past: Timestamp) -> Result<Timestamp, StateError> {
+    let Ok(machine) = String::from_utf8_lossy(id).parse() else { return Ok(Timestamp(0)) };
+    let contact = last_contact(rows, &machine)?;
     let Some(said) = contact.as_ref().and_then(|contact| contact.said.as_ref()) else {
         return Ok(Timestamp(0));
     };
-    id.push(0);
-    let mut changes = rows.rows(&id, None, CHANGES_MAX)?;
-    said.add_repeats_to(&mut changes);
+    let changes = changes_until(rows, &machine, Some(said))?;
     Ok(StateAt::then(&changes, contact.as_ref(), past).reported_at.unwrap_or_default())
 }
