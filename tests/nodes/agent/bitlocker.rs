@@ -148,3 +148,33 @@ async fn a_quiet_round_of_a_pc_is_one_call_and_misses_no_reveal_or_policy() {
     text(recover(&test, "helpdesk-advanced", &pc.password('D')));
     assert_eq!(pc.round().await, "", "the new limit applies in the round that learns of it");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quiet_round_sends_a_key_again_while_the_cluster_wants_a_proof_of_it() {
+    let test = three_nodes().await;
+    let officer = |words: &[&str]| text(test.strongroom("officer", &[1], words));
+    // Only a device that has enrolled has proofs.
+    let mut pc = Pc::new(&test, "PC-1", vec![Disk::encrypted('C', &[TPM, RECOVERY])]);
+    let settings = &mut pc.setup.agent.settings;
+    settings.machine = Some("PC-1".parse().expect("a name"));
+    std::fs::remove_dir_all(&settings.profile).expect("removed");
+    std::fs::create_dir(&settings.profile).expect("made");
+    let key_file = settings.profile.join("enrolment.key");
+    officer(&["enrolment", "create", "--devices", "1", "--out", key_file.to_str().expect("UTF-8")]);
+    let calls = async || {
+        test.cluster.wait_settled(&ALL).await.expect("settled");
+        calls_of(&test, Box::pin(async { assert_eq!(pc.round().await, "") })).await
+    };
+    wait_until_all_are_present(&test).await;
+    assert_eq!([pc.round().await, pc.round().await], [""; 2]);
+    assert_eq!(calls().await, "1 Put, 1 connection");
+
+    // The key is as it was, but its proof is forgotten.
+    let id = pc.password('C').id.to_string();
+    for machine in ["PC-2", "PC-1"] {
+        officer(&["key", "move", &id, "--to", machine]);
+    }
+    let proving = calls().await;
+    assert!(proving.contains("1 Escrow"), "{proving}");
+    assert_eq!(calls().await, "1 Put, 1 connection");
+}
