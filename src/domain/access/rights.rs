@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 
 use super::assignments::{AssignedBy, Assignment};
+use super::control::need::KeyPast;
 use super::disks::made_at;
 use super::earlier::level_11;
 use super::installations::is_data_drive;
@@ -176,6 +177,11 @@ impl Rights {
         // A change of owner closes no archived key. It goes only to those who had the machine when it was made.
         if is_archived(rows, key)? && made_at(rows, key)? < own.held_since() {
             return Ok(Some(Reason::BeforeTheirTime));
+        }
+        if KeyPast::of(rows, key.id)?.user_waits_since.is_some_and(|at| own.rights_from <= at)
+            && !self.has_proved(own.source.device(), key.id)
+        {
+            return Ok(Some(Reason::OtherInstallation));
         }
         // A row with the date of an earlier disk's key says nothing of the later installation.
         let later = self.senders(key.id).find(|sender| sender.began_at.is_some());

@@ -33,7 +33,7 @@ pub(crate) const KEPT_PATTERNS_MAX: usize = 16;
 /// Most former machines that are remembered of a key. The first ones stay, so that no series of moves hides them.
 pub(crate) const FORMER_MACHINES_MAX: usize = 32;
 
-/// The added fields of a key that has moved or was taken out of use.
+/// The added fields of a key that has moved, was taken out of use, or came before its user.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyPast {
@@ -43,6 +43,9 @@ pub struct KeyPast {
     pub patterns: Vec<String>,
     /// Its machine was lost then.
     pub was_lost: bool,
+    /// When an import brought it for a user who had to wait for a second person. Those who had the machine then do not get it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user_waits_since: Option<Timestamp>,
 }
 
 impl AddedRow for KeyPast {
@@ -96,6 +99,7 @@ impl KeyPast {
         add(&mut self.machines, &other.machines, FORMER_MACHINES_MAX);
         add(&mut self.patterns, &other.patterns, KEPT_PATTERNS_MAX);
         self.was_lost |= other.was_lost;
+        self.user_waits_since = self.user_waits_since.max(other.user_waits_since);
     }
 }
 
@@ -199,7 +203,8 @@ impl<'a> Demands<'a> {
         kept.into_iter().filter(|pattern| self.has(pattern)).cloned()
     }
 
-    fn matching(&self, targets: &PatternTargets) -> BTreeSet<String> {
+    /// The patterns that match one of `targets`.
+    pub fn matching(&self, targets: &PatternTargets) -> BTreeSet<String> {
         if !self.all.matches(targets) {
             return BTreeSet::new();
         }

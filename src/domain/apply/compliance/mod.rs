@@ -20,6 +20,7 @@ use super::keys::rotation;
 use super::machines::{life, machine};
 use super::{ApplyContext, ApplyError};
 use crate::access::names::{domain_by, domain_of, speaks_for};
+use crate::apply::control::users;
 use crate::command::{Contact, Reply, UploadOutcome};
 use crate::legacy;
 use crate::machines::MachineRecord;
@@ -87,6 +88,11 @@ fn receive<S: State>(
         && (context.by().role == Role::Agent || reports.iter().any(|report| report.at > since))
     {
         life::bring_back(context, &mut edit, false);
+    }
+    for report in &mut reports {
+        if !users::may_name(context, machine, &[&report.name], (&report.domain, ""))? {
+            keep_names(context, machine, std::slice::from_mut(report))?;
+        }
     }
     reports.iter().for_each(|report| edit.access.note_own_name(edit.device, &report.name));
     if !edit.access.is_authoritative(edit.device) {

@@ -1,4 +1,4 @@
-//! What imports take from users: their machines, their keys, the links of their names, or the group of their desk. Changes of users
+//! What imports take from users: their machines, their keys, the links of their names, the group of their desk, or a reveal without an approval. Changes of users
 //! are audited. With the control on, one person may make only so many of all these a day.
 //!
 //! A change beyond that is left out, and listed in a request. The rest of its row takes effect, so no key waits for anybody.
@@ -8,16 +8,19 @@ use std::collections::BTreeSet;
 use super::consent::Wish;
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment};
+use crate::access::control::need::{Demands, KeyPast};
 use crate::access::control::request::UserChange;
 use crate::access::control::{self, Deed, Listed, USER_CHANGES_PER_DAY, UserChanges};
 use crate::access::disks::ClosedKey;
 use crate::access::people::Person;
 use crate::access::rights::Rights;
 use crate::access::usage::Usage;
+use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Action;
 use crate::command::filing::{Correction, Filing};
 use crate::keys::KeyRecord;
+use crate::keys::rotation::keys_of;
 use crate::keys::sources::ImportLog;
 use crate::latest::{AddedEvent, Denial};
 use crate::machines::UserMachine;
@@ -27,7 +30,7 @@ use crate::policy::patterns::{self, PatternSet, PatternTargets};
 use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
-use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
+use crate::values::ids::{KeyId, MachineId, Role, Timestamp, UserName};
 use crate::values::tally::DAY_MS;
 
 /// What the rows of one command have done to users.
@@ -41,6 +44,8 @@ pub(crate) struct ImportedUsers {
 /// The users of a machine before an importer speaks of it.
 pub(crate) struct UsersBefore {
     users: BTreeSet<UserName>,
+    /// Whether every change of them counts. Otherwise only a user whom the policy guards does.
+    is_guarded: bool,
     /// What to go back to, if a change may need a second person.
     rows: Option<Box<(MachineAccess, Usage)>>,
 }
@@ -56,9 +61,9 @@ impl UsersBefore {
             matches!(own.source, AssignedBy::Import { run, .. } if Some(run) == context.import)
                 && context.at.0 < own.rights_from.0.saturating_add(DAY_MS)
         };
-        let is_guarded = !rights.current().all(is_own) && control::is_on(context.state)?;
-        let rows = is_guarded.then(|| Box::new((rights.released.clone(), rights.usage.clone())));
-        Ok(Some(Self { users: users_of(rights), rows }))
+        let is_on = control::is_on(context.state)?;
+        let rows = is_on.then(|| Box::new((rights.released.clone(), rights.usage.clone())));
+        Ok(Some(Self { users: users_of(rights), is_guarded: is_on && !rights.current().all(is_own), rows }))
     }
 
     /// Lets the change of users in `rights` stand, or takes it back. Returns whether it stands.
@@ -71,7 +76,8 @@ impl UsersBefore {
         let after = users_of(rights);
         let mut change =
             UserChange { added: &after - &self.users, ended: &self.users - &after, ..UserChange::default() };
-        let before = self.rows.as_ref().filter(|_| change.count() == 0).map(|rows| &rows.0);
+        let before =
+            self.rows.as_ref().filter(|_| self.is_guarded && change.count() == 0).map(|rows| &rows.0);
         let closed = before.map(|before| newly_closed(context, rights, before)).transpose()?;
         let (new, old): (Vec<_>, _) =
             closed.into_iter().flatten().partition(|key| key.position == context.position);
@@ -117,7 +123,13 @@ impl UsersBefore {
         if users.count() == 0 {
             return Ok(true);
         }
-        if self.rows.is_some() {
+        let of_added = |demands: &Demands<'_>| {
+            users
+                .added
+                .iter()
+                .try_fold(BTreeSet::new(), |all, user| Ok(&all | &demands.on_user(context.state, user)?))
+        };
+        if self.is_guarded || (self.rows.is_some() && !new_needs(context, machine, of_added)?.is_empty()) {
             let Some(leave) = Leave::ask(context, machine, &users)? else { return Ok(false) };
             leave.use_up(context)?;
         }
@@ -230,6 +242,78 @@ pub(crate) fn may_regroup<S: State>(
     });
     let left = Vec::from_iter(left.map(|(name, _)| name.as_str())).join(", ");
     Ok(left.is_empty() || may_change(context, id, format!("it leaves the group {left}"))?)
+}
+
+/// Whether the caller may give a machine these names, this domain and this unit, each of which may be empty. No import takes
+/// back a need for approval, so one could otherwise make the desk ask for every key.
+pub(crate) fn may_name<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: &MachineId,
+    names: &[&str],
+    (domain, unit): (&str, &str),
+) -> Result<bool, StateError> {
+    if !is_importer(context) || !control::is_on(context.state)? {
+        return Ok(true);
+    }
+    let full = if domain.is_empty() { String::new() } else { format!("{}.{domain}", id.parts().0) };
+    let names = names.iter().copied().chain([full.as_str()]).filter(|name| !name.is_empty());
+    let targets = PatternTargets {
+        machine_names: names.flat_map(patterns::forms).collect(),
+        user_names: Vec::new(),
+        units: patterns::units(unit),
+    };
+    let needs = Vec::from_iter(new_needs(context, id, |demands| Ok(demands.matching(&targets)))?).join(", ");
+    Ok(needs.is_empty() || may_change(context, id, format!("its keys come to need an approval, by {needs}"))?)
+}
+
+/// The patterns that `find` gives, if a key of the machine is older than this import and needs no approval yet.
+fn new_needs<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: &MachineId,
+    find: impl FnOnce(&Demands<'_>) -> Result<BTreeSet<String>, StateError>,
+) -> Result<BTreeSet<String>, StateError> {
+    let (rows, policy) = (&*context.state, lookup::policy(context.state)?);
+    let demands = Demands::of(&policy);
+    let found = if demands.is_empty() { BTreeSet::new() } else { find(&demands)? };
+    if !found.is_empty()
+        && let Some(machine) = lookup::machine(rows, id)?
+    {
+        let began = imports::log(context)?.map_or(context.at, |log| log.began_at);
+        for known in keys_of(rows, &machine)?.iter().filter(|known| known.key.escrowed_at < began) {
+            if !demands.apply_to(rows, &known.key, context.at)? {
+                return Ok(found);
+            }
+        }
+    }
+    Ok(BTreeSet::new())
+}
+
+/// Notes whether the `user` in an importer's row of `key` `stands`. While that user waits, a new key goes to nobody who has the
+/// machine now, and needs the approval that it would need as theirs.
+pub(crate) fn note_user_of_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (key, is_new): (&KeyRecord, bool),
+    user: &UserName,
+    stands: bool,
+) -> Result<(), StateError> {
+    if !is_importer(context) || stands == is_new {
+        return Ok(());
+    }
+    let mut past = KeyPast::of(context.state, key.id)?;
+    if is_new {
+        let policy = lookup::policy(context.state)?;
+        let demands = Demands::of(&policy);
+        demands.keep(&mut past.patterns, demands.on_user(context.state, user)?);
+    }
+    if std::mem::replace(&mut past.user_waits_since, is_new.then_some(context.at)).is_some() || is_new {
+        past.put(context.state, &key.id.row_key());
+    }
+    Ok(())
+}
+
+/// Whether the caller is an importer, and not a device with that role.
+pub(crate) fn is_importer<S: State>(context: &ApplyContext<'_, S>) -> bool {
+    context.by().role == Role::Importer && context.command.source.device().is_none()
 }
 
 /// Whether an import may turn the person `before` into `after`. That matters for each name that has a machine: the desk finds its

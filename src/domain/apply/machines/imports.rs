@@ -55,7 +55,8 @@ pub(crate) fn count<S: State>(
     Ok(())
 }
 
-fn log<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<ImportLog>, StateError> {
+/// The record of the import that this command is a part of.
+pub(crate) fn log<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<ImportLog>, StateError> {
     Ok(context.import.map(|id| context.state.row(&id.row_key())).transpose()?.flatten())
 }
 
@@ -70,13 +71,13 @@ pub(crate) fn is_new_machine<S: State>(
         && access_of(context, id)?.named_by().all(|import| Some(import) == context.import))
 }
 
-/// Notes what a row says about the users of its machine, whose record is written.
+/// Notes what a row says about the users of its machine, whose record is written. Returns whether that stands.
 pub(crate) fn state_users<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     (users, notes): (&[UserName], RowNotes),
     (made_at, has_new_key): (Option<Timestamp>, bool),
-) -> Result<(), StateError> {
+) -> Result<bool, StateError> {
     let (import, at, id) =
         (context.import.unwrap_or(context.command.request), context.at, edit.access.machine.clone());
     if edit.access.named_by().next().is_none()
@@ -91,8 +92,8 @@ pub(crate) fn state_users<S: State>(
     edit.access.replace_users_of_single_keys(users, made_at.unwrap_or(at), at);
     let (users, overrules) = (users.to_vec(), notes.overrules);
     edit.access.apply_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
-    edit.settle_users(context)?;
-    batch::owners_changed(context, edit)
+    let stands = edit.settle_users(context)?;
+    batch::owners_changed(context, edit).map(|()| stands)
 }
 
 /// Notes that the import of `offer` has named `key`, and what it knows of it.

@@ -5,7 +5,7 @@
 //! remembered.
 
 use super::{earlier, imports, machine};
-use crate::access::MachineAccess;
+use crate::access::{MachineAccess, control};
 use crate::apply::access::AccessEdit;
 use crate::apply::control::users;
 use crate::apply::{ApplyContext, ApplyError, check_count};
@@ -49,29 +49,34 @@ fn note<S: State>(
     let known = lookup::machine(context.state, id)?;
     let mut edit = AccessEdit::of(context, id, known.as_ref())?;
     let is_new = known.is_none();
-    let says_more =
-        (is_new || may_describe(context, &edit.access, imported)?) && describe(context, id, imported)?;
+    let may_name = is_new || may_describe(context, &edit.access, imported)?;
+    let says_more = may_name && describe(context, id, imported)?;
     machine::note_machine(context, known, id, Vec::new())?;
     let before = (edit.access.users(), edit.access.life.clone());
     imports::state_users(context, &mut edit, (&imported.users, notes), (None, false))?;
-    edit.access.note_name(&imported.description.name);
+    if may_name {
+        edit.access.note_name(&imported.description.name);
+    }
     let has_changed = (edit.access.users(), edit.access.life.clone()) != before;
     edit.finish(context)?;
     Ok(if is_new || says_more || has_changed { ImportOutcome::Noted } else { ImportOutcome::KnownBefore })
 }
 
-/// Whether the description may replace the stored one, by which a group may know the machine.
+/// Whether the description may replace the stored one, by which a group or a pattern for approvals may know the machine.
 fn may_describe<S: State>(
     context: &mut ApplyContext<'_, S>,
     access: &MachineAccess,
     imported: &ImportedMachine,
 ) -> Result<bool, StateError> {
-    let Some(stored) = lookup::inventory(context.state, &access.machine)? else { return Ok(true) };
-    let description = imported.description.clone().or(&stored.description);
-    if description == stored.description {
+    if !control::is_on(context.state)? {
         return Ok(true);
     }
-    users::may_regroup(context, access, (&access.unit, Some(&InventoryRecord { description, ..stored })))
+    let (id, new) = (&access.machine, &imported.description);
+    let stored = lookup::inventory(context.state, id)?.map(|row| row.description).unwrap_or_default();
+    let described = InventoryRecord { machine: id.clone(), description: new.clone().or(&stored) };
+    Ok(described.description == stored
+        || (users::may_name(context, id, &[&new.name], (&new.domain, ""))?
+            && users::may_regroup(context, access, (&access.unit, Some(&described)))?))
 }
 
 /// Adds the imported description to the stored one, and returns whether that has changed.

@@ -14,7 +14,7 @@ use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::features::FeatureLevel;
 use crate::state::{Row, State};
-use crate::values::ids::{MachineId, Role};
+use crate::values::ids::MachineId;
 use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
@@ -30,20 +30,16 @@ pub(crate) fn apply<S: State>(
             );
         }
     }
-    if is_import(context) {
+    if users::is_importer(context) {
         imports::begin(context)?;
     }
     labels.iter().try_for_each(|label| store(context, label))?;
     Ok(Reply::AccessChanged)
 }
 
-fn is_import<S: State>(context: &ApplyContext<'_, S>) -> bool {
-    context.by().role == Role::Importer && context.command.source.device().is_none()
-}
-
 fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> Result<(), ApplyError> {
     // A device stays with the machine in its certificate, whatever serial number it states.
-    let is_import = is_import(context);
+    let is_import = users::is_importer(context);
     let domain = domain_by(context.by(), &label.domain);
     let named = machine::addressed(context, &label.machine, domain)?;
     let id = if is_import { label.place(context.state)?.id() } else { named.clone() };
@@ -57,6 +53,10 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
         machine::note_machine(context, None, &id, Vec::new())?;
     }
     let name = if label.name.is_empty() && id != named { label.machine.as_str() } else { &label.name };
+    let serial = label.serial.as_ref().map_or("", MachineId::as_str);
+    if !users::may_name(context, &id, &[name, serial], ("", &label.unit))? {
+        return Ok(edit.finish(context)?);
+    }
     if !edit.access.is_authoritative(edit.device) {
         edit.access.claim_name(name);
     } else if !name.is_empty() {

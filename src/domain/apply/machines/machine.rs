@@ -7,6 +7,7 @@ use crate::access::names::{
 };
 use crate::access::usage::Usage;
 use crate::apply::ApplyContext;
+use crate::apply::control::users;
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::inventory::InventoryRecord;
@@ -96,7 +97,10 @@ pub(crate) fn note_domain<S: State>(
 ) -> Result<(), StateError> {
     let known = lookup::inventory(context.state, machine)?;
     let mut description = known.map(|known| known.description).unwrap_or_default();
-    if real_domain(&description.domain).is_empty() && !real_domain(domain).is_empty() {
+    if real_domain(&description.domain).is_empty()
+        && !real_domain(domain).is_empty()
+        && users::may_name(context, machine, &[], (domain, ""))?
+    {
         domain.clone_into(&mut description.domain);
         context.state.put(&InventoryRecord { machine: machine.clone(), description });
     }

@@ -2,10 +2,10 @@
 
 use super::Offer;
 use crate::access::sign_ins::Call;
-use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::keys::{capacity, copies};
 use crate::apply::machines::{imports, life, machine};
+use crate::apply::{ApplyContext, control};
 use crate::command::{Escrowed, Reply};
 use crate::keys::rotation::{MachineKeyState, key_of};
 use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey};
@@ -165,9 +165,9 @@ fn note_machine<S: State>(
         (None, None) => machine::note_contact(context, known, id, seen, None)?,
     }
     let Some(mut edit) = edit else { return Ok(()) };
-    if offer.import.is_some() {
+    let stands = if offer.import.is_some() {
         let made_at = offer.made_at.map(|made_at| made_at.min(now));
-        imports::state_users(context, &mut edit, (users, offer.notes), (made_at, has_new_key))?;
+        imports::state_users(context, &mut edit, (users, offer.notes), (made_at, has_new_key))?
     } else {
         if offer.is_of_device(context) {
             life::bring_back(context, &mut edit, false);
@@ -177,6 +177,10 @@ fn note_machine<S: State>(
         if edit.access.is_authoritative(edit.device) {
             edit.access.reopen(key.id);
         }
+        edit.settle_users(context)?
+    };
+    if let Some(user) = &offer.escrow.user {
+        control::users::note_user_of_key(context, (key, has_new_key), user, stands)?;
     }
     edit.finish(context)
 }

@@ -69,18 +69,86 @@ fn an_import_changes_many_users_only_with_a_second_person() {
 }
 
 #[test]
-fn a_key_is_stored_while_its_user_waits() {
+fn a_key_is_stored_while_its_user_waits_and_goes_to_no_former_user() {
     let mut fleet = migrated();
+    fleet.import("WS-100", &[(3, None, None)]);
     fleet.import_owners(0..100, "new");
     let escrow = fleet.key("WS-100", "", 1, Some(THIEF));
     let row = ImportedKey { request: RequestId(Uuid::max()), escrow, domain: String::new(), made_at: None };
-    fleet.waits(&importer(), Action::ImportKeys(vec![row]));
+    fleet.waits(&importer(), Action::ImportKeys(vec![row.clone()]));
     fleet.waits(&importer(), Action::Escrow(fleet.key("WS-101", "", 2, Some(THIEF))));
-    fleet.waits(&importer(), Action::ReportCompliance(vec![fleet.document("WS-101", &[THIEF], &[2])]));
-    assert_eq!(
-        [THIEF, r"CORP\old-100", r"CORP\old-101"].map(|name| fleet.gets(name)),
-        [vec![], vec![1], vec![2]]
+    let request =
+        fleet.waits(&importer(), Action::ReportCompliance(vec![fleet.document("WS-101", &[THIEF], &[2])]));
+    let gets = |fleet: &Fleet| [THIEF, r"CORP\old-100", r"CORP\old-101"].map(|name| fleet.gets(name));
+    assert_eq!(gets(&fleet), [vec![], vec![3], vec![]]);
+
+    fleet.does(&bob(), grant(request));
+    fleet.does(
+        &importer(),
+        Action::ImportKeys(vec![ImportedKey { request: RequestId(Uuid::from_u128(77)), ..row }]),
     );
+    assert!(gets(&fleet)[0].contains(&1) && !gets(&fleet)[1].contains(&1));
+    // The other row had the wrong user.
+    fleet.does(&importer(), Action::Escrow(fleet.key("WS-101", "", 2, Some(r"CORP\old-101"))));
+    assert_eq!(gets(&fleet)[2], [2]);
+}
+
+#[test]
+fn an_import_makes_many_keys_need_an_approval_only_with_a_second_person() {
+    use crate::access::labels::MachineLabel;
+
+    let labels = |edit: fn(MachineId) -> MachineLabel| {
+        Action::Access(AccessAction::Label(
+            (0..130).map(|number| edit(id(&format!("WS-{number}")))).collect(),
+        ))
+    };
+    let described = |edit: fn(&mut ImportedMachine)| {
+        let mut action = machines(0..130, |_| Vec::new(), RowNotes::default());
+        let Action::Filing(Filing::ImportMachines(rows), _) = &mut action else { unreachable!() };
+        rows.iter_mut().for_each(|(row, _)| edit(row));
+        action
+    };
+    for way in 0..7 {
+        let mut fleet = Fleet::staffed();
+        fleet.set_policy(
+            r#"{"approval": {"machines": ["board*", "*.board.example", "corp.example/board", "CORP\\ceo"]}}"#,
+        );
+        fleet.does(&ann(), require(true));
+        fleet.does(&importer(), fleet.key_rows(0..130, RowNotes::default(), |_| {}));
+        fleet.wait(1);
+        let report = |number| {
+            let mut report = fleet.document(&format!("WS-{number}"), &[], &[]);
+            report.name = format!("board-{number}");
+            report
+        };
+        let mut import = match way {
+            0 => labels(|id| MachineLabel::read(id, "", "", "").in_unit("corp.example/board")),
+            1 => labels(|id| MachineLabel::read(id.clone(), "", &format!("board-{id}"), "")),
+            2 => labels(|id| MachineLabel::read(id.clone(), "", "", &format!("BOARD-{id}"))),
+            3 => described(|row| row.description.name = format!("board-{}", row.machine)),
+            4 => described(|row| row.description.domain = "board.example".to_owned()),
+            5 => described(|row| row.users = vec![user(r"CORP\ceo")]),
+            _ => Action::ReportCompliance((0..128).map(report).collect()),
+        };
+        let guarded = |fleet: &Fleet| {
+            (0..128).filter(|number| fleet.needs_approval(u128::from(FIRST_KEY + number))).count()
+        };
+        let request = fleet.waits(&importer(), import.clone());
+        assert_eq!(guarded(&fleet), 100, "way {way}");
+        fleet.does(&bob(), grant(request));
+        if let Action::ReportCompliance(reports) = &mut import {
+            // Of two reports with the same time, either may count.
+            reports.iter_mut().for_each(|report| report.at.0 += 1);
+        }
+        fleet.does(&importer(), import);
+        assert_eq!(guarded(&fleet), 128, "way {way}");
+        // The keys that come with an import are guarded at once, however many they are.
+        fleet.does(
+            &importer(),
+            fleet.key_rows(200..330, RowNotes::default(), |escrow| escrow.user = Some(user(r"CORP\ceo"))),
+        );
+        assert!(fleet.needs_approval(u128::from(FIRST_KEY) + 329));
+    }
 }
 
 #[test]
