@@ -9,12 +9,14 @@ use strongroom_client::{Client, Salvaged};
 use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::keys::prefix::KEY_ID_PREFIX_MIN_DIGITS;
 use strongroom_domain::keys::{KeyRecord, KeyState};
+use strongroom_domain::salvage::LostChange;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{ClusterId, ClusterName, KeyId, MachineId, VolumeId};
 use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_node::seal::{Keyring, OfflineIdentity};
 use strongroom_node::server::ServerError;
 use strongroom_node::server::offline::{LostKey, OfflineDisk};
+use strongroom_protocol::proto::latest::{ChangeAnswer, ChangeOutcome};
 use strongroom_util::error::chain;
 
 use super::disk::{KEEP_DISK, check_all_read, warn_of_unread};
@@ -211,12 +213,28 @@ impl DiskSearch {
             }
             if self.apply {
                 if level >= FeatureLevel::VERSION_0_3 {
-                    self.client.salvage_changes(proof, &copy.needs_of(&opened)?, true).await?;
+                    let needs = copy.needs_of(&opened)?;
+                    let answers = self.client.salvage_changes(proof, &needs, true).await?;
+                    self.hold_back(&mut opened, needs.iter().zip(answers));
                 }
                 self.give_back(proof, &opened).await?;
             }
         }
         Ok(())
+    }
+
+    /// Takes out of `keys` those whose need for approval the cluster has refused.
+    fn hold_back<'n>(
+        &mut self,
+        keys: &mut Vec<LostKey>,
+        needs: impl Iterator<Item = (&'n LostChange, ChangeAnswer)>,
+    ) {
+        for (need, answer) in needs.filter(|(_, answer)| answer.outcome() == ChangeOutcome::Refused) {
+            for lost in keys.extract_if(.., |lost| need.is_need_of(&lost.found.key)) {
+                let why = format!("the cluster refuses its need for approval: {}", answer.reason);
+                self.record(&lost.found.key, LostKeyOutcome::Refused, None, Some(why));
+            }
+        }
     }
 
     async fn give_back(&mut self, mark: &[u8; 32], keys: &[LostKey]) -> Result<(), Failure> {

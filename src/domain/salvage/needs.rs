@@ -32,6 +32,13 @@ impl AwaitedPast {
     }
 }
 
+impl LostChange {
+    /// Whether this is the need of `key`. If the cluster refuses it, do not send the key.
+    pub fn is_need_of(&self, key: &KeyRecord) -> bool {
+        matches!(self.change, Change::KeyGuarded { key_id, fingerprint, .. } if (key_id, fingerprint) == (key.id, key.fingerprint))
+    }
+}
+
 /// What `rows` know of the past and the need of `keys`. Send it before those keys.
 ///
 /// # Errors

@@ -59,18 +59,29 @@ impl AddAssign for Tally {
 
 impl Consensus {
     /// Commits those of `keys` that the cluster lacks. They are sealed under this cluster's keyring, or one of `keyrings`.
+    /// Their `needs` go first, and a key whose need is refused is left.
     pub(in crate::raft) async fn merge_keys(
         &self,
-        keys: Vec<SalvagedKey>,
+        (mut keys, needs): (Vec<SalvagedKey>, &[LostChange]),
         keyrings: &[KeyringRecord],
         bringer: &Bringer,
     ) -> Result<Tally, NodeError> {
+        let offered = keys.len();
+        for part in needs.chunks(CHANGES_PER_ENTRY_MAX) {
+            for (need, outcome) in part.iter().zip(self.merge_changes(part, bringer).await?) {
+                if let SalvageOutcome::Refused(refusal) = outcome {
+                    tracing::error!(key_id = %need.change, %refusal, "the cluster refuses a lost key's need for approval");
+                    keys.retain(|found| !need.is_need_of(&found.key));
+                }
+            }
+        }
+        let held_back = (offered - keys.len()) as u64;
         let (keys, mut tally) = (Arc::new(keys), Tally::default());
         for _ in 0..SEALINGS_MAX {
             let (consensus, keys, keyrings) = (self.clone(), keys.clone(), keyrings.to_vec());
             let (sealed, unopened) = on_own_thread(move || consensus.seal_missing(&keys, &keyrings)).await?;
             let mut must_repeat = false;
-            tally.left = unopened;
+            tally.left = held_back + unopened;
             for part in in_entries(sealed) {
                 let ids: Vec<KeyId> = part.iter().map(|salvaged| salvaged.key.id).collect();
                 let has_quota = matches!(bringer, Bringer::OldNode) && self.has_changes()?;
@@ -308,4 +319,52 @@ pub(in crate::raft) fn in_entries(keys: Vec<SalvagedKey>) -> Vec<Vec<SalvagedKey
         }
     }
     parts
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_client::Deposit;
+    use strongroom_domain::access::control::need::KeyPast;
+    use strongroom_domain::apply::salvaged;
+    use strongroom_domain::salvage::CHANGE_MAX_BYTES;
+    use strongroom_domain::values::secrets::SecretKind;
+
+    use super::*;
+    use crate::server::in_process::{Fixture, until};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_key_stays_behind_while_its_need_for_approval_is_refused() {
+        let fixture = Fixture::new(1);
+        fixture.initialize(1).await;
+        let running = fixture.serve(1).await;
+        let node = &running.node;
+        until("the level is raised", || node.has_changes().unwrap()).await;
+        let deposit = Deposit {
+            machine: "PC-1".parse().unwrap(),
+            volume: "C:".parse().unwrap(),
+            kind: SecretKind::Generic,
+            key_id: None,
+            secret: "not shown".to_owned().into(),
+            package: None,
+            user: None,
+            pending: false,
+        };
+        let stored = fixture.client("importer", &[1]).escrow(&deposit).await.unwrap().key_id;
+        let (view, key_id) = (node.view().unwrap(), KeyId(uuid::Uuid::max()));
+        let (keyring, key) = (node.keyring_in(&view).unwrap(), lookup::key(&view, stored).unwrap().unwrap());
+        let sealed = keyring.seal_for(&keyring, &key, &KeyPlace { key_id, ..key.place() }).unwrap().sealed;
+        let fingerprint = key.fingerprint;
+        let lost = salvaged(&view, KeyRecord { id: key_id, sealed, ..key }).unwrap();
+        drop(view);
+
+        for (pattern, is_kept) in [("x".repeat(CHANGE_MAX_BYTES), false), ("pc-*".to_owned(), true)] {
+            let past = KeyPast { patterns: vec![pattern], ..KeyPast::default() };
+            let change = Change::KeyGuarded { key_id, fingerprint, past };
+            let needs = [LostChange { origin: None, at: lost.key.escrowed_at, by: None, change }];
+            let tally = node.merge_keys((vec![lost.clone()], &needs), &[], &Bringer::Own).await.unwrap();
+            let has_key = lookup::key(&node.view().unwrap(), key_id).unwrap().is_some();
+            assert_eq!((has_key, tally.left), (is_kept, u64::from(!is_kept)));
+        }
+        running.stop().await;
+    }
 }

@@ -188,8 +188,7 @@ impl Salvager {
             let (needs, page) = page.await?;
             let Some(last) = page.last() else { break };
             after = Some(last.key.id);
-            changes += self.consensus.merge_all_changes(&needs, &Bringer::Own).await?;
-            keys += self.consensus.merge_keys(page, &keyring, &Bringer::Own).await?;
+            keys += self.consensus.merge_keys((page, &needs), &keyring, &Bringer::Own).await?;
             sleep(STEP_REST).await;
         }
         let mut reader = ChangeReader::START;
@@ -211,13 +210,15 @@ impl Salvager {
         let (mut keys, mut needs) = (Tally::default(), Vec::new());
         // Before the first key makes its machine known.
         for offered in &found.keys {
-            needs.extend(need_of_logged(&self.consensus.view()?, &offered.key)?);
+            needs.push(need_of_logged(&self.consensus.view()?, &offered.key)?);
         }
-        self.consensus.merge_all_changes(&needs, &Bringer::Own).await?;
-        for offered in found.keys {
+        for (offered, need) in found.keys.into_iter().zip(needs) {
             let consensus = self.consensus.clone();
             if let Some(judged) = on_own_thread(move || Ok(offered.judged(&consensus.view()?)?)).await? {
-                keys += self.consensus.merge_keys(vec![judged], &found.keyrings, &Bringer::Own).await?;
+                keys += self
+                    .consensus
+                    .merge_keys((vec![judged], need.as_slice()), &found.keyrings, &Bringer::Own)
+                    .await?;
             }
         }
         let changes = self.consensus.merge_all_changes(&changes, &Bringer::Own).await?;

@@ -44,7 +44,9 @@ impl Consensus {
         // Nor may it end a right that was given after the restore.
         changes.iter_mut().for_each(|lost| lost.at = lost.at.min(fork.at));
         let keyring = KeyringRecord { generation: 0, current_key_version: 0, age_file: keyring.to_vec() };
-        let mut tally = self.merge_keys(keys, &[keyring], &Bringer::OldNode).await?;
+        let (needs, changes): (Vec<_>, Vec<_>) =
+            changes.into_iter().partition(|lost| keys.iter().any(|found| lost.is_need_of(&found.key)));
+        let mut tally = self.merge_keys((keys, &needs), &[keyring], &Bringer::OldNode).await?;
         tally += self.merge_all_changes(&changes, &Bringer::OldNode).await?;
         if tally.returned > 0 {
             tracing::info!(

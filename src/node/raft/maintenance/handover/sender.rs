@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use strongroom_domain::audit::journal::JournalEntry;
-use strongroom_domain::salvage::LostChange;
+use strongroom_domain::command::SalvagedKey;
+use strongroom_domain::salvage::{CHANGES_PER_ENTRY_MAX, LostChange};
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::ClusterId;
 use strongroom_protocol::proto::peer::HandOverRequest;
@@ -153,11 +154,22 @@ fn read_disk(
         for page in disk.pages() {
             let mut page = page?;
             page.retain(|key| (key.position.index > parted_at) == is_newer);
-            send_changes(&disk.needs_of(page.iter())?)?;
-            let page = page.into_iter();
+            let (needs, page) = (disk.needs_of(page.iter())?, page.into_iter());
             for part in in_entries(page.map(|key| disk.under_newest(key)).collect::<Result<_, _>>()?) {
-                let keys = part.iter().map(|key| format::encode(key).into()).collect();
-                send(HandOverRequest { keyring: keyring.clone(), keys, ..Default::default() })?;
+                let is_of = |need: &LostChange, keys: &[SalvagedKey]| {
+                    keys.iter().any(|found| need.is_need_of(&found.key))
+                };
+                // A key has a need from each state on the disk, and all of them must be in its request.
+                let fits = needs.iter().filter(|need| is_of(need, &part)).count() <= CHANGES_PER_ENTRY_MAX;
+                for part in part.chunks(if fits { part.len() } else { 1 }) {
+                    let keys = part.iter().map(|key| format::encode(key).into()).collect();
+                    let changes = needs
+                        .iter()
+                        .filter(|need| is_of(need, part))
+                        .map(|need| need.to_bytes().into())
+                        .collect();
+                    send(HandOverRequest { keyring: keyring.clone(), keys, changes, ..Default::default() })?;
+                }
             }
         }
         Ok(())
