@@ -1,5 +1,7 @@
 //! Reads the rows of the audit trail. Each function fails only if the storage does.
 
+use std::collections::BTreeMap;
+
 use super::expiry::AuditExpiry;
 use super::journal::{JournalEntry, JournalPlace, ReconciledEntry};
 use super::latest::AuditRecord;
@@ -33,6 +35,28 @@ pub fn audit_head_at<S: Rows>(rows: &S, sequence: u64) -> Result<Option<ChainHea
 /// The row that says that a journal entry was audited. Another entry in its place does not count.
 pub fn reconciled<S: Rows>(rows: &S, entry: &JournalEntry) -> Result<Option<ReconciledEntry>, StateError> {
     rows.row(&ReconciledEntry::row_key(&entry.place, &entry.hash()))
+}
+
+/// Those of `entries` that are not audited. Without a quorum that is all of them, which takes one read for each journal.
+pub(crate) fn unreconciled<'e, S: Rows>(
+    rows: &S,
+    entries: impl Iterator<Item = &'e JournalEntry>,
+) -> Result<Vec<&'e JournalEntry>, StateError> {
+    // For each journal, a number after which nothing is audited.
+    let (mut ends, mut found) = (BTreeMap::new(), Vec::new());
+    for entry in entries {
+        let JournalPlace { journal, sequence } = entry.place;
+        if ends.get(&journal).is_none_or(|end| sequence <= *end) {
+            if reconciled(rows, entry)?.is_some() {
+                continue;
+            }
+            if !is_put_back(rows, &entry.place)? {
+                ends.insert(journal, sequence);
+            }
+        }
+        found.push(entry);
+    }
+    Ok(found)
 }
 
 /// Whether another entry was audited in the place of this one. Then the journal of one of them was restored from an

@@ -372,12 +372,9 @@ impl<'a> Grounds<'a> {
         if policy.without_quorum == WithoutQuorum::Deny {
             return Ok(None);
         }
-        let mut unrecorded = Vec::new();
-        for entry in pending.all().filter(|entry| !entry.what.is_one_of_many()) {
-            if lookup::reconciled(rows, entry)?.is_none() {
-                unrecorded.push(&entry.what);
-            }
-        }
+        let single = pending.all().filter(|entry| !entry.what.is_one_of_many());
+        let unrecorded =
+            Vec::from_iter(lookup::unreconciled(rows, single)?.into_iter().map(|entry| &entry.what));
         // Setting this node's clock back must not shorten a limit or revive an approval. Times of other nodes
         // do not count: a clock that runs ahead there would expire limits and approvals here.
         let own = unrecorded.iter().filter(|event| event.source().node == situation.source.node);

@@ -131,7 +131,13 @@ impl DegradedReveals {
         let (reveals, command) = (self.clone(), command.clone());
         // The work runs on a thread of its own, so that it finishes even if the caller disconnects.
         let outcome = spawn_blocking(move || {
-            reveals.decide_alone(&command).inspect(|_| reveals.consensus.wake_duties())
+            // While entries wait, the reconciler comes by itself, and each of its turns reads all of them.
+            let is_resting = reveals.journal.is_empty();
+            let decided = reveals.decide_alone(&command);
+            if is_resting || reveals.consensus.leader_in_contact().is_some() {
+                reveals.consensus.wake_duties();
+            }
+            decided
         })
         .await
         .map_err(|_| stopping())??;
