@@ -135,6 +135,7 @@ impl Device {
             // As an agent that has just started. That of 5651a1f compares no clusters.
             if rounds == 1 && self.round.is_quiet() {
                 client.compare_at_one_node_first();
+                client.wait_for_turn().await;
                 client.compare_clusters().await;
             }
             let ended = Box::pin(self.round.run(&client)).await;

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
 /// Longest time for TCP, TLS and HTTP/2 together.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest wait for the TCP handshake that measures an endpoint. Slower endpoints rank last.
 const MEASURE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a connection with calls in flight is probed.
@@ -51,10 +51,15 @@ fn without_number(error: &io::Error) -> String {
     text.split_once(" (os error ").map_or(text.clone(), |(words, _)| words.to_owned())
 }
 
-/// Connects to `address` as the identity in `tls`. Also returns the certificate of the node.
-pub(super) async fn dial(address: &str, tls: &Tls) -> Result<(Channel, PeerCertificate), DialError> {
-    timeout(CONNECT_TIMEOUT, async {
-        let tcp = TcpStream::connect(address).await.map_err(DialError::Away)?;
+/// Connects to `address` as the identity in `tls`, within `time`. Also returns the certificate of the node.
+pub(super) async fn dial(
+    address: &str,
+    tls: &Tls,
+    time: Duration,
+) -> Result<(Channel, PeerCertificate), DialError> {
+    timeout(time, async {
+        let tcp = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.map_err(|_| DialError::Slow)?;
+        let tcp = tcp.map_err(DialError::Away)?;
         // Requests are small and callers wait for them: Nagle's algorithm would delay them.
         tcp.set_nodelay(true).map_err(DialError::Away)?;
         let (stream, server) = tls.connect(tcp, ExpectedPeer::AnyNode).await.map_err(DialError::Tls)?;

@@ -47,6 +47,13 @@ impl Client {
         self.pool.asks_one_first.store(true, Ordering::Relaxed);
     }
 
+    /// Waits in the line of a crowded node until it has a connection: three times as long as a call may take. Each attempt that
+    /// a crowd gives up costs both sides a part of a handshake. A node that hangs costs all that time, so nobody may be waiting.
+    #[doc(hidden)]
+    pub async fn wait_for_turn(&self) {
+        Box::pin(self.pool.wait_for_turn()).await;
+    }
+
     /// Sends the report, and asks everything else of a round with it. `None` from a node before 0.3.0, or of another
     /// cluster: the round then needs all its calls, including the report.
     #[doc(hidden)]

@@ -205,6 +205,10 @@ impl<'a> Uplink<'a> {
             )));
         }
         let route = self.nodes.route(&tls)?;
+        // After an outage of the power or the network, the whole fleet comes at once.
+        if is_first_round && self.quiet.first.get().is_some() {
+            route.client().wait_for_turn().await;
+        }
         // Compare only in the first round, because it may cost a connection to each node. Later rounds begin at a random
         // endpoint, and so also reach a cluster that has replaced this one. A client with a zone compares by itself.
         if is_first_round {

@@ -37,7 +37,7 @@ pub struct LastReport {
 #[derive(Default)]
 pub(super) struct Quiet {
     /// The report to begin with, and its digest.
-    first: OnceLock<(QuietRound, String)>,
+    pub first: OnceLock<(QuietRound, String)>,
     pub answers: OnceLock<QuietAnswers>,
     /// A node was reached, but did not store that report. The round can still learn its requirements.
     pub write_outage: OnceLock<AgentError>,

@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::clusters::Clusters;
-use super::connection::{DialError, dial, refusal};
+use super::connection::{CONNECT_TIMEOUT, DialError, dial, refusal};
 use super::endpoint::{Endpoint, EndpointAddress, Established};
 use super::error::{ClientError, EndpointTrouble, is_temporary};
 use super::{Budget, ClientOptions};
@@ -276,6 +276,15 @@ impl Pool {
 
     /// The connection to `endpoint`. Dials if there is none, or if it is out of date.
     async fn connection(&self, endpoint: &Endpoint) -> Result<Established, DialError> {
+        self.connection_within(endpoint, &self.tls, CONNECT_TIMEOUT).await
+    }
+
+    async fn connection_within(
+        &self,
+        endpoint: &Endpoint,
+        tls: &Tls,
+        time: Duration,
+    ) -> Result<Established, DialError> {
         let mut slot = endpoint.channel.lock().await;
         if let Some(established) = &*slot
             && self.tls.is_current(&established.server)
@@ -283,7 +292,7 @@ impl Pool {
             return Ok(established.clone());
         }
         // Boxed: the state of a handshake is large, and every call would have to make room for it.
-        let (channel, server) = Box::pin(dial(endpoint.address(), &self.tls)).await?;
+        let (channel, server) = Box::pin(dial(endpoint.address(), tls, time)).await?;
         let number = self.connections.fetch_add(1, Ordering::Relaxed);
         Ok(slot.insert(Established { channel, number, server, is_asked: Default::default() }).clone())
     }

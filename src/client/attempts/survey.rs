@@ -12,7 +12,7 @@ use strongroom_util::mutex::lock;
 use tokio::time::{Instant, timeout};
 
 use super::{ATTEMPT_MIN, Pool};
-use crate::connection::round_trip;
+use crate::connection::{DialError, round_trip};
 use crate::endpoint::Endpoint;
 use crate::{Budget, Preference, UnaryRequest};
 
@@ -22,8 +22,27 @@ const ZONE_TIMEOUT: Duration = Duration::from_secs(2);
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a comparison of the endpoints' clusters holds.
 const COMPARISON_HOLDS: Duration = Duration::from_secs(300);
+/// A client that waits for its turn does so for as long as this many calls may take.
+const CALLS_IN_LINE: u32 = 3;
 
 impl Pool {
+    /// Connects to the first endpoint that is there, however slowly it answers. The next call meets any failure again.
+    pub(crate) async fn wait_for_turn(&self) {
+        // The nearest endpoint is not known before the first call.
+        if self.options.preference != Preference::AsGiven {
+            return;
+        }
+        let time = self.options.timeout.saturating_mul(CALLS_IN_LINE);
+        let tls = self.tls.clone().with_handshake_timeout(time);
+        for endpoint in self.ranked() {
+            let Err(error) = self.connection_within(endpoint, &tls, time).await else { return };
+            endpoint.failed(Instant::now());
+            if !matches!(error, DialError::Away(_)) {
+                return;
+            }
+        }
+    }
+
     /// Asks every endpoint which cluster it belongs to, unless that was done lately.
     pub(crate) fn compare_clusters(&self) -> BoxFuture<'_, ()> {
         let time = COMPARE_TIMEOUT.min(self.options.timeout / 4);

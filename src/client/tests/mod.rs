@@ -169,6 +169,28 @@ async fn behind_one_address_another_node_is_asked_if_the_first_does_not_serve() 
 }
 
 #[tokio::test]
+async fn a_client_that_waits_for_its_turn_needs_one_connection_to_a_slow_node() {
+    let ca = TestCa::new(CLUSTER);
+    let (gone, node) =
+        (ScriptedNode::gone().await, ScriptedNode::start(ca.tls(Role::Node, "1"), vec![]).await);
+    let line = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoints = [gone.address, line.local_addr().unwrap()].map(|own| own.to_string().parse().unwrap());
+    let behind = node.address;
+    tokio::spawn(async move {
+        let (mut caller, _) = line.accept().await.unwrap();
+        drop(line);
+        tokio::time::sleep(connection::CONNECT_TIMEOUT + Duration::from_millis(200)).await;
+        let mut node = tokio::net::TcpStream::connect(behind).await.unwrap();
+        tokio::io::copy_bidirectional(&mut caller, &mut node).await
+    });
+    let client =
+        Client::new(endpoints.into(), ca.tls(Role::Importer, "import"), in_order(CALL_TIMEOUT)).unwrap();
+    client.wait_for_turn().await;
+    client.escrow(&deposit()).await.unwrap();
+    assert_eq!(node.seen().len(), 1);
+}
+
+#[tokio::test]
 async fn the_largest_answer_to_a_lookup_is_taken() {
     let ca = TestCa::new(CLUSTER);
     let node = ScriptedNode::start(ca.tls(Role::Node, "1"), vec![]).await;

@@ -380,7 +380,8 @@ impl Server {
         duties::start_for_clients(&service);
         let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
         let clients = PortLimits { proxies, ..PortLimits::of(bound(limits.max_connections)) };
-        let api = Port::serve(api, Access::Clients(tls.clone()), clients.clone(), metrics, runner, services);
+        let devices = clients.clone().with_waiting_room();
+        let api = Port::serve(api, Access::Clients(tls.clone()), devices, metrics, runner, services);
         let web = web.map(|(listener, setup)| serve_web(listener, setup, &service, clients));
         let ports = OpenPorts { api, peer, admin, web, health };
         let _ends_with_this = duties::start_after_ports(&service);

@@ -47,6 +47,10 @@ use crate::web::StaffMark;
 
 /// Connections of one port that are in their handshakes, or wait for a place after them.
 const HANDSHAKES_MAX: usize = 1_024;
+/// The same for the API, where a crowd waits for its turns. When all are taken, the desk is behind that crowd in the kernel's queue.
+const WAITING_MAX: usize = 8_192;
+/// Longest wait for a turn. A device that has nothing new to say waits as long.
+const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Handshakes of one port that have begun within [`STALL_TIME`], and not ended. With round trips of 100 ms, they keep a core busy.
 const STARTS_MAX: usize = 128;
 /// So much is read of a client's first message, which has a post-quantum key and perhaps a ticket.
@@ -138,6 +142,11 @@ impl PortLimits {
             stall: STALL_TIME,
             proxies: TrustedProxies::default(),
         }
+    }
+
+    /// These limits, with places for a crowd that waits. It gets at most a quarter of the open files.
+    pub(super) fn with_waiting_room(self) -> Self {
+        Self { handshakes: (sockets::open_files() / 4).clamp(HANDSHAKES_MAX, WAITING_MAX), ..self }
     }
 }
 
@@ -321,7 +330,7 @@ impl PortState {
         }
         let start = tokio::select! {
             biased;
-            start = timeout(self.limits.first_request, self.starts.take()) => start?,
+            start = timeout(TURN_TIMEOUT, self.starts.take()) => start?,
             true = is_of_desk(tcp) => return Ok(None),
         };
         match tcp.ready(Interest::READABLE).now_or_never().transpose()? {
