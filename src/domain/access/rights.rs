@@ -178,7 +178,14 @@ impl Rights {
         if is_archived(rows, key)? && made_at(rows, key)? < own.held_since() {
             return Ok(Some(Reason::BeforeTheirTime));
         }
-        if KeyPast::of(rows, key.id)?.user_waits_since.is_some_and(|at| own.rights_from <= at)
+        // Asked of the person, because a report or a replay of imports may give them another assignment.
+        let had_it_then = |at| {
+            let mut theirs = self.assignments.iter().filter(|other| other.user == own.user);
+            theirs.any(|other| {
+                other.first.min(other.rights_from) <= at && other.end.is_none_or(|(end, _)| end >= at)
+            }) && !(own.source.is_officer() && own.rights_from > at)
+        };
+        if KeyPast::of(rows, key.id)?.user_waits_since.is_some_and(had_it_then)
             && !self.has_proved(own.source.device(), key.id)
         {
             return Ok(Some(Reason::OtherInstallation));

@@ -31,7 +31,7 @@ use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, Role, Timestamp, UserName};
-use crate::values::tally::DAY_MS;
+use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
 /// What the rows of one command have done to users.
 #[derive(Default)]
@@ -82,7 +82,11 @@ impl UsersBefore {
         let (new, old): (Vec<_>, _) =
             closed.into_iter().flatten().partition(|key| key.position == context.position);
         change.other.extend(old.iter().map(|key| format!("key {} goes to an earlier owner", key.id)));
-        let stands = self.allow(context, &rights.machine, change)?;
+        // A user who ends at once, as an earlier owner does, still guards the keys that were there.
+        let needs = self.needs_by_new_users(context, rights)?;
+        change.other.extend(needs.clone().filter(|_| change.count() == 0));
+        let ends_user = !change.ended.is_empty();
+        let stands = self.allow(context, &rights.machine, change, needs.is_some())?;
         if let Some((access, usage)) = self.rows.filter(|_| !stands).map(|rows| *rows) {
             let MachineAccess { assignments, imports, closed_keys, new_volume_at, system_volume, .. } =
                 access;
@@ -102,7 +106,32 @@ impl UsersBefore {
                 by_import: true,
             }));
         }
+        if ends_user {
+            rights.usage.ending_waits_since = (!stands).then_some(context.at);
+        }
         Ok(stands)
+    }
+
+    /// As [`new_needs`], for those who have got an assignment in `rights`.
+    fn needs_by_new_users<S: State>(
+        &self,
+        context: &ApplyContext<'_, S>,
+        rights: &Rights,
+    ) -> Result<Option<String>, StateError> {
+        let Some((before, _)) = self.rows.as_deref() else { return Ok(None) };
+        let is_new = |own: &&Assignment| {
+            own.end.is_none_or(|(at, _)| at >= context.at)
+                && !before.assignments.iter().any(|old| (&old.user, old.end) == (&own.user, own.end))
+        };
+        let users = Vec::from_iter(rights.assignments.iter().filter(is_new).map(|own| &own.user));
+        if users.is_empty() {
+            return Ok(None);
+        }
+        new_needs(context, &rights.machine, |demands| {
+            users
+                .iter()
+                .try_fold(BTreeSet::new(), |all, user| Ok(&all | &demands.on_user(context.state, user)?))
+        })
     }
 
     /// Whether the caller may end all assignments, by retiring the machine.
@@ -111,7 +140,7 @@ impl UsersBefore {
         context: &mut ApplyContext<'_, S>,
         machine: &MachineId,
     ) -> Result<bool, StateError> {
-        self.allow(context, machine, UserChange { ended: self.users.clone(), ..UserChange::default() })
+        self.allow(context, machine, UserChange { ended: self.users.clone(), ..UserChange::default() }, false)
     }
 
     fn allow<S: State>(
@@ -119,17 +148,12 @@ impl UsersBefore {
         context: &mut ApplyContext<'_, S>,
         machine: &MachineId,
         users: UserChange,
+        adds_need: bool,
     ) -> Result<bool, StateError> {
         if users.count() == 0 {
             return Ok(true);
         }
-        let of_added = |demands: &Demands<'_>| {
-            users
-                .added
-                .iter()
-                .try_fold(BTreeSet::new(), |all, user| Ok(&all | &demands.on_user(context.state, user)?))
-        };
-        if self.is_guarded || (self.rows.is_some() && !new_needs(context, machine, of_added)?.is_empty()) {
+        if self.is_guarded || adds_need {
             let Some(leave) = Leave::ask(context, machine, &users)? else { return Ok(false) };
             leave.use_up(context)?;
         }
@@ -262,45 +286,55 @@ pub(crate) fn may_name<S: State>(
         user_names: Vec::new(),
         units: patterns::units(unit),
     };
-    let needs = Vec::from_iter(new_needs(context, id, |demands| Ok(demands.matching(&targets)))?).join(", ");
-    Ok(needs.is_empty() || may_change(context, id, format!("its keys come to need an approval, by {needs}"))?)
+    new_needs(context, id, |demands| Ok(demands.matching(&targets)))?
+        .map_or(Ok(true), |what| may_change(context, id, what))
 }
 
-/// The patterns that `find` gives, if a key of the machine is older than this import and needs no approval yet.
+/// Names the patterns that `find` gives, if a key of the machine is older than this import and needs no approval yet.
 fn new_needs<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
     find: impl FnOnce(&Demands<'_>) -> Result<BTreeSet<String>, StateError>,
-) -> Result<BTreeSet<String>, StateError> {
+) -> Result<Option<String>, StateError> {
     let (rows, policy) = (&*context.state, lookup::policy(context.state)?);
     let demands = Demands::of(&policy);
     let found = if demands.is_empty() { BTreeSet::new() } else { find(&demands)? };
     if !found.is_empty()
         && let Some(machine) = lookup::machine(rows, id)?
     {
+        // An importer may use the id of an old import again.
         let began = imports::log(context)?.map_or(context.at, |log| log.began_at);
+        let began = began.max(Timestamp(context.at.0.saturating_sub(DAY_MS)));
         for known in keys_of(rows, &machine)?.iter().filter(|known| known.key.escrowed_at < began) {
             if !demands.apply_to(rows, &known.key, context.at)? {
-                return Ok(found);
+                return Ok(Some(format!(
+                    "its keys come to need an approval, by {}",
+                    Vec::from_iter(found).join(", ")
+                )));
             }
         }
     }
-    Ok(BTreeSet::new())
+    Ok(None)
 }
 
 /// Notes whether the `user` in an importer's row of `key` `stands`. While that user waits, a new key goes to nobody who has the
-/// machine now, and needs the approval that it would need as theirs.
+/// machine now, and needs the approval that it would need as theirs. A row without a user may be of one who waits in another.
 pub(crate) fn note_user_of_key<S: State>(
     context: &mut ApplyContext<'_, S>,
+    rights: &Rights,
     (key, is_new): (&KeyRecord, bool),
-    user: &UserName,
-    stands: bool,
+    (user, stands): (Option<&UserName>, bool),
 ) -> Result<(), StateError> {
-    if !is_importer(context) || stands == is_new {
+    let is_recent = |since: Timestamp| context.at.0 < since.0.saturating_add(REQUEST_DAYS * DAY_MS);
+    let is_due = match user {
+        Some(_) => stands != is_new,
+        None => is_new && rights.usage.ending_waits_since.is_some_and(is_recent),
+    };
+    if !is_due || !is_importer(context) {
         return Ok(());
     }
     let mut past = KeyPast::of(context.state, key.id)?;
-    if is_new {
+    if let Some(user) = user.filter(|_| is_new) {
         let policy = lookup::policy(context.state)?;
         let demands = Demands::of(&policy);
         demands.keep(&mut past.patterns, demands.on_user(context.state, user)?);
@@ -326,11 +360,18 @@ pub(crate) fn may_link<S: State>(
     if !control::is_on(context.state)? {
         return Ok(true);
     }
-    let (domains, mut may) = (lookup::policy(context.state)?.domains, true);
+    let (policy, mut may, mut is_guarded) = (lookup::policy(context.state)?, true, false);
+    let (domains, demands) = (&policy.domains, Demands::of(&policy));
+    for own in after.names.iter().filter(|_| demands.names_people()) {
+        is_guarded |= !demands.on_user(context.state, &own.name)?.is_empty();
+    }
     let names = before.into_iter().chain([after]).flat_map(|person| &person.names);
     let linked = Vec::from_iter(after.names.iter().map(|own| own.name.to_string())).join(", ");
     for name in BTreeSet::from_iter(names.flat_map(|own| domains.names_of(&own.name))) {
-        for row in context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, 1)? {
+        // A link to a guarded name makes the keys of all its machines need an approval.
+        let adds_need = is_guarded && demands.on_user(context.state, &name)?.is_empty();
+        let most = if adds_need { USER_CHANGES_PER_DAY as usize + 1 } else { 1 };
+        for row in context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, most)? {
             may &= may_change(context, &row.machine, format!("only these names are linked: {linked}"))?;
         }
     }

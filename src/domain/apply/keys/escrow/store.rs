@@ -179,8 +179,6 @@ fn note_machine<S: State>(
         }
         edit.settle_users(context)?
     };
-    if let Some(user) = &offer.escrow.user {
-        control::users::note_user_of_key(context, (key, has_new_key), user, stands)?;
-    }
+    control::users::note_user_of_key(context, &edit.access, (key, has_new_key), (users.first(), stands))?;
     edit.finish(context)
 }

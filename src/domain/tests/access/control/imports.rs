@@ -81,6 +81,11 @@ fn a_key_is_stored_while_its_user_waits_and_goes_to_no_former_user() {
         fleet.waits(&importer(), Action::ReportCompliance(vec![fleet.document("WS-101", &[THIEF], &[2])]));
     let gets = |fleet: &Fleet| [THIEF, r"CORP\old-100", r"CORP\old-101"].map(|name| fleet.gets(name));
     assert_eq!(gets(&fleet), [vec![], vec![3], vec![]]);
+    // Neither a key without a user nor a later report changes that.
+    fleet.import("WS-100", &[(4, None, None)]);
+    fleet
+        .does(&importer(), Action::ReportCompliance(vec![fleet.document("WS-101", &[r"CORP\old-101"], &[])]));
+    assert_eq!(gets(&fleet), [vec![], vec![3], vec![]]);
 
     fleet.does(&bob(), grant(request));
     fleet.does(
@@ -148,6 +153,39 @@ fn an_import_makes_many_keys_need_an_approval_only_with_a_second_person() {
             fleet.key_rows(200..330, RowNotes::default(), |escrow| escrow.user = Some(user(r"CORP\ceo"))),
         );
         assert!(fleet.needs_approval(u128::from(FIRST_KEY) + 329));
+    }
+}
+
+#[test]
+fn no_earlier_owner_link_or_old_import_makes_many_keys_need_an_approval() {
+    let dated = |fleet: &Fleet, day: u32, owner: &str| {
+        let mut action = fleet.key_rows(0..130, RowNotes::default(), |_| {});
+        let Action::Filing(Filing::ImportKeys(rows), _) = &mut action else { unreachable!() };
+        for (number, (row, _)) in (0..).zip(rows) {
+            row.escrow.key_id = key_id((FIRST_KEY * day + number).into());
+            row.escrow.fingerprint.0[9] = day as u8;
+            (row.escrow.user, row.made_at) = (Some(user(owner)), Some(Timestamp(u64::from(day) * DAY_MS)));
+        }
+        action
+    };
+    for way in 0..3 {
+        let (mut fleet, first) = (Fleet::staffed(), RequestId(Uuid::from_u128(1)));
+        fleet.set_policy(r#"{"approval": {"machines": ["CORP\\ceo"]}}"#);
+        fleet.does(&ann(), require(true));
+        fleet.wait(9);
+        fleet.send_as(first, &importer(), dated(&fleet, 3, r"CORP\kim").into());
+        fleet.wait(2);
+        let link =
+            Action::Access(AccessAction::ImportPeople(vec![vec![user(r"CORP\ceo"), user(r"CORP\kim")]]));
+        let answer = match way {
+            0 => fleet.answer(&importer(), dated(&fleet, 1, r"CORP\ceo")),
+            1 => fleet.answer(&importer(), link),
+            _ => fleet.send_as(first, &importer(), dated(&fleet, 1, r"CORP\ceo").into()),
+        };
+        assert!(request_in(&answer).is_some(), "way {way}");
+        let guarded =
+            (0..130).filter(|number| fleet.needs_approval(u128::from(3 * FIRST_KEY + number))).count();
+        assert!(guarded as u64 <= USER_CHANGES_PER_DAY, "way {way}: {guarded}");
     }
 }
 
