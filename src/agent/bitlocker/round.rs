@@ -81,7 +81,7 @@ pub async fn round(
     windows: &impl Windows,
     order: Option<Order>,
 ) -> Result<RoundOutcome, AgentError> {
-    connect_and_run(setup, windows, &PromptBroker::default(), order).await
+    connect_and_run(setup, windows, &PromptBroker::default(), order, false).await
 }
 
 pub(super) async fn connect_and_run(
@@ -89,9 +89,11 @@ pub(super) async fn connect_and_run(
     windows: &impl Windows,
     broker: &PromptBroker,
     order: Option<Order>,
+    may_wait: bool,
 ) -> Result<RoundOutcome, AgentError> {
     let members = AgentState::read(setup.agent.settings.state_dir())?.members;
-    Box::pin(round_with(setup, windows, &Uplink::with_members(&setup.agent, &members), broker, order)).await
+    let uplink = Uplink::with_members(&setup.agent, &members).waiting(may_wait);
+    Box::pin(round_with(setup, windows, &uplink, broker, order)).await
 }
 
 /// Runs one round. It applies the answer that waits in the `broker`, and publishes its questions there.

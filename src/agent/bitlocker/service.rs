@@ -45,7 +45,7 @@ pub async fn serve(
         };
         // Read this before the round, so that a drive that is plugged in during the round starts another.
         let seen = windows.volumes_seen();
-        let RoundOutcome { volumes, problems } = (connect_and_run(&setup, windows, broker, None).await)
+        let RoundOutcome { volumes, problems } = (connect_and_run(&setup, windows, broker, None, true).await)
             .unwrap_or_else(|error| RoundOutcome { volumes: Vec::new(), problems: vec![error] });
         let pause = setup.agent.pause_after(&problems, &mut failures);
         let pause =

@@ -34,6 +34,8 @@ pub(super) struct Order<'a> {
     /// A revealed key goes at once, even if its user knows no other.
     pub is_urgent: bool,
     pub removes_other_keys: bool,
+    /// The round is only due: nobody waits for it.
+    pub may_wait: bool,
 }
 
 /// The context of one round. It holds the lock on the state, so no other agent runs meanwhile.
@@ -71,7 +73,7 @@ impl<'a> AgentRound<'a> {
                 asking,
                 dir,
                 keys,
-                uplink: Uplink::with_members(agent, &state.members),
+                uplink: Uplink::with_members(agent, &state.members).waiting(order.may_wait),
                 users,
                 order,
                 used: used_volumes().await,

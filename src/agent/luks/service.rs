@@ -76,7 +76,7 @@ impl Service<'_> {
             }
             // A user who signs in after a recovery does not wait for the random delay.
             Some(UserRequest::CheckContact(_waiting)) => self.round(Asking::Once).await,
-            None => self.round(Asking::Once).await,
+            None => self.round_with(Order { may_wait: true, ..Order::default() }, Asking::Once).await,
             Some(UserRequest::Answer(answer, sender)) => {
                 let (outcome, has_run) = Box::pin(self.handle_answer(answer)).await;
                 // The window may have closed.
@@ -131,9 +131,13 @@ impl Service<'_> {
     }
 
     async fn round(&mut self, asking: Asking) {
+        self.round_with(Order::default(), asking).await;
+    }
+
+    async fn round_with(&mut self, order: Order<'_>, asking: Asking) {
         let reported_at = |service: &Self| service.state().and_then(|state| state.reported_at);
         let before = reported_at(self);
-        let outcome = Box::pin(self.agent.work(Order::default(), asking)).await;
+        let outcome = Box::pin(self.agent.work(order, asking)).await;
         let problems = outcome.map_or_else(|error| vec![error], |outcome| outcome.problems);
         self.broker.note_contact(reported_at(self) != before);
         self.publish();

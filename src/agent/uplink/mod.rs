@@ -48,6 +48,8 @@ pub struct Uplink<'a> {
     /// After one call has waited in vain, the others of the round fail at once.
     outage: OnceLock<AgentError>,
     quiet: Box<Quiet>,
+    /// No command and no user waits for this round.
+    may_wait: bool,
 }
 
 /// What the cluster says of a key that the device uses.
@@ -77,7 +79,13 @@ impl<'a> Uplink<'a> {
             refused_enrolment: OnceLock::new(),
             outage: OnceLock::new(),
             quiet: Box::default(),
+            may_wait: false,
         }
+    }
+
+    /// With `may_wait`, a first round that has nothing new to say waits for its turn at a crowded node.
+    pub(super) fn waiting(self, may_wait: bool) -> Self {
+        Self { may_wait, ..self }
     }
 
     /// The name in the device's certificate.
@@ -206,7 +214,7 @@ impl<'a> Uplink<'a> {
         }
         let route = self.nodes.route(&tls)?;
         // After an outage of the power or the network, the whole fleet comes at once.
-        if is_first_round && self.quiet.first.get().is_some() {
+        if is_first_round && self.may_wait && self.quiet.first.get().is_some() {
             route.client().wait_for_turn().await;
         }
         // Compare only in the first round, because it may cost a connection to each node. Later rounds begin at a random
