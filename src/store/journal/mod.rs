@@ -20,8 +20,8 @@
 //! identified by their hashes, so none is lost. Once this is noticed, a new journal begins
 //! ([`Journal::begin_anew`]), so that each place names one entry again.
 //!
-//! Rewriting a full file for each entry takes some milliseconds. People ask for degraded reveals, so that is
-//! fast enough. The keys of a request for many come a page at a time, with one write. They have bounds of their own, so they
+//! Rewriting a full file for each entry takes some milliseconds, so reveals that wait meanwhile share the next
+//! write. The keys of a request for many come a page at a time, with one write. They have bounds of their own, so they
 //! take no space from single reveals.
 
 mod peers;
@@ -114,6 +114,32 @@ impl OwnEntries {
     fn begin() -> Self {
         Self { journal: Uuid::new_v4(), head: ChainHead::default(), entries: Vec::new() }
     }
+
+    /// Adds the entry of a single decision, within the bounds of those.
+    fn put(&mut self, what: JournalEvent) -> Result<JournalEntry, JournalError> {
+        let is_ask = |what: &JournalEvent| matches!(what, JournalEvent::ApprovalAsked(_));
+        let waiting = |counts: &dyn Fn(&JournalEvent) -> bool| {
+            self.entries.iter().filter(|entry| counts(&entry.what)).count()
+        };
+        if self.entries.len() - count_many(&self.entries) >= OWN_ENTRIES_MAX {
+            return Err(JournalError::Full { what: "entries", limit: OWN_ENTRIES_MAX });
+        }
+        if what.is_denial() && waiting(&JournalEvent::is_denial) >= OWN_DENIALS_MAX {
+            return Err(JournalError::Full { what: "denials", limit: OWN_DENIALS_MAX });
+        }
+        if is_ask(&what) && waiting(&is_ask) >= OWN_ASKS_MAX {
+            return Err(JournalError::Full { what: "requests for approval", limit: OWN_ASKS_MAX });
+        }
+        Ok(self.chain(what))
+    }
+
+    fn chain(&mut self, what: JournalEvent) -> JournalEntry {
+        let place = JournalPlace { journal: self.journal, sequence: self.head.sequence + 1 };
+        let entry = JournalEntry { place, previous: self.head.hash, what };
+        self.head = ChainHead { sequence: place.sequence, hash: entry.hash() };
+        self.entries.push(entry.clone());
+        entry
+    }
 }
 
 /// The journal of a node. Clones share it. Methods that change it block on the disk; the others do not.
@@ -195,14 +221,38 @@ impl Journal {
         &self,
         decide: impl FnOnce(&PendingEntries<'_>) -> Result<Result<JournalEvent, T>, E>,
     ) -> Result<Result<JournalEntry, T>, E> {
+        Ok(self.append_each([decide])?.remove(0))
+    }
+
+    /// As [`Journal::append`], for several decisions with one write. Each sees the entries of those before it. After an error,
+    /// none of them counts.
+    ///
+    /// # Errors
+    /// As [`Journal::append`].
+    #[doc(hidden)]
+    pub fn append_each<T, E: From<JournalError>>(
+        &self,
+        decisions: impl IntoIterator<
+            Item = impl FnOnce(&PendingEntries<'_>) -> Result<Result<JournalEvent, T>, E>,
+        >,
+    ) -> Result<Vec<Result<JournalEntry, T>>, E> {
         let _turn = self.turn();
-        let state = self.look();
+        let (mut state, mut answers) = (self.look(), Vec::new());
         state.check_whole()?;
-        let pending = PendingEntries { own: &state.own.entries, from_peers: &state.told.entries };
-        Ok(match decide(&pending)? {
-            Ok(what) => Ok(self.put(&state, what)?),
-            Err(answer) => Err(answer),
-        })
+        for decide in decisions {
+            let pending = PendingEntries { own: &state.own.entries, from_peers: &state.told.entries };
+            answers.push(match decide(&pending)? {
+                // The first entry goes to a copy, which nobody else sees until it is on the disk.
+                Ok(what) => Ok(Arc::make_mut(&mut state).own.put(what)?),
+                Err(answer) => Err(answer),
+            });
+        }
+        if answers.iter().any(Result::is_ok) {
+            let max_bytes =
+                FILE_MAX_BYTES + if count_many(&state.own.entries) > 0 { MANY_MAX_BYTES } else { 0 };
+            self.store_own(Arc::unwrap_or_clone(state), max_bytes)?;
+        }
+        Ok(answers)
     }
 
     /// As [`Journal::append`], for a page of a request for many keys. All its entries are written at once, or none.
@@ -223,52 +273,24 @@ impl Journal {
             Ok(page) if count_many(&state.own.entries) + page.len() > JOURNALLED_MAX => {
                 return Err(JournalError::Full { what: "keys shown in bulk", limit: JOURNALLED_MAX }.into());
             }
-            Ok(page) => Ok(self.chain(&state, page, MANY_MAX_BYTES)?),
+            Ok(page) => {
+                let mut next = JournalContent::clone(&state);
+                let added = page.into_iter().map(|what| next.own.chain(what)).collect();
+                self.store_own(next, MANY_MAX_BYTES)?;
+                Ok(added)
+            }
             Err(answer) => Err(answer),
         })
     }
 
-    fn put(&self, state: &JournalContent, what: JournalEvent) -> Result<JournalEntry, JournalError> {
-        let is_ask = |what: &JournalEvent| matches!(what, JournalEvent::ApprovalAsked(_));
-        let waiting = |counts: &dyn Fn(&JournalEvent) -> bool| {
-            state.own.entries.iter().filter(|entry| counts(&entry.what)).count()
-        };
-        let many = count_many(&state.own.entries);
-        if state.own.entries.len() - many >= OWN_ENTRIES_MAX {
-            return Err(JournalError::Full { what: "entries", limit: OWN_ENTRIES_MAX });
-        }
-        if what.is_denial() && waiting(&JournalEvent::is_denial) >= OWN_DENIALS_MAX {
-            return Err(JournalError::Full { what: "denials", limit: OWN_DENIALS_MAX });
-        }
-        if is_ask(&what) && waiting(&is_ask) >= OWN_ASKS_MAX {
-            return Err(JournalError::Full { what: "requests for approval", limit: OWN_ASKS_MAX });
-        }
-        let max_bytes = FILE_MAX_BYTES + if many > 0 { MANY_MAX_BYTES } else { 0 };
-        Ok(self.chain(state, vec![what], max_bytes)?.remove(0))
-    }
-
-    /// Appends an entry for each event, unless the file would have more than `max_bytes`.
-    fn chain(
-        &self,
-        state: &JournalContent,
-        events: Vec<JournalEvent>,
-        max_bytes: usize,
-    ) -> Result<Vec<JournalEntry>, JournalError> {
-        let mut next = state.clone();
-        let own = &mut next.own;
-        for what in events {
-            let place = JournalPlace { journal: own.journal, sequence: own.head.sequence + 1 };
-            let entry = JournalEntry { place, previous: own.head.hash, what };
-            own.head = ChainHead { sequence: place.sequence, hash: entry.hash() };
-            own.entries.push(entry);
-        }
-        let added = own.entries[state.own.entries.len()..].to_vec();
+    /// Makes `next` the content, unless its own entries take more than `max_bytes`.
+    fn store_own(&self, mut next: JournalContent, max_bytes: usize) -> Result<(), JournalError> {
         if !Mutation::JournalAfterShowing.is_active() {
-            next.bytes.0 = self.write_within(OWN_FILE, own, max_bytes)?;
+            next.bytes.0 = self.write_within(OWN_FILE, &next.own, max_bytes)?;
         }
         // Only now: an entry that is not on the disk is not in the journal.
         self.set(next);
-        Ok(added)
+        Ok(())
     }
 
     /// Adds the entries that another node sent, except those that are here already; returns how many are new.

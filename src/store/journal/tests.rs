@@ -354,3 +354,22 @@ fn the_keys_of_requests_for_many_take_no_space_from_single_reveals() {
     peer.set(state);
     assert_eq!(peer.keep(3, vec![single]).unwrap(), 1);
 }
+
+#[test]
+fn decisions_of_one_write_see_each_other_and_count_together_or_not_at_all() {
+    let (root, journal) = new_journal();
+    let journal = &journal;
+    let decide = |number: u64| {
+        move |pending: &PendingEntries<'_>| match number {
+            0 => Ok(Err((pending.own.len(), journal.own().len()))),
+            9 => Err(JournalError::Damaged("its decision fails".to_owned())),
+            _ => Ok(Ok(JournalEvent::Reveal(reveal(number, true)))),
+        }
+    };
+    let answers = journal.append_each([1, 2, 0, 3].map(decide)).unwrap();
+    assert_eq!(answers[2], Err((2, 0)), "others see no entry before it is on the disk");
+    assert!(journal.append_each([4, 9].map(decide)).is_err());
+    let written = Vec::from_iter(answers.into_iter().flatten());
+    assert_eq!(written.len(), 3);
+    assert_eq!([journal.own(), Journal::open(root.path()).unwrap().own()], [written.clone(), written]);
+}

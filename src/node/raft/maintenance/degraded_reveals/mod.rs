@@ -23,6 +23,7 @@
 //! entries and those that other nodes sent it, and they record them. A quarantined node also sends its
 //! entries to the members: it may take long to be repaired, or be removed before.
 
+mod decide;
 mod handover_quota;
 mod many;
 
@@ -33,23 +34,18 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_domain::access::approval::Approval;
-use strongroom_domain::access::disclosure::RevealRequest;
 use strongroom_domain::apply::check_entry;
 pub use strongroom_domain::audit::journal::degraded::DegradedOutcome;
-use strongroom_domain::audit::journal::degraded::{self, Situation};
 use strongroom_domain::audit::journal::many::HeldLists;
-use strongroom_domain::audit::journal::{JournalEntry, JournalEvent, approvals};
-use strongroom_domain::command::{Action, Reply, Reveal};
-use strongroom_domain::latest::{Command, Denial};
+use strongroom_domain::audit::journal::{JournalEntry, approvals};
+use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{Invalid, NodeId, RequestId};
 use strongroom_protocol::proto::peer::KeepJournalRequest;
 use strongroom_store::format;
 use strongroom_store::journal::{Journal, JournalStats};
-use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
-use uuid::Uuid;
 
 use self::handover_quota::HandoverQuota;
 use crate::duties::Next;
@@ -78,12 +74,18 @@ pub struct DegradedReveals {
     quota: Arc<Mutex<HandoverQuota>>,
     /// Locked after the journal, never before.
     lists: Arc<Mutex<HeldLists>>,
+    line: Arc<decide::Line>,
 }
 
 impl DegradedReveals {
     pub(super) fn start(consensus: &Consensus, journal: Journal) -> Self {
-        let reveals =
-            Self { consensus: consensus.clone(), journal, quota: Arc::default(), lists: Arc::default() };
+        let reveals = Self {
+            consensus: consensus.clone(),
+            journal,
+            quota: Arc::default(),
+            lists: Arc::default(),
+            line: Arc::default(),
+        };
         let mut reconciler = JournalReconciler::new(reveals.clone());
         let mut schedule = consensus.on_change(RECONCILE_EVERY);
         consensus
@@ -119,80 +121,6 @@ impl DegradedReveals {
         }
         let (own, view) = (self.journal.own(), self.consensus.view()?);
         Ok(approvals::open_approvals(&view, &own, now())?)
-    }
-
-    /// Decides on the reveal or approval in `command` with the data of this node, and writes the decision to
-    /// the journal. When this returns, the entry is on the disk here and at every peer that answered in time.
-    ///
-    /// # Errors
-    /// [`NodeError::Journal`] if the journal cannot take the entry: then no key may be shown.
-    /// [`NodeError::Store`], [`NodeError::State`] if the replica cannot be read.
-    pub async fn decide(&self, command: &Command) -> Result<(DegradedOutcome, Option<Denial>), NodeError> {
-        let (reveals, command) = (self.clone(), command.clone());
-        // The work runs on a thread of its own, so that it finishes even if the caller disconnects.
-        let outcome = spawn_blocking(move || {
-            // While entries wait, the reconciler comes by itself, and each of its turns reads all of them.
-            let is_resting = reveals.journal.is_empty();
-            let decided = reveals.decide_alone(&command);
-            if is_resting || reveals.consensus.leader_in_contact().is_some() {
-                reveals.consensus.wake_duties();
-            }
-            decided
-        })
-        .await
-        .map_err(|_| stopping())??;
-        if let DegradedOutcome::Journalled(entry) = &outcome.0 {
-            self.copy_to_peers(std::slice::from_ref(entry), &mut PeerCopies::new()).await;
-        }
-        Ok(outcome)
-    }
-
-    fn decide_alone(&self, command: &Command) -> Result<(DegradedOutcome, Option<Denial>), NodeError> {
-        let Command { request, at, by, source, action } = command;
-        let quorum_age = self.consensus.quorum_age();
-        let quorum_age_ms = quorum_age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-        let drawn = RequestId(Uuid::new_v4());
-        let mut denial = None;
-        let appended = self.journal.append::<DegradedOutcome, NodeError>(|pending| {
-            // Read under the lock of the journal: the view then has the records of all entries
-            // dropped so far.
-            let (position, view) = (self.consensus.applied_position(), self.consensus.view()?);
-            let situation = Situation { request: *request, drawn, source, quorum_age_ms, position };
-            Ok(match action.released() {
-                Some(Action::Reveal(Reveal { key_id, user, reason })) => {
-                    let asked = RevealRequest { by, key_id: *key_id, user: user.as_ref(), reason, at: *at };
-                    degraded::judge_reveal(&view, pending, &situation, &asked, &mut denial)?
-                }
-                Some(Action::DecideApproval(decide)) => {
-                    let lists = lock(&self.lists);
-                    degraded::judge_decision(
-                        &view,
-                        (pending, &lists),
-                        &situation,
-                        (by, *at),
-                        decide,
-                        &mut denial,
-                    )?
-                }
-                _ => {
-                    let why = format!("the command {} needs a quorum", action.kind());
-                    return Err(NodeError::Fatal(why));
-                }
-            })
-        })?;
-        Ok(match appended {
-            Err(outcome) => (outcome, denial),
-            Ok(entry) => {
-                tracing::warn!(
-                    key_id = %entry.what.key_id(),
-                    by = %entry.what.by(),
-                    decided = summary(&entry.what),
-                    sequence = entry.place.sequence,
-                    "no quorum: this node decided alone and wrote the decision to its journal"
-                );
-                (DegradedOutcome::Journalled(Box::new(entry)), denial)
-            }
-        })
     }
 
     /// Stores journal entries from `sender` that are not recorded yet. They are on the disk when
@@ -328,18 +256,6 @@ impl DegradedReveals {
             journal.forget(is_recorded)
         };
         Ok(spawn_blocking(drop_recorded).await.map_err(|_| stopping())??)
-    }
-}
-
-/// A journal entry in two words, for the log.
-fn summary(what: &JournalEvent) -> &'static str {
-    match what {
-        JournalEvent::ApprovalAsked(_) => "approval asked for",
-        JournalEvent::ApprovalDecided(decision) if decision.denied.is_some() => "approval denied",
-        JournalEvent::ApprovalDecided(decision) if decision.granted => "approval granted",
-        JournalEvent::ApprovalDecided(_) => "approval rejected",
-        JournalEvent::Reveal(reveal) if reveal.was_shown() => "shown",
-        JournalEvent::Reveal(_) => "denied",
     }
 }
 

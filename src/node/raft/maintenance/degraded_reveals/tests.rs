@@ -1,5 +1,5 @@
 use strongroom_domain::access::credential::Source;
-use strongroom_domain::audit::journal::{DegradedReveal, JournalPlace, Knowledge};
+use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, JournalPlace, Knowledge};
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{KeyId, Timestamp};
 use uuid::Uuid;
