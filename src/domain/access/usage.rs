@@ -28,9 +28,9 @@ pub struct Usage {
     /// The rules on approvals that named users whom the machine has forgotten.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_users: Vec<FormerUser>,
-    /// When an import last had to wait for a second person to end one of its users.
+    /// While imports wait for a second person to end one of its users: from the start of the first, until the last request expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ending_waits_since: Option<Timestamp>,
+    pub ending_waits: Option<(Timestamp, Timestamp)>,
 }
 
 /// The system behind one device. A key pair is stored on the system drive, so a reinstallation brings a new device.
@@ -120,7 +120,7 @@ impl Usage {
             listed_serial: None,
             observed_since: Timestamp(0),
             former_users: Vec::new(),
-            ending_waits_since: None,
+            ending_waits: None,
         }
     }
 
@@ -156,7 +156,7 @@ impl Usage {
     pub(super) fn absorb(&mut self, other: Self) {
         self.listed_serial = self.listed_serial.take().or(other.listed_serial);
         self.observed_since = self.observed_since.max(other.observed_since);
-        self.ending_waits_since = self.ending_waits_since.max(other.ending_waits_since);
+        self.ending_waits = self.ending_waits.or(other.ending_waits);
         for theirs in other.former_users {
             match self.former_users.iter_mut().find(|own| own.pattern == theirs.pattern) {
                 Some(own) if own.end.0 < theirs.end.0 => *own = theirs,

@@ -106,8 +106,10 @@ impl UsersBefore {
                 by_import: true,
             }));
         }
-        if ends_user {
-            rights.usage.ending_waits_since = (!stands).then_some(context.at);
+        if ends_user && (rights.usage.ending_waits.is_some() || !stands) {
+            let since = rights.usage.ending_waits.map_or(began_at(context)?, |(since, _)| since);
+            let until = Timestamp(context.at.0.saturating_add(REQUEST_DAYS * DAY_MS));
+            rights.usage.ending_waits = (!stands).then_some((since, until));
         }
         Ok(stands)
     }
@@ -154,7 +156,7 @@ impl UsersBefore {
             return Ok(true);
         }
         if self.is_guarded || adds_need {
-            let Some(leave) = Leave::ask(context, machine, &users)? else { return Ok(false) };
+            let Some(leave) = Leave::ask(context, machine, &users, 1)? else { return Ok(false) };
             leave.use_up(context)?;
         }
         // An undo has records of its own.
@@ -179,7 +181,7 @@ impl Leave {
         machine: &MachineId,
         what: String,
     ) -> Result<Option<Self>, StateError> {
-        Self::ask(context, machine, &UserChange { other: [what].into(), ..UserChange::default() })
+        Self::ask(context, machine, &UserChange { other: [what].into(), ..UserChange::default() }, 1)
     }
 
     /// Whether a second person has granted that change.
@@ -193,11 +195,12 @@ impl Leave {
             && Wish::of(context, Deed::ImportUsers, Some(machine))?.with_users(&change).granted(context)?)
     }
 
-    /// `None` if the change must wait. It is then listed in a request.
+    /// `None` if the change must wait, because fewer than `needed` are left for today. It is then listed in a request.
     fn ask<S: State>(
         context: &mut ApplyContext<'_, S>,
         machine: &MachineId,
         change: &UserChange,
+        needed: u64,
     ) -> Result<Option<Self>, StateError> {
         let (free, deed) = (Some(Self { tally: None }), deed_of(context));
         if !control::is_on(context.state)? || Mutation::LetImportsChangeAll.is_active() {
@@ -211,7 +214,7 @@ impl Leave {
             return Ok(free);
         }
         let tally = tally_of(context, change.other.is_empty());
-        if room(context, &tally)? > 0 {
+        if room(context, &tally)? >= needed {
             return Ok(Some(Self { tally: Some(tally) }));
         }
         context.imported.waits = Some(match wish.ask(context) {
@@ -302,9 +305,7 @@ fn new_needs<S: State>(
     if !found.is_empty()
         && let Some(machine) = lookup::machine(rows, id)?
     {
-        // An importer may use the id of an old import again.
-        let began = imports::log(context)?.map_or(context.at, |log| log.began_at);
-        let began = began.max(Timestamp(context.at.0.saturating_sub(DAY_MS)));
+        let began = began_at(context)?;
         for known in keys_of(rows, &machine)?.iter().filter(|known| known.key.escrowed_at < began) {
             if !demands.apply_to(rows, &known.key, context.at)? {
                 return Ok(Some(format!(
@@ -317,24 +318,25 @@ fn new_needs<S: State>(
     Ok(None)
 }
 
+/// When this import began, but at most a day ago: an importer may use the id of an old one again.
+fn began_at<S: State>(context: &ApplyContext<'_, S>) -> Result<Timestamp, StateError> {
+    let began = imports::log(context)?.map_or(context.at, |log| log.began_at);
+    Ok(began.max(Timestamp(context.at.0.saturating_sub(DAY_MS))))
+}
+
 /// Notes whether the `user` in an importer's row of `key` `stands`. While that user waits, a new key goes to nobody who has the
-/// machine now, and needs the approval that it would need as theirs. A row without a user may be of one who waits in another.
+/// machine now, and needs the approval that it would need as theirs.
 pub(crate) fn note_user_of_key<S: State>(
     context: &mut ApplyContext<'_, S>,
-    rights: &Rights,
     (key, is_new): (&KeyRecord, bool),
-    (user, stands): (Option<&UserName>, bool),
+    user: &UserName,
+    stands: bool,
 ) -> Result<(), StateError> {
-    let is_recent = |since: Timestamp| context.at.0 < since.0.saturating_add(REQUEST_DAYS * DAY_MS);
-    let is_due = match user {
-        Some(_) => stands != is_new,
-        None => is_new && rights.usage.ending_waits_since.is_some_and(is_recent),
-    };
-    if !is_due || !is_importer(context) {
+    if stands == is_new || !is_importer(context) {
         return Ok(());
     }
     let mut past = KeyPast::of(context.state, key.id)?;
-    if let Some(user) = user.filter(|_| is_new) {
+    if is_new {
         let policy = lookup::policy(context.state)?;
         let demands = Demands::of(&policy);
         demands.keep(&mut past.patterns, demands.on_user(context.state, user)?);
@@ -360,21 +362,29 @@ pub(crate) fn may_link<S: State>(
     if !control::is_on(context.state)? {
         return Ok(true);
     }
-    let (policy, mut may, mut is_guarded) = (lookup::policy(context.state)?, true, false);
+    let (policy, mut is_guarded) = (lookup::policy(context.state)?, false);
     let (domains, demands) = (&policy.domains, Demands::of(&policy));
     for own in after.names.iter().filter(|_| demands.names_people()) {
         is_guarded |= !demands.on_user(context.state, &own.name)?.is_empty();
     }
     let names = before.into_iter().chain([after]).flat_map(|person| &person.names);
     let linked = Vec::from_iter(after.names.iter().map(|own| own.name.to_string())).join(", ");
+    let mut rows = Vec::new();
     for name in BTreeSet::from_iter(names.flat_map(|own| domains.names_of(&own.name))) {
         // A link to a guarded name makes the keys of all its machines need an approval.
         let adds_need = is_guarded && demands.on_user(context.state, &name)?.is_empty();
         let most = if adds_need { USER_CHANGES_PER_DAY as usize + 1 } else { 1 };
-        for row in context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, most)? {
-            may &= may_change(context, &row.machine, format!("only these names are linked: {linked}"))?;
-        }
+        rows.extend(context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, most)?);
     }
+    // All of them are counted, or all are listed.
+    let change = UserChange {
+        other: [format!("only these names are linked: {linked}")].into(),
+        ..UserChange::default()
+    };
+    let leaves = rows.iter().map(|row| Leave::ask(context, &row.machine, &change, rows.len() as u64));
+    let leaves = leaves.collect::<Result<Vec<_>, _>>()?;
+    let may = leaves.iter().all(Option::is_some);
+    leaves.into_iter().flatten().try_for_each(|leave| leave.use_up(context))?;
     Ok(may)
 }
 

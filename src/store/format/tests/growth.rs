@@ -269,7 +269,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         orders: vec![latest::Order { user, devices: vec![device] }],
         observed_since: at,
         former_users: Vec::new(),
-        ending_waits_since: None,
+        ending_waits: None,
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put(&mut written, &[1]);

@@ -179,6 +179,8 @@ fn note_machine<S: State>(
         }
         edit.settle_users(context)?
     };
-    control::users::note_user_of_key(context, &edit.access, (key, has_new_key), (users.first(), stands))?;
+    if let Some(user) = users.first() {
+        control::users::note_user_of_key(context, (key, has_new_key), user, stands)?;
+    }
     edit.finish(context)
 }

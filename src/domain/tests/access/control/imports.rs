@@ -92,10 +92,29 @@ fn a_key_is_stored_while_its_user_waits_and_goes_to_no_former_user() {
         &importer(),
         Action::ImportKeys(vec![ImportedKey { request: RequestId(Uuid::from_u128(77)), ..row }]),
     );
-    assert!(gets(&fleet)[0].contains(&1) && !gets(&fleet)[1].contains(&1));
+    assert!([1, 4].iter().all(|key| gets(&fleet)[0].contains(key) && !gets(&fleet)[1].contains(key)));
     // The other row had the wrong user.
     fleet.does(&importer(), Action::Escrow(fleet.key("WS-101", "", 2, Some(r"CORP\old-101"))));
     assert_eq!(gets(&fleet)[2], [2]);
+}
+
+#[test]
+fn a_key_without_a_user_waits_in_any_order_of_the_rows_but_no_longer_than_the_request() {
+    let mut fleet = migrated();
+    fleet.import_owners(0..100, "new");
+    let row = |number: u128, user| {
+        let escrow = fleet.key("WS-100", "", number, user);
+        ImportedKey {
+            request: RequestId(Uuid::from_u128(number)),
+            escrow,
+            domain: String::new(),
+            made_at: None,
+        }
+    };
+    fleet.waits(&importer(), Action::ImportKeys(vec![row(1, None), row(2, Some(THIEF))]));
+    assert!(fleet.gets(r"CORP\old-100").is_empty());
+    fleet.wait(8);
+    assert_eq!(fleet.gets(r"CORP\old-100"), [1]);
 }
 
 #[test]
@@ -179,13 +198,16 @@ fn no_earlier_owner_link_or_old_import_makes_many_keys_need_an_approval() {
             Action::Access(AccessAction::ImportPeople(vec![vec![user(r"CORP\ceo"), user(r"CORP\kim")]]));
         let answer = match way {
             0 => fleet.answer(&importer(), dated(&fleet, 1, r"CORP\ceo")),
-            1 => fleet.answer(&importer(), link),
+            1 => fleet.answer(&importer(), link.clone()),
             _ => fleet.send_as(first, &importer(), dated(&fleet, 1, r"CORP\ceo").into()),
         };
         assert!(request_in(&answer).is_some(), "way {way}");
         let guarded =
             (0..130).filter(|number| fleet.needs_approval(u128::from(3 * FIRST_KEY + number))).count();
         assert!(guarded as u64 <= USER_CHANGES_PER_DAY, "way {way}: {guarded}");
+        fleet.does(&bob(), grant(request_in(&answer).unwrap()));
+        fleet.does(&importer(), if way == 1 { link } else { dated(&fleet, 1, r"CORP\ceo") });
+        assert!(fleet.needs_approval(u128::from(3 * FIRST_KEY + 129)), "way {way}");
     }
 }
 
