@@ -175,6 +175,9 @@ impl Rights {
             return Ok(Some(obstacle));
         }
         let key = &known.key;
+        if key.volume.is_of_removable_type() && !legacy::IMPORTED_DRIVES_ARE_FIXED.holds(rows)? {
+            return Ok(Some(Reason::Removable));
+        }
         // A change of owner closes no archived key. It goes only to those who had the machine when it was made.
         if is_archived(rows, key)? && made_at(rows, key)? < own.held_since() {
             return Ok(Some(Reason::BeforeTheirTime));

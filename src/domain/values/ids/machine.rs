@@ -174,6 +174,11 @@ impl VolumeId {
         self.0.starts_with(Self::REMOVABLE_PREFIX)
     }
 
+    /// Whether an import has named it by the type of a removable drive.
+    pub(crate) fn is_of_removable_type(&self) -> bool {
+        self.0.eq_ignore_ascii_case(GRAPH_VOLUMES[2])
+    }
+
     /// Its GUID, if an agent has named it as a volume that Windows does not start from.
     pub fn data_guid(&self) -> Option<Uuid> {
         let prefixes = [Self::DATA_PREFIX, Self::REMOVABLE_PREFIX];
