@@ -121,6 +121,10 @@ pub fn is_type_name(text: &str) -> bool {
 /// could be a serial number, or words of four letters.
 pub fn kind_of(text: &Secret) -> Option<SecretKind> {
     let kinds = [SecretKind::BitlockerPassword, SecretKind::LuksRecovery, SecretKind::FilevaultRecovery];
+    // Only its source can tell such a passphrase from other text.
+    if text.expose_text().is_some_and(|text| super::luks::is_of_fleet(text.trim())) {
+        return None;
+    }
     kinds.into_iter().find(|kind| {
         let count =
             text.expose_text().map(|text| text.trim().chars().filter(|letter| is_dash(*letter)).count());

@@ -1,5 +1,5 @@
 //! systemd's recovery keys for LUKS2: 256 bits as 64 modhex characters in 8 groups of 8, as
-//! `systemd-cryptenroll --recovery-key` prints them.
+//! `systemd-cryptenroll --recovery-key` prints them. Fleet's agent makes a passphrase for the same purpose, which counts as one too.
 
 use zeroize::Zeroizing;
 
@@ -20,9 +20,21 @@ const SHAPE: Shape = Shape {
     },
 };
 
-/// The key in lower case with hyphens.
+/// The key in lower case with hyphens. A passphrase of Fleet stays as it is: its case counts.
 pub(super) fn canonical(text: &str) -> Result<Secret, Invalid> {
+    if is_of_fleet(text) {
+        return Ok(Secret::from(text.to_owned()));
+    }
     Ok(SHAPE.join(&SHAPE.parse(text)?))
+}
+
+/// Whether `text` has the form of Fleet's passphrase: 4 groups of 8 letters and digits. Half a key of systemd has not.
+#[doc(hidden)]
+pub fn is_of_fleet(text: &str) -> bool {
+    let is_group = |group: &str| group.len() == 8 && group.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    text.split('-').count() == 4
+        && text.split('-').all(is_group)
+        && text.bytes().any(|byte| byte != b'-' && !MODHEX.contains(&byte.to_ascii_lowercase()))
 }
 
 /// The recovery key that stands for `bytes`, 256 random bits.

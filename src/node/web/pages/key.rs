@@ -13,7 +13,7 @@ use strongroom_domain::latest::{Denial, Reason};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
 use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
+use strongroom_domain::values::secrets::{SecretKind, luks};
 use strongroom_protocol::proto::latest::RevealWarning;
 use strongroom_protocol::proto::{FindRequest, RecoverRequest, RecoverResponse};
 use zeroize::Zeroizing;
@@ -239,6 +239,8 @@ impl KeyPage<'_> {
         match self.kind {
             SecretKind::BitlockerPassword => Some("key"),
             SecretKind::FilevaultRecovery => Some("key letters six"),
+            // The boxes spell letters without their case.
+            SecretKind::LuksRecovery if luks::is_of_fleet(self.secret) => None,
             SecretKind::LuksRecovery => Some("key letters"),
             SecretKind::BitlockerPackage | SecretKind::Generic | SecretKind::TpmOwner => None,
         }
