@@ -200,11 +200,22 @@ test("the form of a key decides its kind, and rubbish is refused", async () => {
     ["luks-recovery /", "bitlocker-password C:"],
   );
   const placeholders = ["", " ", "(null)", "N/A", "****", "No Recovery Passwords on Disk", "ERROR: no key"];
-  for (const text of [...placeholders, `1${key(3).secret.slice(1)}`, "a\ufffdb", "a\u001bb", "x".repeat(4097)])
+  for (const text of [...placeholders, "a\ufffdb", "a\u001bb", "x".repeat(4097)])
     assert.match((await checkIn("MAC3", text)).json.error.message, /^recovery_password: /);
   const body = `serial=MAC3&serial=MAC1&recovery_password=${fileVault(1)}`;
   assert.equal((await cluster.call(null, "/checkin/", { ...FLEET, body })).status, 400);
   assert.deepEqual(await keys("MAC3"), []);
+});
+
+test("a damaged key or an error text is kept aside, and is no escrow", async () => {
+  const texts = [`1${key(3).secret.slice(1)}`, fileVault(1).slice(0, -2), "fdesetup: command not found"];
+  for (const text of texts) assert.match((await checkIn("MAC75", text)).json.error.message, /is no escrow/);
+  assert.deepEqual(
+    (await keys("MAC75")).map(({ kind, volume }) => `${kind} ${volume}`),
+    texts.map(() => "generic crypt-doubtful"),
+  );
+  assert.deepEqual(await curl("/verify/MAC75/recovery_key/"), { escrowed: false });
+  assert.equal((await checkIn("MAC75", fileVault(75))).json.new_secret_escrowed, true);
 });
 
 test("a secret of unknown form is kept as generic, verified by its type, and rotated", async () => {

@@ -37,6 +37,9 @@ const FAILED_ENVELOPES_PER_HOUR_MAX: u64 = 60;
 /// Longest a repeated check-in waits for the note of its contact.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The volume of a text that came in place of a key. There it replaces no key, and answers no question for one.
+pub(crate) const DOUBTFUL_VOLUME: &str = "crypt-doubtful";
+
 /// The credential of a sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CheckinProof {

@@ -100,7 +100,9 @@ impl MachineHoldings {
 
     /// Checks that `sender` may add a key.
     pub fn check_room(&self, sender: &CheckinSender, now: Timestamp) -> Result<(), ServiceError> {
-        let own = || self.unreplaced().filter(|known| sender.has_escrowed(known));
+        // Error texts must not use up the room for the key that follows them.
+        let keys = || self.unreplaced().filter(|known| known.key.volume.as_str() != super::DOUBTFUL_VOLUME);
+        let own = || keys().filter(|known| sender.has_escrowed(known));
         let recent = own().filter(|known| now.0.saturating_sub(known.key.escrowed_at.0) < RECENT_MS).count();
         let most = UNREPLACED_PER_FLEET_MAX * if own().any(|known| self.is_owed(known)) { 2 } else { 1 };
         if sender.proof == CheckinProof::FleetKey && recent >= most {

@@ -16,13 +16,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use strongroom_domain::values::ids::{Invalid, LOCAL_DOMAIN, UserName};
 use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SecretKind;
 use utoipa::openapi::OpenApi;
 use utoipa::{PartialSchema as _, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::secret::{read_secret, volume_of_type};
+use self::secret::{CheckinSecret, read_secret, volume_of_type};
 use self::sender::{Credentials, has_credential};
 use super::{ApiError, ApiResult, ErrorDocument, json_bytes, json_response};
 use crate::seal::envelope::FileVaultEnvelope;
@@ -107,11 +106,14 @@ async fn store_form(http: &HttpRequest) -> ApiResult {
         secret_type: field(&body, "secret_type").unwrap_or_default(),
     };
     let credentials = Credentials::of(http)?;
-    let (kind, secret) = read_secret(&form.recovery_password)?;
+    let CheckinSecret { kind, secret, volume, doubt } =
+        read_secret(&form.recovery_password, &form.secret_type)?;
     let sender = credentials.sender(&form.serial, || checkins.stand_in_for_secret(&secret))?;
     let sender = CheckinSender { name: form.macname, ..sender };
-    let volume = volume_of_type(&form.secret_type).filter(|_| kind == SecretKind::Generic);
     let outcome = checkins.check_in_on(volume, &sender, kind, secret, user(&form.username)).await?;
+    if let Some(doubt) = doubt {
+        return Err(doubt.into());
+    }
     answer(form.serial, form.username, &outcome)
 }
 
