@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args};
 use strongroom_domain::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
 use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::Term;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto;
 
@@ -168,9 +168,15 @@ fn cells(key: &proto::Key) -> Vec<String> {
     let since = at(key.made_at_ms.unwrap_or(key.escrowed_at_ms));
     vec![
         format!("{}\n  {}{remark}", key.key_id, key.kind),
-        format!("{}\n  {}", key.machine, key.volume),
+        format!("{}\n  {}", key.machine, drive(&key.volume)),
         format!("{}\n  {}", key.state, minute(&since)),
     ]
+}
+
+/// One spelling for a volume that sources write in several: `C:` for `c` and `C:\`, and a GUID without its decoration.
+fn drive(volume: &str) -> String {
+    let folded = volume.parse::<VolumeId>().map(|volume| volume.folded()).unwrap_or_default();
+    if folded.ends_with(':') || folded.parse::<uuid::Uuid>().is_ok() { folded } else { volume.to_owned() }
 }
 
 /// A table of keys with a few lines for each, so that the whole key id fits in 80 columns. If names are too
@@ -297,5 +303,10 @@ mod tests {
         for bad in ["", "b0b1c2d", "b0b1c2dg", &"a".repeat(33)] {
             assert_eq!(bad.parse::<KeyIdPrefix>().unwrap_err().field, "key_id", "{bad}");
         }
+    }
+
+    #[test]
+    fn one_drive_has_one_spelling() {
+        assert_eq!(["c", "c:", r"C:\", "/dev/sdA"].map(drive), ["C:", "C:", "C:", "/dev/sdA"]);
     }
 }
