@@ -3,7 +3,8 @@
 use strongroom_domain::values::ids::{Invalid, KeyId};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::{KeyInText, SecretKind, canonical, keys_of_any_kind};
-use strongroom_domain::values::typed::is_dash;
+use strongroom_domain::values::typed::{is_dash, letters};
+use zeroize::Zeroizing;
 
 use super::volumes::drive_letters;
 
@@ -11,11 +12,27 @@ use super::volumes::drive_letters;
 const NULLS: [&str; 7] = ["", "NULL", "null", "(null)", "<null>", "[NULL]", r"\N"];
 /// What scripts and people write for a missing value, in any case.
 #[rustfmt::skip]
-const PLACEHOLDERS: [&str; 22] = [
+const PLACEHOLDERS: [&str; 23] = [
     "null", "-", "--", "---", "\u{2013}", "\u{2014}", "n/a", "#n/a", "none", "nil", "nan", "undefined",
     "not available", "not encrypted", "not found", "not set", "no key", "no key found", "no recovery key",
-    "not applicable", "unencrypted", "bitlocker not enabled",
+    "not applicable", "unencrypted", "bitlocker not enabled", "device not found",
 ];
+/// Further ways to say that a machine has no key, without case and punctuation. An error such as "access denied" is none.
+#[rustfmt::skip]
+const NO_KEY: [&str; 16] = [
+    "na", "off", "disabled", "notenabled", "bitlockeroff", "bitlockerdisabled", "protectionoff", "decrypted",
+    "fullydecrypted", "notescrowed", "notbackedup", "missing", "empty", "unknown", "tbd", "keinschlüssel",
+];
+/// The parts of phrases such as "no BitLocker recovery keys found", in their order. Each may be left out.
+const NO_KEY_PARTS: [&[&str]; 5] = [
+    &["bitlocker", "filevault"],
+    &["recovery"],
+    &["keyprotector", "key", "password", "protector"],
+    &["stored", "s"],
+    &["found", "available", "stored", "escrowed", "ondisk"],
+];
+/// The beginning of a Fernet token, in which Crypt-Server encrypts its secrets, and its least length.
+const CIPHERTEXT: (&str, usize) = ("gAAAAA", 100);
 /// Most keys in one cell.
 const KEYS_MAX: usize = 64;
 /// A word with this many digits is meant as a BitLocker password, which has 48. An id has at most 32.
@@ -42,6 +59,28 @@ pub(super) fn is_null(text: &str) -> bool {
 /// Whether `text` stands for a missing value.
 pub(super) fn is_placeholder(text: &str) -> bool {
     is_null(text) || PLACEHOLDERS.iter().any(|known| known.eq_ignore_ascii_case(text.trim()))
+}
+
+/// Whether the cell for a recovery key, or for its id, says that there is none.
+pub(super) fn means_no_key(text: &str) -> bool {
+    let folded = Zeroizing::new(letters(text));
+    let is_phrase = folded.strip_prefix("no").is_some_and(|mut rest| {
+        for words in NO_KEY_PARTS {
+            rest = words.iter().find_map(|word| rest.strip_prefix(word)).unwrap_or(rest);
+        }
+        rest.is_empty()
+    });
+    is_placeholder(text) || is_phrase || NO_KEY.contains(&folded.as_str()) || text.trim() == "?"
+}
+
+/// Refuses a secret that its source has not decrypted. Stored as it is, it would open nothing.
+pub(super) fn check_is_decrypted(text: &str) -> Result<(), Invalid> {
+    let (text, (begin, bytes_min)) = (text.trim(), CIPHERTEXT);
+    if text.starts_with(begin) && text.len() >= bytes_min {
+        let expected = "this secret is still encrypted: dump again with the FIELD_ENCRYPTION_KEY of the running Crypt-Server";
+        return Err(Invalid::new("secret", expected));
+    }
+    Ok(())
 }
 
 /// The recovery keys in `text`. If a drive letter comes before the first key, then letters stand before
@@ -81,12 +120,13 @@ pub(super) fn damaged_key(text: &str) -> Option<Invalid> {
             && [4, 6, 8].into_iter().any(begins_with)
             && keys_of_any_kind(word).is_empty()
     };
-    let cut =
-        || words(text).any(is_cut).then(|| Invalid::new("secret", "whole recovery keys: one lacks a part"));
+    let cut = || {
+        words(text).any(is_cut).then(|| Invalid::new("secret", "a recovery key in this value lacks a part"))
+    };
     let long = words(text).filter(is_long).find_map(|word| {
         let checked = canonical(SecretKind::BitlockerPassword, &Secret::from(word.to_owned()));
         let is_taken = || !keys_of_any_kind(word).is_empty();
-        let no_dashes = || Invalid::new("secret", "dashes between the groups of a key that stands in a text");
+        let no_dashes = || Invalid::new("secret", "a key inside a text needs dashes between its groups");
         checked.err().or_else(|| (!is_taken()).then(no_dashes))
     });
     long.or_else(cut)

@@ -6,8 +6,8 @@
 //! For the machine, the user and the time, the next column counts in a row where that one has nothing
 //! usable. Unknown columns are skipped and reported.
 
-use strongroom_domain::values::ids::Invalid;
-use strongroom_domain::values::typed::letters;
+use strongroom_domain::values::ids::{Invalid, is_plain};
+use strongroom_domain::values::typed::{letters, lower};
 
 use super::dropped::DroppedFields;
 use super::notes;
@@ -76,7 +76,7 @@ const KEY_COLUMNS: [(ImportColumn, ColumnNames); 19] = [
         "rechnername", "hardwareserial", "serialno", "servicetag", "udid",
     ]),
     (Volume, &["volume", "mountpoint", "driveletter", "drive", "volumeguid", "msfvevolumeguid", "volumeid"]),
-    (VolumeType, &["volumetype", "drivetype"]),
+    (VolumeType, &["volumetype", "drivetype", "bitlockerdrivetype"]),
     (Protector, &["keyprotectortype", "protectortype", "keyprotector", "protector", "keytype", "type"]),
     (TpmOwner, &[
         "tpmowner", "tpmpasswordhash", "tpmownerpasswordhash", "tpmownerpassword", "tpmownerauth", "ownerauth",
@@ -106,7 +106,7 @@ const KEY_COLUMNS: [(ImportColumn, ColumnNames); 19] = [
     (Date, &["date", "datum"]),
     (Time, &["time"]),
     (Domain, &["domain", "domainname", "machinedomain"]),
-    (Device, &["deviceid", "azureaddeviceid", "entradeviceid"]),
+    (Device, DEVICES),
     (DistinguishedName, DISTINGUISHED_NAMES),
     (Parent, &["lastknownparent"]),
     (Serial, SERIALS),
@@ -115,7 +115,7 @@ const KEY_COLUMNS: [(ImportColumn, ColumnNames); 19] = [
 
 /// The columns of a table of machines.
 #[rustfmt::skip]
-const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 12] = [
+const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 13] = [
     (Machine, &[
         "machine", "computername", "pscomputername", "machinename", "devicename", "computer", "hostname", "pcname",
         "serialnumber", "serial", "netbiosname0", "name0", "systemname", "endpointname", "assetname",
@@ -123,7 +123,8 @@ const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 12] = [
     (DistinguishedName, DISTINGUISHED_NAMES),
     (Class, &["objectclass"]),
     (Domain, &["domain", "domainname"]),
-    (Name, &["name", "displayname", "dnshostname", "assetname", "systemname"]),
+    (Name, &["name", "displayname", "dnshostname", "assetname", "systemname", "devicename"]),
+    (Device, DEVICES),
     (Make, &["make", "manufacturer", "vendor"]),
     (Model, &["model"]),
     (Type, &["type", "machinetype", "devicetype"]),
@@ -136,6 +137,9 @@ const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 12] = [
 /// Names of a column of distinguished names, in either table.
 const DISTINGUISHED_NAMES: ColumnNames =
     &["distinguishedname", "dn", "computerdistinguishedname", "computerdn"];
+
+/// Names of a column with Microsoft's id of the device, in either table.
+const DEVICES: ColumnNames = &["deviceid", "azureaddeviceid", "entradeviceid"];
 
 /// Names of columns that give a machine its id only if no better column does.
 const LAST_RESORTS: ColumnNames = &["name", "displayname", "dnshostname", "uuid"];
@@ -157,8 +161,18 @@ const SERIALS: ColumnNames = &[
 const USERS: ColumnNames = &[
     "user", "username", "owner", "userprincipalname", "upn", "primaryuser", "primaryuserupn", "assigneduser", "users",
     "primaryuserprincipalname", "primaryusername", "primaryusers", "ownerupn", "owners", "registeredowner",
-    "registeredowners", "deviceowner", "assignedto", "enduser", "endusers", "idpusername", "devicemapping",
+    "registeredowners", "deviceowner", "assignedto", "enduser", "endusers", "idpusername",
 ];
+
+/// Whether `text`, in the column of users with this `name`, names accounts. A column of owners often has display names, and
+/// that of Entra has nothing else unless a script has filled it.
+pub(super) fn is_account(name: &str, text: &str) -> bool {
+    let is_one = |part: &str| {
+        part.contains(['@', '\\', '/']) || (!name.starts_with("registeredowner") && !part.contains(' '))
+    };
+    ["user", "users", "username"].contains(&name)
+        || text.split([';', '\n']).map(str::trim).filter(|part| !part.is_empty()).all(is_one)
+}
 
 /// What the lines of a table are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -180,6 +194,10 @@ pub struct TableHeader {
     pub choices: Vec<(ImportColumn, usize)>,
     /// The names of unknown columns.
     pub(super) unknown: DroppedFields,
+    /// For each column that is read: `FIELD = NAME IN THE FILE`.
+    pub(super) mapping: Vec<String>,
+    /// The `--map` to type for columns that are not read because their meaning would be a guess.
+    pub(super) advice: Vec<String>,
 }
 
 /// One of our columns under the name that a file has for it: `machine=Asset tag`.
@@ -193,6 +211,11 @@ impl ColumnMapping {
     /// Whether the mapped column is the machine.
     pub fn is_of_machine(&self) -> bool {
         self.column == "machine"
+    }
+
+    /// Our name of the column.
+    pub(super) fn column(&self) -> &'static str {
+        self.column
     }
 
     /// Whether the file calls the column `name`. Case and punctuation do not count.
@@ -254,10 +277,25 @@ impl ImportColumn {
         KEY_COLUMNS.iter().any(|(column, known)| *column == self && known.contains(&name))
     }
 
+    /// The name of the field in a mapping. `name` is that of its column.
+    fn label(self, name: &str) -> String {
+        match self {
+            KeyId => "key_id".to_owned(),
+            TpmOwner => "tpm_owner".to_owned(),
+            Note if notes::can_retire(name) => "retired".to_owned(),
+            _ => lower(&format!("{self:?}")),
+        }
+    }
+
     /// Whether the field only helps to read others. `--map` does not offer it, and it may be there twice.
     fn is_auxiliary(self) -> bool {
         matches!(self, Class | Date | Parent | Protector | Time | VolumeType)
     }
+}
+
+/// The name of a known column, as it may be printed.
+fn shown(name: &str) -> String {
+    if is_plain(name.trim()) { name.trim().to_owned() } else { letters(name) }
 }
 
 impl TableHeader {
@@ -284,10 +322,14 @@ impl TableHeader {
     pub fn read(names: &[&str], mappings: &[ColumnMapping]) -> Result<Self, Invalid> {
         let own_name = |name: &&str| {
             let name = letters(name);
-            mappings
-                .iter()
-                .find(|mapping| mapping.is_called_folded(&name))
-                .map_or(name, |mapping| letters(mapping.column))
+            let is_replaced = |mapping: &ColumnMapping| {
+                letters(mapping.column) == name && mapping.check_is_in(names).is_ok()
+            };
+            match mappings.iter().find(|mapping| mapping.is_called_folded(&name)) {
+                Some(mapping) => letters(mapping.column),
+                None if mappings.iter().any(is_replaced) => format!("other{name}"),
+                None => name,
+            }
         };
         let own: Vec<String> = names.iter().map(own_name).collect();
         let has_name = |known: &[&str]| own.iter().any(|name| known.contains(&name.as_str()));
@@ -309,7 +351,9 @@ impl TableHeader {
         let is_ignored = |name: &str| {
             (has_dn && ["name", "displayname"].contains(&name)) || (name == "id" && !has_graph_ids)
         };
-        let mut columns: Vec<_> = own.iter().map(|name| notes::is_note(name).then_some(Note)).collect();
+        let switch = |name: &str| notes::own_name_of_switch(name).filter(|_| is_of_keys && !has_dn);
+        let mut columns: Vec<_> =
+            own.iter().map(|name| (notes::is_note(name) && switch(name).is_none()).then_some(Note)).collect();
         let mut choices = Vec::new();
         for (column, known) in known {
             if [Machine, User, Created].contains(column) {
@@ -336,14 +380,28 @@ impl TableHeader {
             }
             columns[place] = Some(*column);
         }
-        let mut unknown = DroppedFields::default();
-        for (place, name) in names.iter().enumerate().filter(|(place, _)| columns[*place].is_none()) {
-            if !own[place].is_empty() {
+        let (mut unknown, mut mapping, mut advice) = (DroppedFields::default(), Vec::new(), Vec::new());
+        for (place, (name, folded)) in names.iter().zip(&own).enumerate() {
+            let fallback = choices.iter().find(|(_, choice)| *choice == place).map(|(column, _)| *column);
+            if let Some(column) = columns[place].or(fallback) {
+                mapping.push(format!("{} = {}", column.label(folded), shown(name)));
+            } else if let Some(column) = switch(folded) {
+                let name = shown(name);
+                advice.push(format!(
+                    "the column {name} retires no machine; if it is about the computer, add --map {column}=\"{name}\""
+                ));
+            } else if ["devicemapping", "usernames"].contains(&folded.as_str()) {
+                let name = shown(name);
+                advice.push(format!(
+                    "the column {name} assigns nobody; if all who are in it may get the keys, add --map user=\"{name}\""
+                ));
+            }
+            if columns[place].is_none() && !folded.is_empty() {
                 unknown.add(name);
             }
         }
-        let header = Self { kind, columns, names: own, choices, unknown };
-        header.check()?;
+        let header = Self { kind, columns, names: own, choices, unknown, mapping, advice };
+        header.check(names)?;
         Ok(header)
     }
 
@@ -353,8 +411,8 @@ impl TableHeader {
             || self.choices.iter().any(|(column, _)| *column == Machine)
     }
 
-    /// Checks that no needed column is missing.
-    fn check(&self) -> Result<(), Invalid> {
+    /// Checks that no needed column is missing. `names` are those in the file.
+    fn check(&self, names: &[&str]) -> Result<(), Invalid> {
         let is_of_keys = self.kind == TableKind::Keys;
         let missing = |column: &str, others: &str| {
             format!("a column {column}, under that name, as {others}, or by --map {column}=NAME")
@@ -364,8 +422,11 @@ impl TableHeader {
         } else if is_of_keys || self.has(Machine) || self.has(DistinguishedName) {
             return Ok(());
         } else {
-            "a line that names the columns: for keys machine and secret at least, for machines machine"
-                .to_owned()
+            let likely = self.choices.iter().find(|(column, _)| *column == Machine);
+            let name = likely.map_or_else(|| "NAME".to_owned(), |(_, place)| shown(names[*place]));
+            format!(
+                "a line that names the columns is missing, or no column names the machine: say which does with --map machine=\"{name}\""
+            )
         };
         Err(Invalid::new("header", expected))
     }

@@ -80,10 +80,13 @@ impl KeyFields<'_> {
         let mut users = users(self.user, defaults, &mut remarks);
         if machine == MachineId::none() && !users.is_empty() {
             // Users belong to machines. A node that takes this id for one machine would give each user all such keys.
-            remarks.add(Invalid::new("user", "no user in a row without a machine; nobody is assigned"));
+            remarks.add(Invalid::new("user", "the row has no machine, so nobody is assigned"));
             users.clear();
         } else if users.len() > 1 {
-            remarks.add(Invalid::new("user", "one user of a key: a table of machines can name the others"));
+            remarks.add(Invalid::new(
+                "user",
+                "a key has one user, the last: a table of machines can name the others",
+            ));
         }
         let Self { kind, key_id, made_at, .. } = self;
         let deposit =
@@ -180,7 +183,7 @@ fn machine<'a>(
             Err(invalid) => fault = fault.or(Some(invalid)),
         }
     }
-    let expected = "a name or a serial number, in a known column or by --map machine=NAME";
+    let expected = "no known column has a name or a serial number: name one with --map machine=NAME";
     Err(fault.unwrap_or_else(|| Invalid::new("machine", expected)))
 }
 

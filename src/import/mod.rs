@@ -14,6 +14,7 @@
 //! | `fields` | the checks that every key and machine must pass |
 //! | `cells`, `dn`, `guid`, `volumes` | keys, distinguished names, ids and volumes, as other systems write them |
 //! | `notes`, `retired` | what a source knows about its keys and machines |
+//! | `owners` | who uses a machine, if the rows of a file disagree |
 //! | `dropped` | the names of fields that are not read |
 
 mod cells;
@@ -27,6 +28,7 @@ mod json;
 mod ldif;
 mod lines;
 mod notes;
+mod owners;
 mod people;
 mod retired;
 mod table;
@@ -46,9 +48,10 @@ pub use lines::LINE_MAX_BYTES;
 pub use people::PeopleRows;
 use strongroom_client::{ImportedDeposit, Label};
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{Invalid, VolumeId};
+use strongroom_domain::values::ids::{Invalid, Timestamp, VolumeId};
 use strongroom_domain::values::secrets::SecretKind;
 
+use self::owners::Owners;
 use self::retired::RetiredMachines;
 
 /// The volume of a key if the file does not name one.
@@ -76,7 +79,7 @@ pub struct ImportRow {
     pub record: ImportRecord,
     /// What was left out of the record because it is not valid: never the key itself.
     pub remark: Option<Invalid>,
-    /// Microsoft's id of the device that a key belongs to; empty if there is none.
+    /// The source's id of the device that the record is about; empty if there is none.
     pub device: String,
     /// The serial number of the machine, and the name of one whose id that is.
     pub label: Label,
@@ -162,8 +165,11 @@ pub struct ImportRows {
     pub unknown_columns: Vec<String>,
     rows: Box<dyn FormatRows + Send>,
     retired: RetiredMachines,
-    /// Reads the file once more, for `retired`.
+    owners: Owners,
+    /// Reads the whole file beforehand, for `retired` and `owners`.
     again: Option<SecondPass>,
+    /// That has happened. In a pipe, only the earlier records count.
+    has_read_all: bool,
 }
 
 type SecondPass = Box<dyn FnOnce() -> Result<Box<dyn FormatRows + Send>, ImportError> + Send>;
@@ -172,6 +178,19 @@ type SecondPass = Box<dyn FnOnce() -> Result<Box<dyn FormatRows + Send>, ImportE
 trait FormatRows: Iterator<Item = Result<ImportRow, ImportError>> {
     /// The names of the fields that were skipped so far.
     fn dropped(&self) -> &[String];
+
+    /// Which column or path has filled which field so far.
+    fn mapping(&self) -> Vec<String>;
+
+    /// The `--map` to type for columns whose meaning would be a guess.
+    fn advice(&self) -> &[String] {
+        &[]
+    }
+
+    /// When a device of the records so far was enrolled, if the source says so.
+    fn enrolled_at(&self, _device: &str) -> Option<Timestamp> {
+        None
+    }
 }
 
 impl ImportRows {
@@ -181,13 +200,36 @@ impl ImportRows {
         &self.rows.dropped()[self.unknown_columns.len().min(self.rows.dropped().len())..]
     }
 
+    /// Which column or path fills which field. For JSON, the list is complete only after the last record.
+    pub(crate) fn mapping(&self) -> Vec<String> {
+        self.rows.mapping()
+    }
+
+    /// The `--map` to type for columns whose meaning would be a guess.
+    pub(crate) fn advice(&self) -> &[String] {
+        self.rows.advice()
+    }
+
+    /// Whether `row` is a key whose effect depends on the order in which the keys of its machine are stored.
+    pub(crate) fn is_contested(&self, row: &ImportRow) -> bool {
+        self.owners.is_contested(row)
+    }
+
     fn with_whole_file(&mut self, mut row: ImportRow) -> Result<ImportRow, ImportError> {
-        self.retired.learn(&row);
-        if let Some(again) = self.again.take_if(|_| self.retired.depends_on_others(&row)) {
+        if let Some(again) = self.again.take() {
+            let mut whole = again()?;
             // Errors are reported when the first pass comes to them.
-            again()?.map_while(Result::ok).for_each(|row| self.retired.learn(&row));
+            while let Some(Ok(other)) = whole.next() {
+                self.retired.learn(&other);
+                self.owners.learn(&other, whole.enrolled_at(&other.device));
+            }
+            self.has_read_all = true;
+        } else if !self.has_read_all {
+            self.retired.learn(&row);
+            self.owners.learn(&row, self.rows.enrolled_at(&row.device));
         }
         self.retired.correct(&mut row);
+        self.owners.correct(&mut row);
         Ok(row)
     }
 }
@@ -226,7 +268,9 @@ pub fn rows(
         unknown_columns: rows.dropped().to_vec(),
         rows,
         retired: RetiredMachines::new(format),
+        owners: Owners::default(),
         again,
+        has_read_all: false,
     })
 }
 

@@ -6,7 +6,7 @@ use strongroom_domain::values::typed::letters;
 use super::SourceNotes;
 
 /// Our own names of such columns.
-pub(super) const OWN_NAMES: [&str; 3] = ["disclosed", "invalid", "retired"];
+pub(super) const OWN_NAMES: [&str; 4] = ["account_enabled", "disclosed", "invalid", "retired"];
 
 /// What a field says if its value is yes.
 #[derive(Clone, Copy, PartialEq)]
@@ -67,7 +67,19 @@ pub(super) fn is_note(name: &str) -> bool {
 
 /// Whether a field of this name can retire a machine.
 pub(super) fn can_retire(name: &str) -> bool {
-    matches!(meaning(name), Some(Meaning::Retired | Meaning::InUse | Meaning::Status))
+    matches!(
+        meaning(name),
+        Some(Meaning::Retired | Meaning::InUse | Meaning::Status | Meaning::AccountControl)
+    )
+}
+
+/// Our name for a field that is about the computer's account in a directory's export, but may be about BitLocker in a ledger.
+pub(super) fn own_name_of_switch(name: &str) -> Option<&'static str> {
+    match name {
+        "enabled" | "isenabled" => Some("account_enabled"),
+        "disabled" | "isdisabled" => Some("retired"),
+        _ => None,
+    }
 }
 
 impl SourceNotes {

@@ -1,15 +1,16 @@
 //! A table of people: each row has the names of one person, as `Get-ADUser` and Entra export them. Other columns are
 //! skipped. A mail address is not read as a name: in most directories it is no way to sign in.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io::Read;
 
 use strongroom_domain::access::people::STATED_NAMES_MAX;
 use strongroom_domain::values::ids::{Invalid, UserName};
-use strongroom_domain::values::typed::letters;
+use strongroom_domain::values::typed::{letters, lower};
 
 use super::ImportError;
 use super::csv::{RecordReader, find_header, names};
+use super::dropped::DroppedFields;
 use super::table::{FIELD, RowValues, text};
 
 /// The columns with names, without case and punctuation. The first name of a row says who is meant.
@@ -21,6 +22,13 @@ const NAME_COLUMNS: [&str; 17] = [
 ];
 /// The columns with the domain of names that have none.
 const DOMAIN_COLUMNS: [&str; 3] = ["domain", "netbiosname", "netbiosdomain"];
+/// The column in which Entra has the DNS name of a synchronised user's domain.
+const SYNCED_DOMAIN_COLUMN: &str = "onpremisesdomainname";
+/// Most rows that are compared with each other.
+const COMPARED_MAX: usize = 500_000;
+
+/// A row with its line.
+type PersonRow = (u64, Result<Vec<UserName>, Invalid>);
 
 /// The rows of a table of people, each with its line.
 pub struct PeopleRows<R> {
@@ -30,7 +38,9 @@ pub struct PeopleRows<R> {
     /// The places of the columns with names, and what they are called.
     columns: Vec<(usize, &'static str)>,
     domain_column: Option<usize>,
+    synced_domain_column: Option<usize>,
     default_domain: Option<String>,
+    ignored: DroppedFields,
 }
 
 impl<R: Read> PeopleRows<R> {
@@ -40,7 +50,7 @@ impl<R: Read> PeopleRows<R> {
     /// [`ImportError::Header`] if no column has names.
     pub fn new(source: R, default_domain: Option<String>) -> Result<Self, ImportError> {
         let (mut records, mut values) = (RecordReader::new(source), RowValues::new());
-        let ((columns, domain_column), delimiter) = find_header(&mut records, &mut values, |values| {
+        let (header, delimiter) = find_header(&mut records, &mut values, |values| {
             let header: Vec<String> = names(values)?.into_iter().map(letters).collect();
             let place = |known: &str| header.iter().position(|name| name == known);
             let columns: Vec<_> =
@@ -51,12 +61,72 @@ impl<R: Read> PeopleRows<R> {
                     "columns such as UserPrincipalName, SamAccountName, SID or other_names",
                 ));
             }
-            Ok((columns, DOMAIN_COLUMNS.into_iter().find_map(place)))
+            let domains = [DOMAIN_COLUMNS.into_iter().find_map(place), place(SYNCED_DOMAIN_COLUMN)];
+            let mut ignored = DroppedFields::default();
+            for (place, name) in names(values)?.into_iter().enumerate() {
+                if !domains.contains(&Some(place)) && columns.iter().all(|(read, _)| *read != place) {
+                    ignored.add(name);
+                }
+            }
+            Ok((columns, domains, ignored))
         })?;
-        Ok(Self { records, delimiter, values, columns, domain_column, default_domain })
+        let (columns, [domain_column, synced_domain_column], ignored) = header;
+        Ok(Self {
+            records,
+            delimiter,
+            values,
+            columns,
+            domain_column,
+            synced_domain_column,
+            default_domain,
+            ignored,
+        })
     }
 
-    fn row(&self) -> Result<Vec<UserName>, Invalid> {
+    /// The names of the columns that are not read.
+    pub(crate) fn ignored_columns(&self) -> &[String] {
+        self.ignored.names()
+    }
+
+    /// The next rows, compared with each other; none at the end of the file. If two people claim one name, neither row is
+    /// linked. If the rows come from several domains, the default domain stands for none of them.
+    pub(crate) fn next_compared(&mut self) -> Result<Vec<PersonRow>, ImportError> {
+        let (mut read, mut domains) = (Vec::new(), HashSet::new());
+        while read.len() < COMPARED_MAX {
+            let Some(row) = self.next().transpose()? else { break };
+            let synced = self.synced_domain_column.and_then(|place| self.text(place, "domain").ok());
+            // A row with a fault of its own may not be split into values.
+            let synced = synced
+                .filter(|domain| !domain.is_empty() && !matches!(&row.1, Err(why) if why.field == FIELD));
+            domains.extend(synced.map(lower));
+            read.push((row, synced.map(|domain| self.row(Some(domain)))));
+        }
+        let uses_synced = domains.len() > 1 || self.default_domain.is_none();
+        let mut rows: Vec<PersonRow> = read
+            .into_iter()
+            .map(|((line, names), synced)| (line, synced.filter(|_| uses_synced).unwrap_or(names)))
+            .collect();
+        // For each name, the first name of the person who claims it; `None` if several do.
+        let mut claims: HashMap<String, Option<String>> = HashMap::new();
+        for names in rows.iter().filter_map(|(_, names)| names.as_ref().ok()) {
+            let person = names[0].folded();
+            for name in names {
+                let claim = claims.entry(name.folded()).or_insert_with(|| Some(person.clone()));
+                claim.take_if(|first| *first != person);
+            }
+        }
+        for (_, row) in &mut rows {
+            let shared = row.iter().flatten().find(|name| claims[&name.folded()].is_none()).cloned();
+            if let Some(name) = shared {
+                let expected = format!("another row has the name {name} too, so neither is linked");
+                *row = Err(Invalid::new(FIELD, expected));
+            }
+        }
+        Ok(rows)
+    }
+
+    /// The names in the current row. Those without a domain get `default_domain`, unless a column states one.
+    fn row(&self, default_domain: Option<&str>) -> Result<Vec<UserName>, Invalid> {
         let (expected, found) = (self.records.columns, self.values.ends.len());
         if (expected..found).any(|place| !self.values.at(place).trim_ascii().is_empty()) {
             return Err(Invalid::new(
@@ -65,7 +135,7 @@ impl<R: Read> PeopleRows<R> {
             ));
         }
         let stated = self.domain_column.map(|place| self.text(place, "domain")).transpose()?;
-        let domain = stated.filter(|domain| !domain.is_empty()).or(self.default_domain.as_deref());
+        let domain = stated.filter(|domain| !domain.is_empty()).or(default_domain);
         let (mut names, mut known) = (Vec::new(), HashSet::new());
         for &(place, column) in &self.columns {
             let domain = if column == "azureadname" { Some("AzureAD") } else { domain };
@@ -101,7 +171,10 @@ impl<R: Read> Iterator for PeopleRows<R> {
         loop {
             match self.records.next(&mut self.values, self.delimiter).transpose()? {
                 Ok((_, Ok(()))) if self.values.is_decoration() => {}
-                record => return Some(record.map(|(line, split)| (line, split.and_then(|()| self.row())))),
+                record => {
+                    let domain = self.default_domain.as_deref();
+                    return Some(record.map(|(line, split)| (line, split.and_then(|()| self.row(domain)))));
+                }
             }
         }
     }
@@ -129,6 +202,26 @@ mod tests {
                 .count_total
         });
         assert!(large < 5 * small, "{small} allocations, and {large} for four times the names");
+    }
+
+    #[test]
+    fn two_people_who_claim_one_name_get_neither() {
+        let compared = |rows: &str| {
+            let table = format!("upn,onPremisesSamAccountName,onPremisesDomainName,Room\n{rows}");
+            let mut rows = PeopleRows::new(table.as_bytes(), Some("CORP".to_owned())).unwrap();
+            assert_eq!(rows.ignored_columns(), ["Room"]);
+            let second = |(_, names): PersonRow| names.map_or("-".to_owned(), |names| names[1].to_string());
+            rows.next_compared().unwrap().into_iter().map(second).collect::<Vec<_>>()
+        };
+        assert_eq!(
+            compared("a@x.example,js,,\nb@x.example,js,,\nc@x.example,cy,,\n"),
+            ["-", "-", r"CORP\cy"]
+        );
+        assert_eq!(compared("a@x.example,js,ad.example,\n"), [r"CORP\js"]);
+        assert_eq!(
+            compared("a@x.example,js,lab.example,\nb@x.example,js,corp.example,\n"),
+            [r"lab.example\js", r"corp.example\js"]
+        );
     }
 
     #[test]

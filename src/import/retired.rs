@@ -25,7 +25,7 @@ impl RetiredMachines {
     }
 
     /// Whether another record can overrule what this one says.
-    pub(super) fn depends_on_others(&self, row: &ImportRow) -> bool {
+    fn depends_on_others(&self, row: &ImportRow) -> bool {
         match row.notes.is_retired {
             Some(false) => self.format == ImportFormat::Ldif && matches!(row.record, ImportRecord::Key(_)),
             is_retired => is_retired.is_some(),

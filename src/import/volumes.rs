@@ -8,7 +8,7 @@ use uuid::Uuid;
 use super::guid;
 
 /// The names that Microsoft Graph has for types of drives, in the order of its numbers for them.
-pub(super) const DRIVE_TYPES: [&str; 3] = ["operatingSystemVolume", "fixedDataVolume", "removableDataVolume"];
+const DRIVE_TYPES: [&str; 3] = ["operatingSystemVolume", "fixedDataVolume", "removableDataVolume"];
 /// The words of other systems for [`DRIVE_TYPES`], without a [`DRIVE_WORDS`] after them.
 const TYPE_WORDS: [&[&str]; 3] = [
     &["operatingsystem", "os", "system", "boot"],
@@ -34,6 +34,16 @@ pub(super) fn read(text: &str, is_of_windows: bool) -> Result<VolumeId, Invalid>
         [(_, letter)] => format!("{letter}:").parse(),
         _ => Err(invalid),
     })
+}
+
+/// The type of drive that has this number in Microsoft Graph; empty if it is unknown.
+pub(super) fn graph_type(number: usize) -> &'static str {
+    number.checked_sub(1).and_then(|place| DRIVE_TYPES.get(place)).copied().unwrap_or_default()
+}
+
+/// Whether `text` is the type of a removable drive.
+pub(super) fn is_removable(text: &str) -> bool {
+    drive_type(text) == Some(DRIVE_TYPES[2])
 }
 
 /// The one of [`DRIVE_TYPES`] that `text` means.

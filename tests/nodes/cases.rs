@@ -112,6 +112,11 @@ async fn an_export_loses_nothing_silently() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_exports_of_vendors_are_read_without_guessing() {
+    run_cases("cases-sources.txt").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn mistakes_are_corrected_and_machines_leave() {
     run_cases("cases-corrections.txt").await;
 }

@@ -4,7 +4,9 @@ use serde::Serialize;
 use strongroom_domain::values::ids::RequestId;
 use strongroom_protocol::proto::latest::WaitingUsers;
 
+use super::preview::Understood;
 use super::run::Purpose;
+use crate::cli::Failure;
 use crate::cli::output::facts;
 
 /// The number of records by outcome.
@@ -28,10 +30,55 @@ pub(super) struct RecordCounts {
     pub(super) remarks: u64,
     /// Objects that are neither keys nor machines.
     pub(super) passed_over: u64,
+    /// Those of them that are phones or tablets.
+    pub(super) phones: u64,
+    /// Keys that have neither a machine nor an id.
+    pub(super) unfindable: u64,
     /// Records before the line given by `--from-line`.
     pub(super) skipped: u64,
     /// Everything up to this line is settled; 0 if nothing was answered.
     pub(super) settled_line: u64,
+}
+
+impl RecordCounts {
+    /// Whether a pass with these counts has succeeded.
+    pub(super) fn verdict(&self, purpose: Purpose) -> Result<(), Failure> {
+        let Self { rejected, records, passed_over, skipped, unfindable, .. } = *self;
+        if records + skipped + passed_over == 0 {
+            return Err(Failure::failed("there is no record in the file"));
+        }
+        if records + skipped == 0 {
+            let message =
+                format!("nothing was recognised: {passed_over} records are neither keys nor machines");
+            return Err(Failure::failed(message)
+                .with_hint("export msFVE-RecoveryInformation objects, with their msFVE-RecoveryPassword"));
+        }
+        if purpose == Purpose::Verify && rejected + self.already_escrowed == 0 {
+            return Err(Failure::failed("there is no key in the file, so it proves nothing"));
+        }
+        if purpose == Purpose::Verify && rejected > 0 {
+            let failure = Failure::failed(format!(
+                "{rejected} of {records} records are not in the cluster, or cannot be read"
+            ));
+            return Err(failure
+                .with_hint("import the file again, and keep the old system until this command succeeds"));
+        }
+        if rejected > 0 {
+            let failure = Failure::failed(format!("{rejected} of {records} records were rejected"));
+            return Err(failure.with_hint(
+                "--rejected-out FILE writes each with its line and the reason; the others are not touched by it",
+            ));
+        }
+        if unfindable > 0 {
+            let failure = Failure::failed(format!(
+                "nobody could find {unfindable} of the keys: they have neither a machine nor a key id"
+            ));
+            return Err(failure.with_hint(
+                "add their machines to the file, or name the column with --map machine=NAME, and import it again",
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// The result of an import.
@@ -42,6 +89,7 @@ pub(super) struct ImportSummary {
     pub(super) import: Option<RequestId>,
     #[serde(flatten)]
     pub(super) counts: RecordCounts,
+    pub(super) understood: Understood,
     pub(super) seconds: f64,
     pub(super) per_second: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,7 +98,7 @@ pub(super) struct ImportSummary {
 
 /// The summary for people.
 pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
-    let ImportSummary { dry_run, import, counts, seconds, per_second, .. } = summary;
+    let ImportSummary { dry_run, import, counts, understood, seconds, per_second, .. } = summary;
     let well_formed = ("well formed", (counts.records - counts.rejected).to_string());
     let mut lines = vec![("records", counts.records.to_string())];
     let has_machines = counts.machines_noted + counts.machines_known > 0;
@@ -75,11 +123,27 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
         ("purged before", counts.purged),
         ("remarks", counts.remarks),
         ("passed over", counts.passed_over),
+        ("phones and tablets", counts.phones),
+        ("keys nobody can find", counts.unfindable),
         ("skipped", counts.skipped),
     ] {
         if count > 0 {
             lines.push((name, count.to_string()));
         }
+    }
+    lines.push(("machines in the file", understood.machines.to_string()));
+    lines.push(("machines without a key", understood.machines_without_key.to_string()));
+    if purpose != Purpose::Verify {
+        lines.push(("assignments in the file", understood.assignments.to_string()));
+        lines.push(("machines called retired", understood.retired.to_string()));
+        let mapping = understood.mapping.iter().map(|line| line.replace(", ", "\n  ").replace(": ", ":\n  "));
+        let lists = [("read as", mapping.collect::<Vec<_>>()), ("examples", understood.examples.clone())];
+        lines.extend(
+            lists
+                .into_iter()
+                .filter(|(_, list)| !list.is_empty())
+                .map(|(name, list)| (name, list.join("\n"))),
+        );
     }
     lines.extend([("seconds", format!("{seconds:.1}")), ("per second", format!("{per_second:.0}"))]);
     lines.extend(import.map(|id| ("import", id.to_string())));

@@ -2,11 +2,14 @@
 //! back.
 
 mod counts;
+mod held;
 mod history;
 mod people;
+mod preview;
 mod rejected;
 mod run;
 mod source;
+mod state;
 mod surprises;
 pub(super) mod waiting;
 

@@ -46,15 +46,24 @@ struct PeopleCounts {
 impl PeopleArgs {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let client = if self.dry_run { None } else { Some(global.client()?) };
-        let mut rows = PeopleRows::new(SourceFile::open(&self.file, "")?, self.default_domain)
-            .map_err(unreadable)?
-            .peekable();
+        let mut file =
+            PeopleRows::new(SourceFile::open(&self.file, "")?, self.default_domain).map_err(unreadable)?;
+        if !file.ignored_columns().is_empty() {
+            printer.note(&format!("ignored columns: {}", file.ignored_columns().join(", ")));
+        }
         let mut counts = PeopleCounts { dry_run: self.dry_run, ..PeopleCounts::default() };
-        while rows.peek().is_some() {
+        let mut rows = Vec::new().into_iter();
+        loop {
+            if rows.as_slice().is_empty() {
+                rows = file.next_compared().map_err(unreadable)?.into_iter();
+            }
+            if rows.as_slice().is_empty() {
+                break;
+            }
             let (mut lines, mut people) = (Vec::new(), Vec::new());
             for row in rows.by_ref().take(PEOPLE_PER_ENTRY_MAX) {
                 counts.records += 1;
-                match row.map_err(unreadable)? {
+                match row {
                     (line, Ok(names)) => {
                         lines.push(line);
                         people.push(names);

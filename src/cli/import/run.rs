@@ -1,14 +1,14 @@
-//! One pass over a file. Keys and machines go to the nodes in two parallel streams, each in its order.
+//! One pass over a file. The keys go to the nodes first, and then the records that were [held back](super::held).
 //!
 //! A thread of its own reads the file, a bounded way ahead of the nodes. Problems are reported with their
 //! line and never with its content. Importing is idempotent: after any interruption, the same command
 //! finishes the work, and `--from-line` only saves time.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, ready};
 use std::time::Instant;
 
 use futures_util::{StreamExt as _, stream};
@@ -18,15 +18,16 @@ use strongroom_client::{
 };
 use strongroom_domain::command::filing::{Renaming, RowNotes};
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, RequestId};
+use strongroom_domain::values::ids::{Invalid, MachineId, RequestId};
 use strongroom_protocol::proto::latest::WaitingUsers;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 use super::counts::{ImportSummary, RecordCounts, text};
+use super::held::HeldRecords;
 use super::rejected::{Rejection, RejectionFile};
 use super::source::{SourceFile, unreadable};
+use super::state::{ImportState, RecordLabel};
 use super::surprises::Surprises;
 use super::{FileArgs, waiting};
 use crate::cli::{Failure, Printer};
@@ -70,33 +71,14 @@ pub(super) struct ImportRun {
     surprises: Mutex<Surprises>,
 }
 
-#[derive(Default)]
-struct ImportState {
-    counts: RecordCounts,
-    /// Lines of records that were sent and not answered yet, and how many each has.
-    unanswered: BTreeMap<u64, usize>,
-    /// The highest line that was answered.
-    last_answered: u64,
-    /// Keys that are sent again at the end.
-    deferred: Vec<(RecordLabel, (ImportedDeposit, Label))>,
-    rejected_out: Option<RejectionFile>,
-    /// The failure that ended the reading early.
-    ended: Option<Failure>,
-}
-
-/// The part of a record that may be printed.
-struct RecordLabel {
-    line: u64,
-    machine: MachineId,
-    key_id: Option<KeyId>,
-}
-
 /// What comes back with the answer to a key: its label, and the key itself if the answer may be to send it again.
 type KeyTag = (RecordLabel, Option<Box<(ImportedDeposit, Label)>>);
 
 /// A record to import.
 enum ImportItem {
     Key(RecordLabel, (ImportedDeposit, Label)),
+    /// A key whose effect depends on the order in which the keys of its machine are stored.
+    Contested(RecordLabel, (ImportedDeposit, Label)),
     Machine(RecordLabel, (ImportedMachine, Label)),
 }
 
@@ -132,6 +114,7 @@ impl ImportRun {
             progress
                 .suspend(|| printer.note(&format!("ignored columns: {names}; --map says what one holds")));
         }
+        rows.advice().iter().for_each(|advice| progress.suspend(|| printer.note(advice)));
         // Created only now that the file is readable: an empty file would be in the way of the next run.
         let rejected_out = rejected_out.as_deref().map(RejectionFile::create).transpose()?;
         let import = Arc::new(Self {
@@ -156,32 +139,25 @@ impl ImportRun {
 
     /// Sends every valid record to the cluster.
     async fn send(self: &Arc<Self>, client: &Client, rows: ImportRows) -> Result<(), Failure> {
-        let (key_sender, keys) = mpsc::channel(UNANSWERED_MAX);
-        let (machine_sender, machines) = mpsc::channel(UNANSWERED_MAX);
+        let (sender, items) = mpsc::channel(UNANSWERED_MAX);
         // A plain thread, because the runtime would wait for its own: this one may wait for standard input.
         let import = self.clone();
         let reader = std::thread::spawn(move || {
+            let is_import = matches!(import.purpose, Purpose::Import { .. });
             import.read(rows, |item| match item {
-                ImportItem::Key(label, deposit) => key_sender.blocking_send((label, deposit)).is_ok(),
-                ImportItem::Machine(label, _) if !matches!(import.purpose, Purpose::Import { .. }) => {
+                ImportItem::Machine(label, _) if !is_import => {
                     import.state().settle(label.line);
                     true
                 }
-                ImportItem::Machine(label, machine) => machine_sender.blocking_send((label, machine)).is_ok(),
+                ImportItem::Contested(label, key) if !is_import => {
+                    sender.blocking_send(ImportItem::Key(label, key)).is_ok()
+                }
+                item => sender.blocking_send(item).is_ok(),
             });
-        });
-        let keys = async {
-            match self.purpose {
-                Purpose::Import { .. } => self.send_keys(client, ReceiverStream::new(keys)).await,
-                _ => self.verify_keys(client, ReceiverStream::new(keys)).await,
-            }
-        };
-        let machines = client.import_labelled_machines(ReceiverStream::new(machines), |label, noted| {
-            self.noted(&label, noted)
         });
         // After Ctrl-C, too, the failure says where to go on.
         let kept = tokio::select! {
-            kept = async { tokio::try_join!(keys, machines) } => kept,
+            kept = Box::pin(self.send_items(client, items)) => kept,
             _ = tokio::signal::ctrl_c() => return Err(Failure::failed("it was interrupted")),
         };
         kept?;
@@ -190,11 +166,47 @@ impl ImportRun {
             deferred.iter_mut().for_each(|(_, (_, label))| label.notes.rename = Renaming::Now);
             self.send_keys(client, stream::iter(deferred)).await?;
         }
-        // The thread has dropped both senders, so it is about to end.
+        // The thread has dropped its sender, so it is about to end.
         if reader.join().is_err() {
             return Err(Failure::failed("reading the file failed: this is a fault of the program"));
         }
         self.read_to_its_end()
+    }
+
+    /// Sends the keys as they come, and the other records at the end, or whenever too many wait.
+    async fn send_items(
+        &self,
+        client: &Client,
+        mut items: mpsc::Receiver<ImportItem>,
+    ) -> Result<(), ClientError> {
+        loop {
+            let mut held = HeldRecords::new();
+            let keys = stream::poll_fn(|context| {
+                while !held.is_full() {
+                    match ready!(items.poll_recv(context)) {
+                        Some(ImportItem::Key(label, key)) => return Poll::Ready(Some((label, key))),
+                        Some(ImportItem::Contested(label, key)) => held.hold_key(label, key),
+                        Some(ImportItem::Machine(label, machine)) => held.hold_machine(label, machine),
+                        None => break,
+                    }
+                }
+                Poll::Ready(None)
+            });
+            if !matches!(self.purpose, Purpose::Import { .. }) {
+                return self.verify_keys(client, keys).await;
+            }
+            self.send_keys(client, keys).await?;
+            let is_last = !held.is_full();
+            held.sort();
+            if !held.keys.is_empty() {
+                self.send_keys(client, stream::iter(held.keys)).await?;
+            }
+            let machines = stream::iter(held.machines);
+            client.import_labelled_machines(machines, |label, noted| self.noted(&label, noted)).await?;
+            if is_last {
+                return Ok(());
+            }
+        }
     }
 
     async fn send_keys(
@@ -212,7 +224,7 @@ impl ImportRun {
     async fn verify_keys(
         &self,
         client: &Client,
-        keys: ReceiverStream<(RecordLabel, (ImportedDeposit, Label))>,
+        keys: impl stream::Stream<Item = (RecordLabel, (ImportedDeposit, Label))> + Unpin + Send,
     ) -> Result<(), ClientError> {
         let mut chunks = keys.ready_chunks(UNANSWERED_MAX);
         while let Some(chunk) = chunks.next().await {
@@ -250,7 +262,8 @@ impl ImportRun {
 
     /// Checks every record and sends none.
     fn check(&self, rows: ImportRows) -> Result<(), Failure> {
-        self.read(rows, |(ImportItem::Key(label, _) | ImportItem::Machine(label, _))| {
+        self.read(rows, |item| {
+            let (ImportItem::Key(label, _) | ImportItem::Contested(label, _) | ImportItem::Machine(label, _)) = item;
             self.state().settle(label.line);
             true
         });
@@ -260,14 +273,19 @@ impl ImportRun {
     /// Passes every key and machine to `take`, until the end of the file, a failure, or until `take` returns
     /// false.
     fn read(&self, mut rows: ImportRows, mut take: impl FnMut(ImportItem) -> bool) {
-        for row in rows.by_ref() {
-            let ImportRow { line, record, remark, device, label, notes } = match row {
+        while let Some(row) = rows.next() {
+            let row = match row {
                 Ok(row) => row,
                 Err(error) => {
                     self.state().ended = Some(unreadable(error));
                     return;
                 }
             };
+            if row.line >= self.from_line {
+                self.state().preview.note(&row);
+            }
+            let item = if rows.is_contested(&row) { ImportItem::Contested } else { ImportItem::Key };
+            let ImportRow { line, record, remark, device, label, notes } = row;
             let written = Label { notes: self.row_notes(notes), ..label };
             let mut take = |item| {
                 self.count_record();
@@ -281,6 +299,7 @@ impl ImportRun {
                 }
                 ImportRecord::Other => {
                     self.state().counts.passed_over += 1;
+                    self.state().counts.phones += u64::from(remark.is_some());
                     true
                 }
                 ImportRecord::Key(deposit) => {
@@ -289,7 +308,11 @@ impl ImportRun {
                     let surprise = self.surprises().of(line, key, &written.serial, &device);
                     self.remark(line, remark, surprise);
                     let label = RecordLabel { line, machine: key.machine.clone(), key_id: key.key_id };
-                    take(ImportItem::Key(label, (*deposit, written)))
+                    let has_name = key.machine != MachineId::none() || !written.name.is_empty();
+                    if !has_name && key.key_id.is_none() && key.kind.opens_volume() {
+                        self.state().counts.unfindable += 1;
+                    }
+                    take(item(label, (*deposit, written)))
                 }
                 ImportRecord::Machine(machine) => {
                     self.surprises().count_users(&machine.machine, &machine.users);
@@ -306,6 +329,7 @@ impl ImportRun {
                 return;
             }
         }
+        self.state().preview.mapping = rows.mapping();
         if !rows.dropped_fields().is_empty() {
             let names = rows.dropped_fields().join(", ");
             self.progress.suspend(|| self.printer.note(&format!("ignored fields: {names}")));
@@ -422,35 +446,26 @@ impl ImportRun {
         let per_second = counts.records as f64 / seconds.max(f64::EPSILON);
         let is_sent = matches!(self.purpose, Purpose::Import { .. });
         let import = (is_sent && counts.settled_line > 0).then_some(id);
-        let summary = ImportSummary { dry_run: !is_sent, import, counts, seconds, per_second, waiting_users };
-        self.printer.record(&summary, || text(&summary, self.purpose))?;
-        let RecordCounts { rejected, records, passed_over, skipped, .. } = summary.counts;
-        if records + skipped + passed_over == 0 {
-            return Err(Failure::failed("there is no record in the file"));
-        }
-        if records + skipped == 0 && passed_over > 0 {
-            let message =
-                format!("nothing was recognised: {passed_over} records are neither keys nor machines");
-            return Err(Failure::failed(message)
-                .with_hint("export msFVE-RecoveryInformation objects, with their msFVE-RecoveryPassword"));
-        }
-        if self.purpose == Purpose::Verify && rejected + summary.counts.already_escrowed == 0 {
-            return Err(Failure::failed("there is no key in the file, so it proves nothing"));
-        }
-        if self.purpose == Purpose::Verify && rejected > 0 {
-            let failure = Failure::failed(format!(
-                "{rejected} of {records} records are not in the cluster, or cannot be read"
+        let has_examples = matches!(self.purpose, Purpose::Check | Purpose::Compare);
+        let understood = state.preview.understood(self.surprises().assignments(), has_examples);
+        if state.preview.under_device_id > 0 && self.purpose != Purpose::Verify {
+            self.printer.note(&format!(
+                "keys under the id of their device: {}; to give them names and users, import the devices with \
+                 --map machine=COLUMN, where COLUMN has their Entra ids",
+                state.preview.under_device_id
             ));
-            return Err(failure
-                .with_hint("import the file again, and keep the old system until this command succeeds"));
         }
-        if rejected == 0 {
-            return Ok(());
-        }
-        let failure = Failure::failed(format!("{rejected} of {records} records were rejected"));
-        Err(failure.with_hint(
-            "--rejected-out FILE writes each with its line and the reason; the others are not touched by it",
-        ))
+        let summary = ImportSummary {
+            dry_run: !is_sent,
+            import,
+            counts,
+            understood,
+            seconds,
+            per_second,
+            waiting_users,
+        };
+        self.printer.record(&summary, || text(&summary, self.purpose))?;
+        summary.counts.verdict(self.purpose)
     }
 
     fn surprises(&self) -> MutexGuard<'_, Surprises> {
@@ -460,33 +475,5 @@ impl ImportRun {
     fn state(&self) -> MutexGuard<'_, ImportState> {
         // Counts and a file are still usable after a panic elsewhere.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl ImportState {
-    /// Notes that the record on this line is answered.
-    fn settle(&mut self, line: u64) {
-        if let Some(count @ 2..) = self.unanswered.remove(&line) {
-            self.unanswered.insert(line, count - 1);
-        }
-        self.last_answered = self.last_answered.max(line);
-        // Keys and machines may be answered out of order.
-        let first_unanswered = self.unanswered.keys().next().copied().unwrap_or(u64::MAX);
-        self.counts.settled_line = self.last_answered.min(first_unanswered - 1);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn resuming_after_the_settled_line_leaves_nothing_out() {
-        let mut state = ImportState::default();
-        state.unanswered.extend([(2, 1), (3, 1), (9, 2)]);
-        for (answered, settled) in [(3, 1), (2, 3), (9, 8), (9, 9)] {
-            state.settle(answered);
-            assert_eq!(state.counts.settled_line, settled);
-        }
     }
 }

@@ -12,7 +12,7 @@ use strongroom_domain::values::typed::lower;
 use super::run::PRINTED_MAX;
 
 /// Most volumes and machines that are compared. Further ones in a large file are not.
-const COMPARED_MAX: usize = 1_000_000;
+pub(super) const COMPARED_MAX: usize = 1_000_000;
 /// Most machines of one account without a warning. An account with more is usually a technician's.
 const MACHINES_OF_USER_MAX: u64 = 20;
 
@@ -48,6 +48,11 @@ impl Surprises {
                 }
             }
         }
+    }
+
+    /// The number of pairs of a user and a machine.
+    pub(super) fn assignments(&self) -> usize {
+        self.pairs.len()
     }
 
     /// The lines that warn of the accounts with the most machines; none if no account has too many.
@@ -109,7 +114,7 @@ fn differs(known: &mut HashMap<u64, (u64, u64)>, key: u64, value: u64, line: u64
     known.insert(key, (value, line)).filter(|(before, _)| *before != value).map(|(_, line)| line)
 }
 
-fn hash(value: &impl std::hash::Hash) -> u64 {
+pub(super) fn hash(value: &impl std::hash::Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()

@@ -66,7 +66,10 @@ impl<R: Read> CsvRows<R> {
             let header = TableHeader::read(&names, &defaults.mappings)?;
             // A title such as "Recovery keys" is also the name of a column. Nobody could find keys that have no names.
             if header.kind == TableKind::Keys && (is_title(values) || !header.names_its_rows()) {
-                return Err(Invalid::new("header", "a column machine or key_id beside the secrets"));
+                return Err(Invalid::new(
+                    "header",
+                    "a column machine or key_id must stand beside the secrets: name one with --map machine=NAME",
+                ));
             }
             Ok(header)
         })?;
@@ -196,5 +199,13 @@ impl<R: Read> Iterator for CsvRows<R> {
 impl<R: Read> FormatRows for CsvRows<R> {
     fn dropped(&self) -> &[String] {
         self.unknown_columns()
+    }
+
+    fn mapping(&self) -> Vec<String> {
+        self.table.header.mapping.clone()
+    }
+
+    fn advice(&self) -> &[String] {
+        &self.table.header.advice
     }
 }

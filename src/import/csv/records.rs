@@ -82,13 +82,17 @@ impl<R: Read> RecordReader<R> {
         if !values.is_open {
             return Ok(Some((number, split)));
         }
+        let quotes_all = line.bytes.starts_with(b"\"") && !values.ends.is_empty();
         self.joined.clear();
         self.joined.extend_from_slice(line.bytes);
         let mut ahead = Vec::new();
         while ahead.len() + 1 < RECORD_LINES_MAX && values.is_open {
             let Some(line) = self.line()? else { break };
-            // If the next line is a whole record, the open quotation mark is a typing error.
+            // If the next line is a whole record, the open quotation mark is a typing error. A record is not indented, and
+            // is quoted as the others are.
             let is_record = self.columns > 0
+                && !line.bytes.starts_with(b" ")
+                && (!quotes_all || line.bytes.starts_with(b"\""))
                 && values.split(&line.bytes, delimiter).is_ok()
                 && values.ends.len() >= self.columns;
             let continues =

@@ -303,6 +303,29 @@ fn every_secret_of_a_row_is_kept_or_reported() {
 }
 
 #[test]
+fn the_usual_ways_to_write_no_key_are_no_error() {
+    for cell in ["No recovery keys found", "no BitLocker key", "Not escrowed", "OFF", "n.a.", "?"] {
+        assert_eq!(described(&read(format!("Name,key_id,key\nPC-1,{cell},{cell}\n")).unwrap()), ["2 other"]);
+    }
+    for cell in ["Access denied", "No permission", "********"] {
+        assert_eq!(described(&read(format!("Name,key\nPC-1,{cell}\n")).unwrap()), ["2 rejected secret"]);
+    }
+}
+
+#[test]
+fn columns_that_disagree_about_the_user_assign_nobody_until_one_is_chosen() {
+    let text = format!("Name,key,Owner,PrimaryUser\nPC-1,{},setup@corp,ada@corp\n", password(1));
+    let guessed = read(&text).unwrap();
+    assert_eq!(described(&guessed), ["2 PC-1 unknown bitlocker-password - - 0 without user"]);
+    assert!(guessed[0].remark.as_ref().unwrap().expected.contains("--map user=primaryuser"));
+    let chosen =
+        ImportDefaults { mappings: vec!["user=primaryuser".parse().unwrap()], ..ImportDefaults::default() };
+    let chosen = rows(ImportFormat::Csv, io::Cursor::new(text), None, chosen).unwrap();
+    let chosen: Vec<ImportRow> = chosen.map(Result::unwrap).collect();
+    assert_eq!(described(&chosen), [r"2 PC-1 unknown bitlocker-password - corp\ada 0"]);
+}
+
+#[test]
 fn rulers_and_row_counts_of_database_tools_are_no_records() {
     let good = password(1);
     for text in [

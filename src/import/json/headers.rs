@@ -35,4 +35,13 @@ impl HeaderCache {
         self.0.drain(..self.0.len().saturating_sub(SORTS_MAX));
         header
     }
+
+    /// Which field fills which column, in the sorts of records that are remembered.
+    pub(super) fn mapping(&self) -> Vec<String> {
+        let headers = self.0.iter().filter_map(|known| known.header.as_ref().ok());
+        let mut lines: Vec<String> = headers.flat_map(|header| header.mapping.iter().cloned()).collect();
+        lines.sort();
+        lines.dedup();
+        lines
+    }
 }

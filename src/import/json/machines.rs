@@ -1,46 +1,42 @@
-//! The machines of a file, by the number or id by which keys refer to them.
+//! The machines of a file, by the number or id by which keys refer to them. The order in which they are added has no
+//! effect.
 
+use std::cmp::Ordering;
 use std::collections::HashMap;
 
-use strongroom_domain::values::ids::Invalid;
+use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
+use strongroom_domain::values::typed::lower;
 
 /// Most references that are remembered.
-const REFERENCES_MAX: usize = 1_000_000;
+pub(super) const REFERENCES_MAX: usize = 1_000_000;
+/// The length of a GUID. Unlike a row number, it means the same device in every export.
+pub(super) const GUID_BYTES: usize = 36;
 
 /// A machine that keys may refer to.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct ReferredMachine {
-    pub(super) machine: String,
-    pub(super) user: String,
+    pub(super) name: String,
     pub(super) serial: String,
+    /// Its source knows machines by their serial numbers, because users choose the names.
+    pub(super) is_by_serial: bool,
+    /// Separated by semicolons.
+    pub(super) users: String,
     pub(super) is_retired: Option<bool>,
+    /// Of two records of one machine, the higher rank counts, and then the later enrolment.
+    pub(super) rank: u8,
+    pub(super) enrolled_at: Option<Timestamp>,
 }
 
 /// Machines by their references.
+#[derive(Default)]
 pub(super) struct MachineIndex {
     /// `None` for a reference that two machines share.
     machines: HashMap<String, Option<ReferredMachine>>,
-    capacity: usize,
-    /// The index covers the whole file, so that a reference with two machines is ambiguous. Otherwise the
-    /// later machine counts, as in several exports one after the other.
-    is_whole: bool,
+    /// Which machine has a serial number or a name; `None` if several have it.
+    holders: HashMap<String, Option<String>>,
 }
 
 impl MachineIndex {
-    /// An empty index, for machines as they are read.
-    pub(super) fn new() -> Self {
-        Self { machines: HashMap::new(), capacity: REFERENCES_MAX, is_whole: false }
-    }
-
-    /// An empty index, for all machines of a file.
-    pub(super) fn of_whole_file() -> Self {
-        Self { is_whole: true, ..Self::new() }
-    }
-
-    pub(super) fn contains(&self, reference: &str) -> bool {
-        self.machines.contains_key(reference)
-    }
-
     /// The machine with this reference, if there is one.
     ///
     /// # Errors
@@ -50,57 +46,67 @@ impl MachineIndex {
             None => Ok(None),
             Some(Some(machine)) => Ok(Some(machine)),
             Some(None) => {
-                let expected =
-                    "one machine with this reference in the file, not two: import each export separately";
+                let expected = "two machines in the file have the id that this key refers to: import each export separately";
                 Err(Invalid::new("machine", expected))
             }
         }
     }
 
     /// Adds a machine. A full index takes no new reference, but still notices that a known one is ambiguous.
-    pub(super) fn add(&mut self, reference: String, machine: ReferredMachine) {
-        let is_full = self.machines.len() >= self.capacity;
-        match self.machines.get_mut(&reference) {
-            Some(known) if self.is_whole && known.as_ref() != Some(&machine) => *known = None,
-            Some(known) => *known = Some(machine),
-            None if is_full => {}
-            None => {
-                self.machines.insert(reference, Some(machine));
+    pub(super) fn add(&mut self, reference: &str, new: ReferredMachine) {
+        if reference.is_empty()
+            || (self.machines.len() >= REFERENCES_MAX && !self.machines.contains_key(reference))
+        {
+            return;
+        }
+        if new.is_by_serial {
+            // A computer that is enrolled again has a new reference, but the same name and serial number.
+            self.note_holder(&new.serial, &new.name);
+            self.note_holder(&new.name, reference);
+        }
+        let entry = self.machines.entry(reference.to_owned()).or_insert_with(|| Some(new.clone()));
+        let Some(known) = entry.take() else { return };
+        let is_retired = known.is_retired.max(new.is_retired);
+        let by_name = (&new.name, &new.serial).cmp(&(&known.name, &known.serial));
+        let best = match (new.rank, new.enrolled_at).cmp(&(known.rank, known.enrolled_at)) {
+            Ordering::Less => known,
+            Ordering::Greater => new,
+            Ordering::Equal if by_name.is_ne() && reference.len() != GUID_BYTES => return,
+            Ordering::Equal => {
+                let users = if new.users == known.users { new.users.clone() } else { String::new() };
+                ReferredMachine { users, ..if by_name.is_gt() { new } else { known } }
             }
+        };
+        *entry = Some(ReferredMachine { is_retired, ..best });
+    }
+
+    /// The id under which `machine` is stored, and the serial number beside it. Two machines of the source never get one id.
+    pub(super) fn id_of(&self, reference: &str, machine: &ReferredMachine) -> (String, String) {
+        let ReferredMachine { name, serial, .. } = machine;
+        if !machine.is_by_serial {
+            return (name.clone(), serial.clone());
+        }
+        let is_own = |text: &str| is_id(text) && self.holders.get(&lower(text)).is_none_or(Option::is_some);
+        let id = if MachineId::of_serial(serial).is_some() && is_own(serial) {
+            serial.clone()
+        } else if is_id(name) && !is_own(name) {
+            format!("{}-{reference}", name.split('.').next().unwrap_or_default())
+        } else {
+            name.clone()
+        };
+        (id, String::new())
+    }
+
+    fn note_holder(&mut self, text: &str, holder: &str) {
+        if is_id(text) && self.holders.len() < 2 * REFERENCES_MAX {
+            let holder = lower(holder);
+            let known = self.holders.entry(lower(text)).or_insert_with(|| Some(holder.clone()));
+            known.take_if(|known| *known != holder);
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn named(machine: &str) -> ReferredMachine {
-        ReferredMachine {
-            machine: machine.to_owned(),
-            user: String::new(),
-            serial: String::new(),
-            is_retired: None,
-        }
-    }
-
-    #[test]
-    fn a_full_index_takes_no_new_reference_and_keeps_those_it_has_up_to_date() {
-        for is_whole in [true, false] {
-            let mut index = MachineIndex { capacity: 1, is_whole, ..MachineIndex::new() };
-            for (reference, machine) in [("1", "PC-1"), ("2", "PC-2"), ("1", "PC-1")] {
-                index.add(reference.to_owned(), named(machine));
-            }
-            assert_eq!(index.machine("1").unwrap(), Some(&named("PC-1")));
-            assert!(!index.contains("2"));
-            // Twice: an ambiguous reference stays ambiguous.
-            for _ in 0..2 {
-                index.add("1".to_owned(), named("PC-3"));
-                match index.machine("1") {
-                    Ok(machine) => assert!(!is_whole && machine == Some(&named("PC-3"))),
-                    Err(invalid) => assert!(is_whole, "{invalid}"),
-                }
-            }
-        }
-    }
+/// Whether `text` can be the id of a machine.
+pub(super) fn is_id(text: &str) -> bool {
+    MachineId::called(text).is_ok_and(|id| id.check_is_one().is_ok())
 }

@@ -1,21 +1,20 @@
 //! Keys and machines in JSON, as other systems export them.
 //!
-//! | from | what is read |
+//! | file | what it does |
 //! |---|---|
-//! | Microsoft Graph | recovery keys by the name of their device if the file has it, else by its id |
-//! | Fleet | hosts, and their disk encryption keys |
-//! | Crypt-Server | `dumpdata`: computers, their secrets, and the approved requests for them |
-//! | `Get-BitLockerVolume` and scripts around it | volumes with their protectors |
-//! | anything with the column names of a [table](super::columns) | the same |
+//! | `objects` | finds the records of a file |
+//! | `vendors` | reads those of Microsoft Graph, Fleet, Jamf and Crypt-Server by fixed paths |
+//! | `value`, `record`, `headers` | read any other as a row with the column names of a [table](super::columns) |
+//! | `machines` | joins keys to their machines by the source's ids |
+//! | `gaps` | notices that an export is not whole |
 //!
 //! A file is one object, a list of objects, one object a line, or a list inside an object. It may be of any
-//! size: memory holds one record, and the names of the machines that keys refer to by a number. If a key
-//! needs what stands later, the file is read once more: for its machine, the requests for it, or the order of
-//! day and month. A pipe cannot be read twice.
+//! size: memory holds one record, and the machines that keys refer to. The file is read once beforehand, for its
+//! machines, the requests for its secrets, and the order of day and month. A pipe cannot be read twice.
 //!
-//! An object in a record adds its fields to the record. A list of objects with secrets makes a record of
-//! each, with the fields around the list.
+//! A record that is neither a key nor a machine is rejected, unless it is known to be harmless.
 
+mod gaps;
 mod headers;
 mod machines;
 mod objects;
@@ -23,16 +22,23 @@ mod record;
 #[cfg(test)]
 mod tests;
 mod value;
+#[cfg(test)]
+mod vendor_tests;
+mod vendors;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io::Read;
 
-use strongroom_domain::values::ids::Invalid;
+use strongroom_domain::values::ids::{Invalid, Timestamp};
 
+use self::gaps::{Gaps, error_reply};
 use self::headers::HeaderCache;
-use self::machines::{MachineIndex, ReferredMachine};
+use self::machines::{GUID_BYTES, MachineIndex, ReferredMachine};
+use self::objects::ObjectPlace;
 pub(crate) use self::objects::ObjectReader;
 use self::record::JsonRecord;
+use self::value::JsonValue;
+use self::vendors::{Shape, Vendor, VendorRecord};
 use super::columns::ImportColumn;
 use super::dropped::DroppedFields;
 use super::lines::LINE_MAX_BYTES;
@@ -49,13 +55,16 @@ pub struct JsonRows<R> {
     /// Rows of the last object that are not handed out yet.
     rows: VecDeque<ImportRow>,
     machines: MachineIndex,
-    /// The machines of the whole file, from the second pass until a key needs them.
-    all_machines: Option<MachineIndex>,
+    gaps: Gaps,
     /// The numbers of Crypt-Server's secrets that somebody was allowed to see.
     approved: HashSet<u64>,
     /// The highest number of a secret of Crypt-Server that was read.
     last_secret: Option<u64>,
     headers: HeaderCache,
+    /// Of the records of vendors. They have our own names, to which `--map` does not apply.
+    vendor_headers: HeaderCache,
+    /// The shapes that the file has, by their names.
+    shapes: BTreeMap<&'static str, &'static Shape>,
     habits: FileHabits,
     dropped: DroppedFields,
     /// Opens the file again, for one second pass.
@@ -70,11 +79,13 @@ impl<R: Read> JsonRows<R> {
         Self {
             objects: ObjectReader::new(source),
             rows: VecDeque::new(),
-            machines: MachineIndex::new(),
-            all_machines: None,
+            machines: MachineIndex::default(),
+            gaps: Gaps::default(),
             approved: HashSet::new(),
             last_secret: None,
             headers: HeaderCache::default(),
+            vendor_headers: HeaderCache::default(),
+            shapes: BTreeMap::new(),
             habits: FileHabits::default(),
             dropped: DroppedFields::default(),
             reopen,
@@ -83,146 +94,197 @@ impl<R: Read> JsonRows<R> {
         }
     }
 
-    /// Reads the whole file for what its later records say about earlier ones, if that is still possible.
-    fn look_ahead(&mut self) -> Result<(), Invalid> {
+    /// Reads the whole file for what its records say about each other, if that is still possible.
+    fn look_ahead(&mut self) -> Result<(), ImportError> {
         let Some(reopen) = self.reopen.take() else { return Ok(()) };
-        let source = reopen().map_err(|error| Invalid::new("json", format!("a file: {error}")))?;
-        let mut whole = JsonRows::new(source, None, self.defaults.clone());
-        whole.machines = MachineIndex::of_whole_file();
+        let mut whole = JsonRows::new(reopen()?, None, self.defaults.clone());
         // Errors are reported when the first pass comes to them.
         while let Some(Ok(_)) = whole.next() {}
-        (self.all_machines, self.approved) = (Some(whole.machines), whole.approved);
+        (self.machines, self.approved) = (whole.machines, whole.approved);
         self.habits.dates = whole.habits.dates;
         Ok(())
     }
 
-    /// Fills in the machine that a key refers to, wherever it stands in the file. Returns whether there is one.
-    fn resolve(&mut self, record: &mut JsonRecord, reference: &str) -> Result<bool, Invalid> {
-        if !self.machines.contains(reference) {
-            self.look_ahead()?;
-            if let Some(all) = self.all_machines.take() {
-                self.machines = all;
+    /// Reads the records of the last object into `rows`.
+    fn parse_object(&mut self, place: &ObjectPlace) -> Result<(), Invalid> {
+        let line = place.line;
+        if place.is_cut {
+            let expected = format!(
+                "this record has more than {LINE_MAX_BYTES} bytes: export it without the lists that are not needed"
+            );
+            return Err(Invalid::new(FIELD, expected));
+        }
+        let value = JsonValue::parse(&self.objects.bytes)?;
+        let mappings = &self.defaults.mappings;
+        let of_vendor = VendorRecord::read(&value, mappings, &mut self.seen_mappings, &mut self.dropped);
+        if !place.is_beside_list {
+            self.gaps.note(line, of_vendor.as_ref());
+        }
+        if let Some(mut of_vendor) = of_vendor {
+            if value.has("model=server.secret") && self.is_approved(&value) {
+                of_vendor.record.set("disclosed", "true");
+            }
+            let rows = self.vendor_rows(line, of_vendor)?;
+            self.rows.extend(rows);
+            return Ok(());
+        }
+        if self.is_of_django(&value)? {
+            self.rows.push_back(ImportRow::new(line, ImportRecord::Other, None));
+            return Ok(());
+        }
+        let error = error_reply(&value);
+        let is_harmless = place.is_beside_list && !value.has("message");
+        for record in value.records(&self.defaults.mappings, &mut self.dropped)? {
+            if error.is_none() || record.has_secret() || record.has_recovery_key() {
+                let rows = self.rows_of(line, record, is_harmless);
+                self.rows.extend(rows.unwrap_or_else(|invalid| vec![ImportRow::rejected(line, invalid)]));
             }
         }
-        match self.machines.machine(reference)? {
-            Some(machine) => record.set_machine(machine),
-            // Microsoft's id of a device never changes, so it can name the machine.
-            None if reference.len() == 36 => record.set("machine", reference),
-            None => return Ok(false),
+        self.rows.extend(error.map(|invalid| ImportRow::rejected(line, invalid)));
+        Ok(())
+    }
+
+    /// Whether somebody was allowed to see this secret of Crypt-Server.
+    fn is_approved(&mut self, secret: &JsonValue) -> bool {
+        let number = secret.text("pk").parse::<u64>().ok();
+        self.last_secret = self.last_secret.max(number);
+        number.is_some_and(|number| self.approved.contains(&number))
+    }
+
+    /// Whether this is another record of a dump of Crypt-Server, such as one of its own users. Notes an approved request.
+    fn is_of_django(&mut self, value: &JsonValue) -> Result<bool, Invalid> {
+        if !value.text("model").contains('.') || !value.has("pk") {
+            return Ok(false);
+        }
+        if !value.has("model=server.request") || !value.has("fields.approved=true") {
+            return Ok(!value.has_recovery_key_beside(""));
+        }
+        let Ok(secret) = value.text("fields.secret").parse::<u64>() else { return Ok(true) };
+        if self.approved.len() >= APPROVED_MAX && !self.approved.contains(&secret) {
+            return Err(Invalid::new("json", format!("the file approves more than {APPROVED_MAX} secrets")));
+        }
+        if self.approved.insert(secret) && self.last_secret >= Some(secret) {
+            let expected =
+                "this approval comes too late to mark its key as disclosed: import a file, not a pipe";
+            return Err(Invalid::new("json", expected));
         }
         Ok(true)
     }
 
-    /// Reads the records of the last object into `rows`.
-    fn parse_object(&mut self, line: u64) -> Result<(), Invalid> {
-        for record in value::records(&self.objects.bytes, &mut self.dropped)? {
-            let rows = self.rows_of(line, record);
-            self.rows.extend(rows.unwrap_or_else(|invalid| vec![ImportRow::rejected(line, invalid)]));
+    fn vendor_rows(&mut self, line: u64, of_vendor: VendorRecord) -> Result<Vec<ImportRow>, Invalid> {
+        self.shapes.insert(of_vendor.shape.name, of_vendor.shape);
+        of_vendor.check_is_whole()?;
+        let VendorRecord { shape, mut record, reference, .. } = of_vendor;
+        let own = record.take_machine(shape);
+        let names_machine = !own.name.is_empty() || !own.serial.is_empty();
+        if names_machine {
+            self.machines.add(&reference, own.clone());
         }
-        Ok(())
+        let known = match self.machines.machine(&reference) {
+            Ok(known) => known,
+            Err(invalid) if shape.is_key() => return Err(invalid),
+            Err(_) => None,
+        };
+        let is_joined = known.is_some() || names_machine || reference.is_empty();
+        let referred = known.unwrap_or(&own);
+        let (machine, serial) = self.machines.id_of(&reference, referred);
+        if !shape.is_key() {
+            record.set("user", &referred.users);
+        }
+        record.set_machine(&machine, &serial, referred);
+        let header = self.vendor_headers.of(&record, &[])?;
+        let rows = RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits);
+        Ok(with_hint(rows, is_joined))
     }
 
-    /// Carries Crypt-Server's approvals over to its secrets. Returns whether the record may be a key or a
-    /// machine: a whole dump also has the server's own users, with their passwords.
-    fn read_approvals(&mut self, record: &mut JsonRecord) -> Result<bool, Invalid> {
-        let number = |name| record.value(name).and_then(|number| number.parse::<u64>().ok());
-        match record.value("model").filter(|model| model.contains('.') && record.value("pk").is_some()) {
-            None | Some("server.computer") => Ok(true),
-            Some("server.secret") => {
-                self.look_ahead()?;
-                self.last_secret = self.last_secret.max(number("pk"));
-                if number("pk").is_some_and(|secret| self.approved.contains(&secret)) {
-                    record.set("disclosed", "true");
-                }
-                Ok(true)
-            }
-            Some("server.request") if record.value("approved") == Some("true") => {
-                let Some(secret) = number("secret") else { return Ok(false) };
-                let is_known = self.approved.contains(&secret);
-                if !is_known && self.approved.len() >= APPROVED_MAX {
-                    return Err(Invalid::new("json", format!("approvals of at most {APPROVED_MAX} secrets")));
-                }
-                self.approved.insert(secret);
-                if !is_known && self.last_secret >= Some(secret) {
-                    let expected =
-                        "a file and not a pipe: this approval comes too late to mark its key as disclosed";
-                    return Err(Invalid::new("json", expected));
-                }
-                Ok(false)
-            }
-            Some(_) => Ok(record.has_recovery_key()),
-        }
-    }
-
-    fn rows_of(&mut self, line: u64, mut record: JsonRecord) -> Result<Vec<ImportRow>, Invalid> {
-        let other = || Ok(vec![ImportRow::new(line, ImportRecord::Other, None)]);
-        if !self.read_approvals(&mut record)? {
-            return other();
-        }
-        for (mapping, is_seen) in self.defaults.mappings.iter().zip(&mut self.seen_mappings) {
+    /// Reads a record of no known shape as a row of a table.
+    fn rows_of(
+        &mut self,
+        line: u64,
+        record: JsonRecord,
+        is_harmless: bool,
+    ) -> Result<Vec<ImportRow>, Invalid> {
+        let mappings = &self.defaults.mappings;
+        for (mapping, is_seen) in mappings.iter().zip(&mut self.seen_mappings) {
             *is_seen |= record.has_field_of(mapping);
         }
-        let mut record = record.with_own_names(&self.defaults.mappings);
-        let mut header = self.headers.of(&record, &self.defaults.mappings);
+        let mut record = record.with_own_names();
+        let mut header = self.headers.of(&record, mappings);
+        let has = |column| header.as_ref().is_ok_and(|header| header.has(column));
+        let (has_secret, names_machine) = (has(ImportColumn::Secret), has(ImportColumn::Machine));
         // The secret may be under a name that `--map` gives. Then the reader of rows knows.
-        if self.defaults.mappings.is_empty()
-            || !header.as_ref().is_ok_and(|header| header.has(ImportColumn::Secret))
-        {
+        if mappings.is_empty() || !has_secret {
             record.check_is_whole()?;
         }
-        let reference = record.reference();
-        let names_machine = header.as_ref().is_ok_and(|header| header.has(ImportColumn::Machine));
-        let mut is_resolved = true;
-        if record.has_secret()
-            && !names_machine
-            && let Some(reference) = &reference
-        {
-            is_resolved = self.resolve(&mut record, reference)?;
-            header = self.headers.of(&record, &self.defaults.mappings);
+        let reference = vendors::reference(Vendor::Graph, record.reference());
+        let mut is_joined = true;
+        if record.has_secret() && !names_machine && !reference.is_empty() {
+            match self.machines.machine(&reference)? {
+                Some(referred) => {
+                    let (machine, serial) = self.machines.id_of(&reference, referred);
+                    record.set_machine(&machine, &serial, referred);
+                }
+                // Microsoft's id of a device never changes, so it can name the machine.
+                None if reference.len() == GUID_BYTES => record.set("machine", &reference),
+                None => is_joined = false,
+            }
+            header = self.headers.of(&record, mappings);
         }
         let header = match header {
             Ok(header) => header,
             Err(invalid) if record.has_secret() => return Err(invalid),
             Err(_) if record.has_recovery_key() => {
-                return Err(Invalid::new("secret", "a field of that name, or --map secret=NAME"));
+                let expected =
+                    "this record has a recovery key in an unknown field: name it with --map secret=FIELD";
+                return Err(Invalid::new("secret", expected));
             }
-            Err(_) => return other(),
+            Err(_) if is_harmless || record.is_volume() => {
+                return Ok(vec![ImportRow::new(line, ImportRecord::Other, None)]);
+            }
+            Err(_) => {
+                let expected = "this record is neither a key nor a machine: remove it, or name its fields with \
+                                --map machine=FIELD and --map secret=FIELD";
+                return Err(Invalid::new("json", expected));
+            }
         };
         record.note_dropped(&header, &mut self.dropped);
-        let reader = RowReader::new(header, record.values()?);
-        let mut rows = reader.rows(line, &self.defaults, &mut self.habits);
-        if self.habits.dates.was_needed() && self.reopen.is_some() {
-            self.look_ahead()?;
-            rows = reader.rows(line, &self.defaults, &mut self.habits);
-        }
-        for row in &mut rows {
-            if let Some(remark) = row.remark.as_mut().filter(|_| !is_resolved) {
-                remark.expected += "; export its host or computer too, in a pipe before the keys";
-            }
-            if let (ImportRecord::Machine(machine), Some(reference)) = (&row.record, &reference) {
+        let rows = RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits);
+        for row in &rows {
+            if let ImportRecord::Machine(machine) = &row.record {
                 let referred = ReferredMachine {
-                    machine: machine.machine.to_string(),
-                    user: machine.users.first().map(ToString::to_string).unwrap_or_default(),
+                    name: machine.machine.to_string(),
                     serial: row.label.serial.clone(),
+                    users: machine.users.first().map(ToString::to_string).unwrap_or_default(),
                     is_retired: row.notes.is_retired,
+                    ..ReferredMachine::default()
                 };
-                self.machines.add(reference.clone(), referred);
+                self.machines.add(&reference, referred);
             }
         }
-        Ok(rows)
+        Ok(with_hint(rows, is_joined))
     }
 
     /// What the file lacks as a whole, once every record is read.
     fn missing(&mut self) -> Option<ImportRow> {
-        if let Some(line) = self.objects.next_missing_page() {
-            let expected = "all pages: the @odata.nextLink of the last page here leads to the next one";
+        if let Some((line, expected)) = self.objects.next_gap() {
             return Some(ImportRow::rejected(line, Invalid::new("json", expected)));
+        }
+        if let Some(gap) = self.gaps.next_gap() {
+            return Some(gap);
         }
         let unseen = self.seen_mappings.iter().position(|is_seen| !is_seen)?;
         self.seen_mappings[unseen] = true;
-        let expected = "names that are in the file: no record has a field with a name that --map gives";
+        let expected = "no record has a field with the name that --map gives";
         Some(ImportRow::rejected(self.objects.line, Invalid::new("map", expected)))
     }
+}
+
+/// Says what to do about keys whose machine is not in the file.
+fn with_hint(mut rows: Vec<ImportRow>, is_joined: bool) -> Vec<ImportRow> {
+    for remark in rows.iter_mut().filter_map(|row| row.remark.as_mut()).filter(|_| !is_joined) {
+        remark.expected += "; export its host or computer too, in a pipe before the keys";
+    }
+    rows
 }
 
 impl<R: Read> Iterator for JsonRows<R> {
@@ -233,17 +295,16 @@ impl<R: Read> Iterator for JsonRows<R> {
             if let Some(row) = self.rows.pop_front() {
                 return Some(Ok(row));
             }
-            let object = match self.objects.next() {
+            let object = self.look_ahead().and_then(|()| self.objects.next());
+            if let Some(total) = self.objects.ended_total.take() {
+                self.gaps.end_page(total, self.objects.line);
+            }
+            let object = match object {
                 Ok(Some(object)) => object,
                 Ok(None) => return self.missing().map(Ok),
                 Err(error) => return Some(Err(error)),
             };
-            let parsed = if object.is_cut {
-                Err(Invalid::new(FIELD, format!("a record of at most {LINE_MAX_BYTES} bytes")))
-            } else {
-                self.parse_object(object.line)
-            };
-            if let Err(invalid) = parsed {
+            if let Err(invalid) = self.parse_object(&object) {
                 return Some(Ok(ImportRow::rejected(object.line, invalid)));
             }
         }
@@ -253,5 +314,13 @@ impl<R: Read> Iterator for JsonRows<R> {
 impl<R: Read> FormatRows for JsonRows<R> {
     fn dropped(&self) -> &[String] {
         self.dropped.names()
+    }
+
+    fn mapping(&self) -> Vec<String> {
+        self.shapes.values().map(|shape| shape.mapping()).chain(self.headers.mapping()).collect()
+    }
+
+    fn enrolled_at(&self, device: &str) -> Option<Timestamp> {
+        self.machines.machine(device).ok()??.enrolled_at
     }
 }

@@ -16,6 +16,12 @@ const LISTS: [&[u8]; 8] =
 const NEXT_PAGE: &[u8] = b"\"@odata.nextLink\"";
 /// The field of a page that identifies the list.
 const PAGE: &[u8] = b"\"@odata.context\"";
+/// The field of a page with the number of records in all pages.
+const TOTAL: &[u8] = b"\"totalCount\"";
+/// A list whose content is skipped. Fleet lists the programs of a host there, which can be longer than a record may be.
+const BULKY_LIST: &[u8] = b"software";
+/// Stands for that content, and ends the list.
+const BULKY_END: &[u8] = b"{}]";
 /// Most lists with missing pages that are reported for one file.
 const PAGED_MAX: usize = 16;
 
@@ -33,6 +39,14 @@ pub(crate) struct ObjectReader<R> {
     missing_pages: BTreeMap<Vec<u8>, u64>,
     /// The reader is in a list of records. A list inside a record is one of its values.
     is_in_list: bool,
+    /// How many objects of the current page are open.
+    open_around: usize,
+    /// The [`TOTAL`] of the current page.
+    total: Option<u64>,
+    /// That of the first page which has ended since the caller took this.
+    pub(super) ended_total: Option<u64>,
+    /// The first line with text outside of all objects, such as the error page of a proxy.
+    stray_line: Option<u64>,
 }
 
 /// Where a record is in the file.
@@ -41,6 +55,8 @@ pub(crate) struct ObjectPlace {
     pub(crate) line: u64,
     /// The record is longer than [`LINE_MAX_BYTES`], and only its beginning was kept.
     pub(crate) is_cut: bool,
+    /// The object is a field of a page, and not in its list of records.
+    pub(super) is_beside_list: bool,
 }
 
 impl<R: Read> ObjectReader<R> {
@@ -54,12 +70,26 @@ impl<R: Read> ObjectReader<R> {
             page: Vec::new(),
             missing_pages: BTreeMap::new(),
             is_in_list: false,
+            open_around: 0,
+            total: None,
+            ended_total: None,
+            stray_line: None,
         }
     }
 
-    /// The line that announces a page which is not in the file, once for each list.
-    pub(super) fn next_missing_page(&mut self) -> Option<u64> {
-        self.missing_pages.pop_first().map(|(_, line)| line)
+    /// The next sign that the file is not whole, with its line. Call it after the last record.
+    pub(super) fn next_gap(&mut self) -> Option<(u64, &'static str)> {
+        if let Some(line) = self.stray_line.take() {
+            return Some((
+                line,
+                "the export may lack keys: this line has text that is no JSON, such as an error page",
+            ));
+        }
+        if std::mem::take(&mut self.is_in_list) {
+            return Some((self.line, "the export is cut off: the file ends inside a list"));
+        }
+        let (_, line) = self.missing_pages.pop_first()?;
+        Some((line, "the export lacks keys or machines: fetch all pages, by the @odata.nextLink of each"))
     }
 
     /// Reads the next record into `bytes`.
@@ -69,12 +99,14 @@ impl<R: Read> ObjectReader<R> {
         let (mut in_text, mut is_escaped) = (false, false);
         // The last text. If a list follows, it is the name of the list.
         let mut name = 0..0;
+        // The depth of the bulky list that is being skipped.
+        let mut skipped_at: Option<usize> = None;
         while let Some(byte) = self.byte()? {
             self.line += u64::from(byte == b'\n');
-            if self.bytes.len() < LINE_MAX_BYTES {
-                self.bytes.push(byte);
-            } else {
-                is_cut = depth > 0;
+            match skipped_at {
+                Some(_) => {}
+                None if self.bytes.len() < LINE_MAX_BYTES => self.bytes.push(byte),
+                None => is_cut = depth > 0,
             }
             if in_text {
                 in_text = is_escaped || byte != b'"';
@@ -96,12 +128,21 @@ impl<R: Read> ObjectReader<R> {
                     name = 0..0;
                 }
                 b'[' if !is_cut
-                    && !self.is_in_list
                     && depth > 0
-                    && LISTS.contains(&&self.bytes[name.clone()]) =>
+                    && skipped_at.is_none()
+                    && self.bytes[name.clone()] == *BULKY_LIST =>
+                {
+                    skipped_at = Some(depth);
+                    depth += 1;
+                }
+                b'[' if !is_cut
+                    && depth > 0
+                    && LISTS.contains(&&self.bytes[name.clone()])
+                    && (!self.is_in_list || (depth == 1 && self.is_page())) =>
                 {
                     if self.begins_object()? {
                         // The object around the list is a page of records, and no record itself.
+                        self.open_around += depth;
                         (depth, self.is_in_list) = (0, true);
                         self.page = value_of(&self.bytes, PAGE).unwrap_or_default().to_vec();
                         self.missing_pages.remove(&self.page);
@@ -112,21 +153,40 @@ impl<R: Read> ObjectReader<R> {
                     }
                 }
                 b']' if depth == 0 => self.is_in_list = false,
-                b'}' if depth == 0 => self.look_for_next_page(),
+                b'}' if depth == 0 => {
+                    self.look_for_next_page();
+                    self.open_around = self.open_around.saturating_sub(1);
+                    self.ended_total = self.ended_total.or(self.total.take());
+                }
                 b'{' | b'[' if depth > 0 => depth += 1,
                 b'}' | b']' if depth > 0 => {
                     depth -= 1;
+                    if skipped_at.take_if(|at| *at == depth).is_some() {
+                        is_cut |= self.bytes.len() + BULKY_END.len() > LINE_MAX_BYTES;
+                        if !is_cut {
+                            self.bytes.extend_from_slice(BULKY_END);
+                        }
+                    }
                     if depth == 0 {
-                        return Ok(Some(ObjectPlace { line: began, is_cut }));
+                        let is_beside_list = self.open_around > 0 && !self.is_in_list;
+                        return Ok(Some(ObjectPlace { line: began, is_cut, is_beside_list }));
                     }
                 }
                 b'[' => (self.found_any, self.is_in_list) = (true, true),
+                _ if depth == 0
+                    && self.open_around == 0
+                    && !self.is_in_list
+                    && byte.is_ascii_alphanumeric() =>
+                {
+                    self.stray_line.get_or_insert(self.line);
+                }
                 _ => {}
             }
         }
         if depth > 0 {
             // The file ends inside the record. Parsing it fails, and reports its line.
-            return Ok(Some(ObjectPlace { line: began, is_cut }));
+            self.is_in_list = false;
+            return Ok(Some(ObjectPlace { line: began, is_cut, is_beside_list: false }));
         }
         if self.found_any {
             return Ok(None);
@@ -152,7 +212,15 @@ impl<R: Read> ObjectReader<R> {
         if value_of(&self.bytes, NEXT_PAGE).is_some() && self.missing_pages.len() < PAGED_MAX {
             self.missing_pages.insert(self.page.clone(), self.line);
         }
+        let total =
+            after(&self.bytes, TOTAL).and_then(|rest| rest.split(|byte| !byte.is_ascii_digit()).next());
+        self.total = total.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok()).or(self.total);
         self.bytes.clear();
+    }
+
+    /// Whether the object that is being read is a page, although it lies in a list.
+    fn is_page(&self) -> bool {
+        [PAGE, TOTAL].into_iter().any(|name| after(&self.bytes, name).is_some())
     }
 
     fn byte(&mut self) -> Result<Option<u8>, ImportError> {
@@ -162,10 +230,13 @@ impl<R: Read> ObjectReader<R> {
     }
 }
 
-/// The text after `name:`. A text cannot contain `name` by accident: the quotation marks in it would be
-/// escaped.
-fn value_of<'a>(bytes: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
+/// What follows `name:`. A text cannot contain `name` by accident: the quotation marks in it would be escaped.
+fn after<'a>(bytes: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
     let place = bytes.windows(name.len()).position(|part| part == name)?;
-    let value = bytes[place + name.len()..].trim_ascii_start().strip_prefix(b":")?;
-    value.trim_ascii_start().strip_prefix(b"\"")?.split(|byte| *byte == b'"').next()
+    Some(bytes[place + name.len()..].trim_ascii_start().strip_prefix(b":")?.trim_ascii_start())
+}
+
+/// The text after `name:`.
+fn value_of<'a>(bytes: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
+    after(bytes, name)?.strip_prefix(b"\"")?.split(|byte| *byte == b'"').next()
 }

@@ -3,23 +3,24 @@
 use std::collections::HashMap;
 
 use strongroom_domain::values::ids::{Invalid, MachineId};
-use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{check_is_none, kind_of};
+use strongroom_domain::values::secrets::check_is_none;
+use strongroom_domain::values::times::DateOrder;
 use strongroom_domain::values::typed::letters;
 use zeroize::Zeroizing;
 
-use super::machines::ReferredMachine;
+use super::machines::{ReferredMachine, is_id};
+use super::vendors::{Shape, Vendor};
 use crate::import::cells::is_null;
 use crate::import::columns::{ColumnMapping, ImportColumn, TableHeader};
 use crate::import::dropped::DroppedFields;
 use crate::import::lines::LINE_MAX_BYTES;
 use crate::import::table::{FIELD, RowValues, is_other_protector, missing_secret};
-use crate::import::volumes::DRIVE_TYPES;
+use crate::import::{SourceNotes, volumes};
 
 /// Put before the name of a field that must not be read as a column.
-const UNREAD: &str = "other ";
+pub(super) const UNREAD: &str = "other ";
 /// Fields that link records. They are read, but as no column.
-const LINKS: [&str; 7] = ["pk", "id", "hostid", "computer", "deviceid", "azureaddeviceid", "othermodel"];
+const LINKS: [&str; 5] = ["pk", "id", "hostid", "deviceid", "azureaddeviceid"];
 /// What a field costs beside its name and its value, in bytes.
 const FIELD_OVERHEAD_BYTES: usize = 64;
 
@@ -120,43 +121,51 @@ impl JsonRecord {
         field.map(|field| field.value.as_str()).filter(|value| !value.is_empty())
     }
 
-    /// Renames what Fleet, Crypt-Server and Microsoft Graph call otherwise than tables do. Fleet and
-    /// Crypt-Server know a machine by its serial number; its host name may be the user's choice.
-    pub(super) fn with_own_names(mut self, mappings: &[ColumnMapping]) -> Self {
-        let is_of = |model: &str| self.value("model").is_some_and(|value| value.starts_with(model));
-        let knows_serials =
-            self.value("hardwareserial").and_then(MachineId::of_serial).is_some() || is_of("server.");
-        if is_of("server.secret") {
-            // The Linux client calls its passphrase a recovery key as well.
-            let secret = Secret::from(self.value("secret").unwrap_or_default().to_owned());
-            let is_recovery_key = matches!(self.value("secrettype"), None | Some("recovery_key"));
-            let kind = if is_recovery_key && kind_of(&secret).is_some() { "" } else { "generic" };
-            self.set("kind", kind);
-            self.fields.retain(|field| field.folded != "secrettype");
-        }
+    /// Renames what a script has taken over from Fleet or Microsoft Graph. Fleet knows a machine by its serial number; its
+    /// host name may be the user's choice.
+    pub(super) fn with_own_names(mut self) -> Self {
+        let knows_serials = self.value("hardwareserial").and_then(MachineId::of_serial).is_some();
         for field in self.fields.iter_mut().filter(|_| knows_serials) {
             match field.folded.as_str() {
-                "hardwareserial" | "serial" => field.rename("machine".to_owned()),
+                "hardwareserial" => field.rename("machine".to_owned()),
                 "computername" => field.rename("name".to_owned()),
-                // A number.
-                "computer" => field.rename("hostid".to_owned()),
                 // Many machines share such a name.
-                "hostname" | "displayname" | "model" => field.leave_unread(),
+                "hostname" | "displayname" => field.leave_unread(),
                 _ => {}
             }
         }
-        let is_device = self.value("deviceid").is_some()
-            && !self.has_secret()
-            && !mappings.iter().any(ColumnMapping::is_of_machine);
-        for field in self.fields.iter_mut().filter(|field| is_device && field.folded == "displayname") {
-            field.rename("machine".to_owned());
-        }
-        // Microsoft Graph numbers the kinds of volumes.
-        let volume = self.value("volumetype").and_then(|number| number.parse::<usize>().ok());
-        if let Some(volume) = volume {
-            self.set("volumetype", volume.checked_sub(1).and_then(|at| DRIVE_TYPES.get(at)).unwrap_or(&""));
+        if let Some(number) = self.value("volumetype").and_then(|number| number.parse().ok()) {
+            self.set("volumetype", volumes::graph_type(number));
         }
         self
+    }
+
+    /// Takes out what the record of a vendor says about its machine. [`JsonRecord::set_machine`] puts back what counts.
+    pub(super) fn take_machine(&mut self, shape: &Shape) -> ReferredMachine {
+        let text = |name: &str| self.value(name).unwrap_or_default();
+        let names = [text("machine"), text("name"), text("hostname")];
+        let any = names.into_iter().find(|name| !name.is_empty());
+        let mut notes = SourceNotes::default();
+        for name in ["accountenabled", "deleted", "retired"] {
+            notes.add(name, text(name));
+        }
+        let machine = ReferredMachine {
+            name: names.into_iter().find(|name| is_id(name)).or(any).unwrap_or_default().to_owned(),
+            serial: text("serial").to_owned(),
+            // Only `--map` gives the others a column of that name.
+            is_by_serial: shape.vendor != Vendor::Graph && text("machine").is_empty(),
+            users: text("user").to_owned(),
+            is_retired: notes.is_retired,
+            rank: shape.rank,
+            enrolled_at: DateOrder::default().read(text("enrolled")).map(|time| time.at),
+        };
+        self.fields.retain(|field| !["serial", "hostname", "enrolled"].contains(&field.folded.as_str()));
+        machine
+    }
+
+    /// Whether the record describes a volume, as `Get-BitLockerVolume` does even if there is no key.
+    pub(super) fn is_volume(&self) -> bool {
+        self.fields.iter().any(|field| ImportColumn::Volume.is_called(&field.folded))
     }
 
     /// Refuses a record whose key was left out of the export: nobody would miss the key until it is needed.
@@ -165,11 +174,11 @@ impl JsonRecord {
         let is_of_windows = self.value("keyprotector").is_some_and(|text| text.contains("RecoveryPassword"));
         let expected = match (is_of_graph, is_of_windows) {
             _ if self.has_secret() || self.has_recovery_key() => return Ok(()),
-            (true, _) => "the key itself: ask Graph for each with $select=key",
-            (_, true) => "the parts of each protector: ConvertTo-Json -Depth 4",
+            (true, _) => "the record lacks its key: ask Graph for each key with $select=key",
+            (_, true) => "the record lacks the parts of its protectors: use ConvertTo-Json -Depth 4",
             _ if self.lacks_secret() => return Err(missing_secret()),
             _ if self.value("hostid").is_some() && self.names().any(|name| name == "key") => {
-                "the key itself: the export has an empty one for this host"
+                "the record lacks its key: the export has an empty one for this host"
             }
             _ => return Ok(()),
         };
@@ -212,26 +221,26 @@ impl JsonRecord {
     }
 
     /// The number or id by which keys refer to a machine: of a machine its own, of a key that of its machine.
-    pub(super) fn reference(&self) -> Option<String> {
+    pub(super) fn reference(&self) -> &str {
         let names: &[&str] = if self.has_secret() {
             &["hostid", "deviceid"]
         } else {
             &["pk", "azureaddeviceid", "deviceid", "id"]
         };
-        names.iter().find_map(|name| self.value(name)).map(str::to_owned)
+        names.iter().find_map(|name| self.value(name)).unwrap_or_default()
     }
 
-    pub(super) fn set_machine(&mut self, referred: &ReferredMachine) {
-        self.set("machine", &referred.machine);
-        if !referred.serial.is_empty() {
-            self.set("serial", &referred.serial);
+    pub(super) fn set_machine(&mut self, machine: &str, serial: &str, referred: &ReferredMachine) {
+        self.set("machine", machine);
+        if !serial.is_empty() {
+            self.set("serial", serial);
         }
         if !self
             .fields
             .iter()
             .any(|field| ImportColumn::User.is_called(&field.folded) && !field.value.is_empty())
         {
-            self.set("user", &referred.user);
+            self.set("user", referred.users.split(';').next().unwrap_or_default());
         }
         if let Some(is_retired) = referred.is_retired {
             self.set("retired", &is_retired.to_string());

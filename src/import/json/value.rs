@@ -1,23 +1,27 @@
-//! A JSON object as flat records: its own fields with those of the objects in it, and a record for each key
-//! in its lists.
+//! A JSON value, and an object of no known shape as flat records: its own fields, and a record for each key in it.
+//!
+//! An inner object is read only if it holds a key or a field that `--map` names, or is a known wrapper. In any other,
+//! `name` and `user` may be about anything.
 
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use strongroom_domain::values::ids::Invalid;
 use strongroom_domain::values::json::fault;
+use strongroom_domain::values::secrets::check_is_none;
 use strongroom_domain::values::typed::letters;
 use zeroize::Zeroizing;
 
-use super::record::JsonRecord;
-use crate::import::columns::{ImportColumn, TableHeader};
+use super::record::{JsonRecord, UNREAD};
+use crate::import::columns::{ColumnMapping, ImportColumn, TableHeader};
 use crate::import::dropped::DroppedFields;
 use crate::import::lines::LINE_MAX_BYTES;
 use crate::import::table::FIELD;
 use crate::import::{notes, volumes};
 
 /// Names of objects that are the record itself. In any other, `enabled` and `status` are about something else.
-const WRAPPERS: [&str; 6] = ["fields", "host", "device", "computer", "general", "properties"];
+const WRAPPERS: [&str; 8] =
+    ["fields", "host", "device", "computer", "general", "properties", "hardware", "location"];
 /// The fields with the name of a user in an object about one, the best first.
 const USER_NAMES: [&str; 4] = ["userprincipalname", "idpusername", "username", "email"];
 
@@ -28,7 +32,7 @@ const INHERITED_MAX_BYTES: usize = 32 * LINE_MAX_BYTES;
 const WITHIN_MAX_CHARS: usize = 128;
 
 /// A parsed value. `serde_json::Value` would not wipe its texts.
-enum JsonValue {
+pub(super) enum JsonValue {
     Text(Zeroizing<String>),
     List(Vec<Self>),
     Object(Members),
@@ -36,12 +40,91 @@ enum JsonValue {
 
 type Members = Vec<(String, JsonValue)>;
 
-/// The records of an object: at least one. Lists without keys are not read, and go into `dropped`.
-pub(super) fn records(object: &[u8], dropped: &mut DroppedFields) -> Result<Vec<JsonRecord>, Invalid> {
-    let value = serde_json::from_slice(object)
-        .map_err(|error| Invalid::new("json", format!("an object: {}", fault(&error))))?;
-    let JsonValue::Object(members) = value else { return Ok(Vec::new()) };
-    flattened(members, None, dropped, &mut 0)
+impl JsonValue {
+    pub(super) fn parse(object: &[u8]) -> Result<Self, Invalid> {
+        serde_json::from_slice(object)
+            .map_err(|error| Invalid::new("json", format!("this record is no valid JSON: {}", fault(&error))))
+    }
+
+    /// The records of an object: at least one. Lists without keys are not read, and go into `dropped`.
+    pub(super) fn records(
+        self,
+        mappings: &[ColumnMapping],
+        dropped: &mut DroppedFields,
+    ) -> Result<Vec<JsonRecord>, Invalid> {
+        let Self::Object(members) = self else { return Ok(Vec::new()) };
+        flattened(members, None, mappings, dropped, &mut 0)
+    }
+
+    /// The fields of an object; none of any other value.
+    pub(super) fn members(&self) -> &[(String, Self)] {
+        match self {
+            Self::Object(members) => members,
+            Self::Text(_) | Self::List(_) => &[],
+        }
+    }
+
+    /// The value at a path such as `general.name`. PowerShell changes the case of names, so that does not count.
+    pub(super) fn member(&self, path: &str) -> Option<&Self> {
+        path.split('.').try_fold(self, |value, wanted| {
+            value.members().iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value)
+        })
+    }
+
+    /// The text at `path`; empty if there is none.
+    pub(super) fn text(&self, path: &str) -> &str {
+        match self.member(path) {
+            Some(Self::Text(text)) => text.as_str(),
+            _ => "",
+        }
+    }
+
+    /// Whether it has a mark: `PATH`, `PATH=TEXT`, or one of several with `|` between them.
+    pub(super) fn has(&self, mark: &str) -> bool {
+        mark.split('|').any(|mark| match mark.split_once('=') {
+            Some((path, text)) => self.text(path) == text,
+            None => self.member(mark).is_some(),
+        })
+    }
+
+    /// Whether it has no other fields than `names`, and those of OData.
+    pub(super) fn has_only(&self, names: &[&str]) -> bool {
+        let is_known = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
+        self.members().iter().all(|(name, _)| name.starts_with('@') || is_known(name))
+    }
+
+    /// A field whose name `is_wanted`, at any depth. An own field comes before an inner one.
+    pub(super) fn find(&self, is_wanted: &dyn Fn(&str) -> bool) -> Option<&Self> {
+        let own = self.members().iter().find(|(name, _)| is_wanted(name)).map(|(_, value)| value);
+        own.or_else(|| self.inner().find_map(|value| value.find(is_wanted)))
+    }
+
+    pub(super) fn any_text(&self, is_wanted: &dyn Fn(&str) -> bool) -> bool {
+        match self {
+            Self::Text(text) => is_wanted(text.as_str()),
+            _ => self.inner().any(|value| value.any_text(is_wanted)),
+        }
+    }
+
+    /// Whether any other text than `secret` has a recovery key.
+    pub(super) fn has_recovery_key_beside(&self, secret: &str) -> bool {
+        self.any_text(&|text| text != secret && check_is_none("", text).is_err())
+    }
+
+    /// Whether a field inside it is named like a secret or a key id, or by `--map`.
+    fn holds_key(&self, mappings: &[ColumnMapping]) -> bool {
+        match self {
+            Self::Text(_) => false,
+            Self::List(values) => values.iter().any(|value| value.holds_key(mappings)),
+            Self::Object(members) => members.iter().any(|member| holds_key(member, mappings)),
+        }
+    }
+
+    /// The values in a list or an object.
+    fn inner(&self) -> impl Iterator<Item = &Self> {
+        let listed: &[Self] = if let Self::List(values) = self { values } else { &[] };
+        listed.iter().chain(self.members().iter().map(|(_, value)| value))
+    }
 }
 
 /// The keys in the lists of an object, each with the fields around it, and the object if it is a key or has
@@ -49,11 +132,12 @@ pub(super) fn records(object: &[u8], dropped: &mut DroppedFields) -> Result<Vec<
 fn flattened(
     members: Members,
     within: Option<&str>,
+    mappings: &[ColumnMapping],
     dropped: &mut DroppedFields,
     inherited: &mut usize,
 ) -> Result<Vec<JsonRecord>, Invalid> {
     let (mut own, mut lists) = (JsonRecord::default(), Vec::new());
-    gather(members, within, &mut own, &mut lists);
+    gather(members, within, mappings, &mut own, &mut lists);
     own.merge_repeats();
     let mut records = Vec::new();
     for (name, objects) in lists {
@@ -61,7 +145,7 @@ fn flattened(
         let before = records.len();
         for members in objects {
             records.extend(
-                flattened(members, Some(&name), &mut below, inherited)?
+                flattened(members, Some(&name), mappings, &mut below, inherited)?
                     .into_iter()
                     .filter(JsonRecord::is_key),
             );
@@ -69,7 +153,7 @@ fn flattened(
         if records.len() > before {
             below.names().iter().for_each(|name| dropped.add(name));
         } else if !names_owner(&name) {
-            dropped.add(&name);
+            dropped.add(name.trim_start_matches(UNREAD));
         }
     }
     *inherited += records.len() * own.bytes();
@@ -96,6 +180,7 @@ fn flattened(
 fn gather(
     members: Members,
     within: Option<&str>,
+    mappings: &[ColumnMapping],
     own: &mut JsonRecord,
     lists: &mut Vec<(String, Vec<Members>)>,
 ) {
@@ -142,14 +227,21 @@ fn gather(
     let are_several =
         usize::from(own.has_secret()) + inner.iter().filter(|(_, one)| has_secret(one)).count() > 1;
     for (name, mut members) in inner {
+        let is_wrapper = WRAPPERS.contains(&letters(&name).as_str());
+        if !is_wrapper && !members.iter().any(|member| holds_key(member, mappings)) {
+            for (field, _) in &mut members {
+                *field = format!("{UNREAD}{name:.WITHIN_MAX_CHARS$}.{field}");
+            }
+            gather(members, None, mappings, own, lists);
+            continue;
+        }
         if let [(_, letter)] = volumes::drive_letters(&format!("{name}:"))[..] {
             members.push(("drive".to_owned(), text(format!("{letter}:"))));
         }
         if are_several && has_secret(&members) {
             lists.push((name, vec![members]));
         } else {
-            let is_wrapper = WRAPPERS.contains(&letters(&name).as_str());
-            gather(members, if is_wrapper { within } else { Some(&name) }, own, lists);
+            gather(members, if is_wrapper { within } else { Some(&name) }, mappings, own, lists);
         }
     }
 }
@@ -158,6 +250,15 @@ fn gather(
 fn without_lists(values: Vec<JsonValue>) -> Vec<JsonValue> {
     let own = |value| if let JsonValue::List(inner) = value { without_lists(inner) } else { vec![value] };
     values.into_iter().flat_map(own).collect()
+}
+
+/// Whether a field, or one inside it, is named like a secret or a key id, or by `--map`.
+fn holds_key((name, value): &(String, JsonValue), mappings: &[ColumnMapping]) -> bool {
+    let name = letters(name);
+    TableHeader::is_secret(&name)
+        || TableHeader::is_key_id(&name)
+        || mappings.iter().any(|mapping| mapping.is_called_folded(&name))
+        || value.holds_key(mappings)
 }
 
 fn has_secret(members: &Members) -> bool {

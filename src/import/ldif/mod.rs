@@ -211,6 +211,17 @@ impl<R: Read> Iterator for LdifRows<R> {
 }
 
 impl<R: Read> FormatRows for LdifRows<R> {
+    fn mapping(&self) -> Vec<String> {
+        [
+            "secret = msFVE-RecoveryPassword",
+            "machine = dn",
+            "retired = isDeleted",
+            "retired = userAccountControl",
+        ]
+        .map(str::to_owned)
+        .into()
+    }
+
     fn dropped(&self) -> &[String] {
         self.dropped.names()
     }

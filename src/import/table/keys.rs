@@ -44,7 +44,7 @@ impl RowReader {
             Err(invalid) => (Vec::new(), Some(invalid)),
         };
         let has_secrets = self.header.has(ImportColumn::Secret);
-        let has_id = !ids.is_empty() || !self.lossy(ImportColumn::KeyId).is_empty();
+        let has_id = !ids.is_empty() || !cells::means_no_key(self.lossy(ImportColumn::KeyId));
         if keys.is_empty()
             && has_secrets
             && has_id
@@ -66,7 +66,7 @@ impl RowReader {
         let mut rows = Vec::with_capacity(keys.len());
         if !keys.is_empty() {
             let (machines, domain) = self.machine_names(&name, &mut remarks)?;
-            let user = self.first(ImportColumn::User, "user", &mut remarks);
+            let user = self.users("user", &mut remarks);
             let package = self.first(ImportColumn::Package, "package", &mut remarks);
             let mut package =
                 (!package.is_empty()).then(|| remarks.optional(binary("package", package))).flatten();
@@ -111,6 +111,7 @@ impl RowReader {
         let lossy = Secret::from(String::from_utf8_lossy(cell.expose()).into_owned());
         let text = lossy.expose_text().unwrap_or_default();
         check_is_no_type_name(text)?;
+        cells::check_is_decrypted(text)?;
         let stated = self.lossy(ImportColumn::Kind);
         let kind = match stated.parse::<SecretKind>() {
             _ if stated.is_empty() => defaults.kind,
@@ -120,24 +121,25 @@ impl RowReader {
                 Some(secrets::kind_of(&cell).ok_or(invalid)?)
             }
         };
-        let is_absent =
-            if kind == Some(SecretKind::Generic) { cells::is_null } else { cells::is_placeholder };
+        let is_absent = if kind == Some(SecretKind::Generic) { cells::is_null } else { cells::means_no_key };
         if is_absent(text) {
-            let fault = (!stated.is_empty()).then(|| Invalid::new("secret", "not empty"));
+            let fault = (!stated.is_empty())
+                .then(|| Invalid::new("secret", "the row names a kind, but has no secret"));
             return Ok((Vec::new(), fault));
         }
         let whole = |kind, secret| Ok((vec![CellKey { kind, secret, key_id: None, drive: None }], None));
         let refused = match kind.or_else(|| secrets::likely_kind(&cell)) {
             // The line ends of the file are not known any more, and a changed secret opens nothing.
             Some(SecretKind::Generic) if self.values.is_joined && text.contains('\n') => {
-                return Err(Invalid::new("secret", "one line"));
+                return Err(Invalid::new("secret", "a generic secret must stand on one line"));
             }
             Some(kind) => match secrets::canonical(kind, &cell) {
                 Ok(secret) => return whole(kind, secret),
                 Err(refused) => refused,
             },
             None => {
-                let expected = "a recovery key; for another secret the kind, in a column kind or by --kind";
+                let expected = "this is no recovery key of BitLocker, LUKS or FileVault; if it is another secret, \
+                                name its kind with --kind or in the column kind";
                 cells::damaged_key(text).unwrap_or_else(|| Invalid::new("secret", expected))
             }
         };
@@ -173,7 +175,15 @@ impl RowReader {
 
     fn volume(&self, remarks: &mut Remarks) -> &str {
         let name = self.first(ImportColumn::Volume, "volume", remarks);
-        match self.lossy(ImportColumn::VolumeType) {
+        let written = self.lossy(ImportColumn::VolumeType);
+        // A table with the ids of devices comes from Microsoft Graph, which numbers the types.
+        let written = match written.parse::<usize>() {
+            Ok(number) if self.header.has(ImportColumn::Device) => volumes::graph_type(number),
+            _ => written,
+        };
+        match written {
+            // Only this name keeps the key from the machine's users.
+            text if volumes::is_removable(text) => volumes::drive_type(text).unwrap_or_default(),
             text if !name.is_empty() || text.is_empty() => name,
             number if number.parse::<u64>().is_ok() => number,
             word => volumes::drive_type(word).unwrap_or_default(),
@@ -211,12 +221,8 @@ impl RowReader {
         machines: &[&str],
         is_extra: bool,
     ) -> ImportRow {
-        let mut row = ImportRow {
-            device: self.lossy(ImportColumn::Device).to_owned(),
-            label: self.label(),
-            notes: self.notes(name),
-            ..row
-        };
+        let mut row =
+            ImportRow { device: self.device(), label: self.label(), notes: self.notes(name), ..row };
         if is_extra {
             row.notes = SourceNotes { is_retired: row.notes.is_retired, ..SourceNotes::default() };
         }

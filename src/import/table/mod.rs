@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 pub(super) use self::keys::{is_other_protector, missing_secret};
 use super::cells::is_placeholder;
-use super::columns::{ImportColumn, TableHeader, TableKind};
+use super::columns::{ImportColumn, TableHeader, TableKind, is_account};
 use super::dn::{DirectoryName, unit_of};
 use super::fields::{MachineFields, Remarks, shown_text};
 use super::guid::ByteOrder;
@@ -24,6 +24,9 @@ use super::{ImportDefaults, ImportRecord, ImportRow, SourceNotes};
 
 /// Parts of the names of columns that may hold keys.
 const KEY_WORDS: [&str; 5] = ["key", "protector", "recovery", "password", "bitlocker"];
+
+/// Beginnings of the operating systems of phones and tablets, in lower case. They have no disk keys.
+const MOBILE_SYSTEMS: [&str; 5] = ["ios", "ipad", "iphone", "android", "tvos"];
 
 /// The field of errors about a whole row.
 pub(super) const FIELD: &str = "row";
@@ -82,7 +85,13 @@ impl RowReader {
         }
         if rows.is_empty() {
             // A machine without a key, or another protector of its volume.
-            rows.push(ImportRow::new(line, ImportRecord::Other, None));
+            let mut row = ImportRow::new(line, ImportRecord::Other, None);
+            if self.header.kind == TableKind::Keys {
+                let machine = self.lossy(ImportColumn::Machine);
+                let name = shown_text("", machine, &mut Remarks::default()).unwrap_or_default();
+                row.label = Label { name, ..self.label() };
+            }
+            rows.push(row);
         }
         rows
     }
@@ -124,11 +133,13 @@ impl RowReader {
             let column = place + 1;
             // PowerShell writes the type of a list that it does not write out.
             if !has_key && !is_read && is_type_name(text) && (may_have_keys() || text.contains("BitLocker")) {
-                let expected = format!("the values in column {column}: Select-Object takes them out");
+                let expected =
+                    format!("column {column} has a .NET type, not its values: Select-Object takes them out");
                 return Err(Invalid::new(FIELD, expected));
             }
             if check_is_none("", text).is_err() {
-                let expected = format!("no recovery key in column {column}, or --map to say what it holds");
+                let expected =
+                    format!("column {column} has a recovery key, but is not read: use --map secret=NAME");
                 return Err(Invalid::new(FIELD, expected));
             }
         }
@@ -144,8 +155,14 @@ impl RowReader {
         if !class.is_empty() && !class.contains("computer") && !self.header.has(ImportColumn::Machine) {
             return Ok(Vec::new());
         }
+        let os = lower(self.lossy(ImportColumn::Os));
+        if MOBILE_SYSTEMS.iter().any(|mobile| os.starts_with(mobile)) {
+            let remark = Invalid::new("os", "a phone or a tablet is left out");
+            return Ok(vec![ImportRow::new(line, ImportRecord::Other, Some(remark))]);
+        }
         let mut remarks = Remarks::default();
         let (machines, domain) = self.machine_names(&name, &mut remarks)?;
+        let users = self.users("users", &mut remarks);
         let mut text = |column, field| self.first(column, field, &mut remarks);
         let fields = MachineFields {
             machines: &machines,
@@ -155,15 +172,17 @@ impl RowReader {
             model: text(ImportColumn::Model, "model"),
             machine_type: text(ImportColumn::Type, "type"),
             os: text(ImportColumn::Os, "os"),
-            users: text(ImportColumn::User, "users"),
+            users,
         };
         let row = fields.checked(line, defaults, remarks)?;
-        Ok(vec![ImportRow { label: self.label(), notes: self.notes(&name), ..row }])
+        Ok(vec![ImportRow { device: self.device(), label: self.label(), notes: self.notes(&name), ..row }])
     }
 
     /// A name that does not parse is no error: the other columns may say all that is needed.
     fn directory_name(&self) -> DirectoryName {
+        let machine = self.lossy(ImportColumn::Machine);
         match self.lossy(ImportColumn::DistinguishedName) {
+            "" if is_distinguished(machine) => DirectoryName::parse(machine, "").unwrap_or_default(),
             "" => DirectoryName::default(),
             dn => DirectoryName::parse(dn, self.lossy(ImportColumn::Parent)).unwrap_or_default(),
         }
@@ -178,10 +197,11 @@ impl RowReader {
         // The name is there, and saving the file again brings it out. Another id would split the machine.
         let best = text(self.value(ImportColumn::Machine), "machine")?;
         let computer = name.computer.name.as_str();
+        let best = if is_distinguished(best) && !computer.is_empty() { "" } else { best };
         let agrees = best.is_empty() || computer.is_empty() || is_of_host(best, computer);
         let is_serial = self.header.has(ImportColumn::Name) && self.header.kind == TableKind::Keys;
         if !agrees && !is_serial && name.key_id.is_some() {
-            return Err(Invalid::new("machine", "the computer that the distinguished name says"));
+            return Err(Invalid::new("machine", "the distinguished name is that of another computer"));
         }
         let others = self.choices(ImportColumn::Machine).map(|value| text(value, "").unwrap_or_default());
         // Microsoft's id of a device never changes, so it can name the machine.
@@ -192,6 +212,49 @@ impl RowReader {
             domain => domain,
         };
         Ok((names.collect(), domain))
+    }
+
+    /// The source's id of the device; empty if there is none, for which Microsoft writes zeros.
+    fn device(&self) -> String {
+        let id = self.lossy(ImportColumn::Device);
+        if id.bytes().all(|byte| b"0-{}".contains(&byte)) { String::new() } else { id.to_owned() }
+    }
+
+    /// The users of the row. If two columns name different ones, nobody is: a right must not rest on a guess.
+    fn users(&self, field: &str, remarks: &mut Remarks) -> &str {
+        let (mut named, mut faults) = (Vec::new(), Vec::new());
+        for (_, place) in self.header.choices.iter().filter(|(column, _)| *column == ImportColumn::User) {
+            let name = self.header.names[*place].as_str();
+            match written_text(self.values.at(*place), field) {
+                Ok("") => {}
+                Ok(users) if is_account(name, users) => named.push((name, users)),
+                Ok(_) => faults.push(Invalid::new(
+                    field,
+                    format!("the column {name} has a display name, so nobody is assigned; name a column of accounts with --map user=NAME"),
+                )),
+                Err(invalid) => faults.push(invalid),
+            }
+        }
+        let Some(&(name, users)) = named.first() else {
+            faults.into_iter().for_each(|fault| remarks.add(fault));
+            return "";
+        };
+        // `CORP\jsmith` and `john.smith@corp.example` may well be one person.
+        let notation = |users: &str| (users.contains('@'), users.contains('\\'));
+        let differs = |other: &str| {
+            notation(other) == notation(users)
+                && lower(other) != lower(users)
+                && !other.split([';', ',']).any(|one| lower(one.trim()) == lower(users))
+        };
+        let is_own_name = ["user", "users"].contains(&name);
+        let Some((rival, _)) = named.iter().find(|(_, other)| !is_own_name && differs(other)) else {
+            return users;
+        };
+        let expected = format!(
+            "the columns {name} and {rival} disagree, so nobody is assigned; choose with --map user={name} or --map user={rival}"
+        );
+        remarks.add(Invalid::new(field, expected));
+        ""
     }
 
     /// No row is refused for its label: what a node would not take is left out.
@@ -239,16 +302,23 @@ impl RowReader {
     /// The first text that the row has for a field that it can do without.
     fn first(&self, column: ImportColumn, field: &str, remarks: &mut Remarks) -> &str {
         let values = std::iter::once(self.value(column)).chain(self.choices(column));
-        let mut texts = values.filter_map(|value| {
-            let text = remarks.optional(text(value, field))?;
-            if is_type_name(text) {
-                remarks.add(Invalid::new(field, "the value, not the name of its .NET type"));
-                return None;
-            }
-            Some(text)
-        });
+        let mut texts = values.filter_map(|value| remarks.optional(written_text(value, field)));
         texts.find(|text| !text.is_empty()).unwrap_or_default()
     }
+}
+
+/// As [`text`], but refuses what PowerShell writes for a value that is no text.
+fn written_text<'a>(value: &'a [u8], field: &str) -> Result<&'a str, Invalid> {
+    let text = text(value, field)?;
+    if is_type_name(text) {
+        return Err(Invalid::new(field, "the value, not the name of its .NET type"));
+    }
+    Ok(text)
+}
+
+/// Whether a column of names has a distinguished name, as some scripts write it.
+fn is_distinguished(machine: &str) -> bool {
+    machine.get(..3).is_some_and(|begin| begin.eq_ignore_ascii_case("CN="))
 }
 
 /// The text of a value; empty for a placeholder.

@@ -1,0 +1,121 @@
+//! The records that wait for the end of the file: all machines, and the keys of machines about which rows disagree. They
+//! are sent in an order that depends only on their content, so the order of the rows has no effect.
+
+use strongroom_client::{ImportedDeposit, Label};
+use strongroom_domain::machines::inventory::ImportedMachine;
+use strongroom_domain::values::typed::lower;
+
+/// Most memory for waiting records, in KiB. A record counts as one, and its secrets by their size.
+const HELD_MAX_KIB: usize = 200_000;
+
+/// Waiting records, each with a tag.
+pub(super) struct HeldRecords<T> {
+    pub(super) keys: Vec<(T, (ImportedDeposit, Label))>,
+    pub(super) machines: Vec<(T, (ImportedMachine, Label))>,
+    kib: usize,
+}
+
+impl<T> HeldRecords<T> {
+    pub(super) fn new() -> Self {
+        Self { keys: Vec::new(), machines: Vec::new(), kib: 0 }
+    }
+
+    pub(super) fn hold_key(&mut self, tag: T, key: (ImportedDeposit, Label)) {
+        let deposit = &key.0.deposit;
+        let package = deposit.package.as_ref().map_or(0, |package| package.expose().len());
+        self.kib += 1 + (deposit.secret.expose().len() + package) / 1024;
+        self.keys.push((tag, key));
+    }
+
+    pub(super) fn hold_machine(&mut self, tag: T, machine: (ImportedMachine, Label)) {
+        self.kib += 1;
+        self.machines.push((tag, machine));
+    }
+
+    /// Whether the records must be sent before more are read.
+    pub(super) fn is_full(&self) -> bool {
+        self.kib >= HELD_MAX_KIB
+    }
+
+    /// Puts the records in the order in which they are sent. The keys of a machine go from the oldest to the newest.
+    pub(super) fn sort(&mut self) {
+        self.keys.sort_by_cached_key(|(_, (key, label))| {
+            let ImportedDeposit { deposit, machine_domain, made_at } = key;
+            let machine = (lower(deposit.machine.as_str()), lower(machine_domain), lower(&label.serial));
+            (machine, *made_at, deposit.user.clone(), deposit.key_id, deposit.volume.clone())
+        });
+        self.machines.sort_by_cached_key(|(_, (machine, label))| {
+            let id =
+                (lower(machine.machine.as_str()), lower(&machine.description.domain), lower(&label.serial));
+            (id, format!("{machine:?}{label:?}"))
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use proptest::prelude::*;
+    use strongroom_domain::values::secrets::bitlocker;
+
+    use super::*;
+    use crate::import::{ImportDefaults, ImportFormat, ImportRecord, Reopen, rows};
+
+    /// What an import sends: the keys that go at once, whose order has no effect, and then the others in their order.
+    fn sent(lines: &[String]) -> (Vec<String>, Vec<String>) {
+        let text = lines.join("\n");
+        let again = text.clone();
+        let reopen: Reopen = Box::new(move || Ok(Box::new(Cursor::new(again.clone()))));
+        let mut rows =
+            rows(ImportFormat::Json, Cursor::new(text), Some(reopen), ImportDefaults::default()).unwrap();
+        let (mut at_once, mut held) = (Vec::new(), HeldRecords::new());
+        while let Some(row) = rows.next() {
+            let row = row.unwrap();
+            let is_contested = rows.is_contested(&row);
+            match row.record {
+                ImportRecord::Key(key) if is_contested => held.hold_key(row.notes, (*key, row.label)),
+                ImportRecord::Machine(machine) => held.hold_machine(row.notes, (*machine, row.label)),
+                record => at_once.push(format!("{record:?} {:?} {:?}", row.label, row.notes)),
+            }
+        }
+        at_once.sort();
+        held.sort();
+        let keys = held.keys.iter().map(|key| format!("{key:?}"));
+        (at_once, keys.chain(held.machines.iter().map(|machine| format!("{machine:?}"))).collect())
+    }
+
+    /// Records of Graph and Fleet that share ids, names, serial numbers and dates in every way.
+    fn records() -> impl Strategy<Value = Vec<String>> {
+        let record = |(place, (shape, id, name, user, day)): (usize, (u8, u8, u8, u8, u8))| {
+            let device = format!("de000000-0000-4000-8000-00000000000{id}");
+            let (user, at) = (format!("u{user}@corp.example"), format!("2026-01-0{day}T08:00:00Z"));
+            let secret = bitlocker::from_halves([place as u16; 8]);
+            let secret = secret.expose_text().unwrap();
+            let value = match shape {
+                0 => serde_json::json!({"deviceId": device, "displayName": format!("PC-{name}"),
+                    "registrationDateTime": at, "registeredOwners": [{"userPrincipalName": user}]}),
+                1 => serde_json::json!({"azureADDeviceId": device, "deviceName": format!("PC-{name}"),
+                    "serialNumber": format!("SN{day}X"), "enrolledDateTime": at, "userPrincipalName": user}),
+                2 => serde_json::json!({"id": id, "hostname": format!("MAC-{name}"),
+                    "hardware_serial": format!("C02{day}X"), "end_users": [{"idp_username": user}]}),
+                3 => serde_json::json!({"host_id": id,
+                    "encryption_key": {"key": secret, "updated_at": format!("2026-02-01T08:{place:02}:00Z")}}),
+                _ => serde_json::json!({"id": format!("ce000000-0000-4000-8000-{place:012}"),
+                    "deviceId": device, "createdDateTime": at, "key": secret}),
+            };
+            value.to_string()
+        };
+        proptest::collection::vec((0..6_u8, 1..5_u8, 0..2_u8, 0..3_u8, 1..4_u8), 1..14)
+            .prop_map(move |all| all.into_iter().enumerate().map(record).collect::<Vec<String>>())
+    }
+
+    proptest! {
+        #[test]
+        fn a_file_gives_one_result_in_any_order_of_its_rows(
+            (lines, shuffled) in records().prop_flat_map(|lines| (Just(lines.clone()), Just(lines).prop_shuffle())),
+        ) {
+            prop_assert_eq!(sent(&lines), sent(&shuffled));
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Decides from the whole file who uses a machine. A computer that is set up again leaves its old device record behind,
+//! with the former owner. If the devices of one machine name different users, the newest device counts, or else nobody.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp, UserName};
+use strongroom_domain::values::typed::lower;
+
+use super::{ImportRecord, ImportRow};
+
+/// Most host names that are remembered, and most rows with the id of a device.
+const REMEMBERED_MAX: usize = 1_000_000;
+/// Most devices of one machine that are compared. With more, none counts as the newest.
+const DEVICES_MAX: usize = 64;
+/// Stands for the hash of a missing serial number.
+const NO_SERIAL: u64 = 0;
+
+/// What the rows of a file say about the users of their machines. Names are stored as hashes.
+#[derive(Default)]
+pub(super) struct Owners {
+    /// For each host name, what its keys say about their machine and user; `None` if they differ.
+    keys: HashMap<u64, Option<u64>>,
+    /// For each machine, its devices by their serial number and id.
+    machines: HashMap<u64, BTreeMap<(u64, u64), Device>>,
+    rows_of_devices: usize,
+}
+
+#[derive(Default)]
+struct Device {
+    users: BTreeSet<u64>,
+    /// When it was enrolled, or made its newest key.
+    seen_at: Option<Timestamp>,
+    /// The date and the user of its newest key that has both.
+    newest_key: Option<(Timestamp, u64)>,
+}
+
+/// What a row says about its machine.
+struct Claim<'a> {
+    machine: &'a MachineId,
+    domain: &'a str,
+    users: &'a [UserName],
+    made_at: Option<Timestamp>,
+}
+
+impl Owners {
+    pub(super) fn learn(&mut self, row: &ImportRow, enrolled_at: Option<Timestamp>) {
+        let Some(claim) = Claim::of(row) else { return };
+        let users = || claim.users.iter().map(|user| hash(user.folded()));
+        if matches!(row.record, ImportRecord::Key(_))
+            && (self.keys.len() < REMEMBERED_MAX || self.keys.contains_key(&claim.host()))
+        {
+            let says = hash((claim.id(), device_of(row).0, users().next()));
+            self.keys.entry(claim.host()).or_insert(Some(says)).take_if(|known| *known != says);
+        }
+        if row.device.is_empty() || self.rows_of_devices >= REMEMBERED_MAX {
+            return;
+        }
+        self.rows_of_devices += 1;
+        let device = self.machines.entry(claim.id()).or_default().entry(device_of(row)).or_default();
+        device.users.extend(users());
+        device.seen_at = device.seen_at.max(claim.made_at).max(enrolled_at);
+        device.newest_key = device.newest_key.max(claim.made_at.zip(users().next()));
+    }
+
+    /// Whether `row` is a key, and the keys of its host name differ in their user, domain or serial number.
+    pub(super) fn is_contested(&self, row: &ImportRow) -> bool {
+        matches!(row.record, ImportRecord::Key(_))
+            && Claim::of(row).is_some_and(|claim| self.keys.get(&claim.host()) == Some(&None))
+    }
+
+    /// Takes the users out of `row` who must not be assigned by it.
+    pub(super) fn correct(&self, row: &mut ImportRow) {
+        let Some(claim) = Claim::of(row).filter(|claim| !claim.users.is_empty() && !row.device.is_empty())
+        else {
+            return;
+        };
+        let (place, made_at) = (device_of(row), claim.made_at);
+        let Some(devices) = self.machines.get(&claim.id()) else { return };
+        let Some(own) = devices.get(&place) else { return };
+        // Different serial numbers make different machines.
+        let (first, last) = if place.0 == NO_SERIAL { (1, u64::MAX) } else { (place.0, place.0) };
+        let without_serial = devices.range((NO_SERIAL, 0)..=(NO_SERIAL, u64::MAX));
+        let all = without_serial.chain(devices.range((first, 0)..=(last, u64::MAX)));
+        let mut all: Vec<&Device> = all.map(|(_, device)| device).take(DEVICES_MAX + 1).collect();
+        if all.iter().all(|device| device.users == own.users) {
+            return;
+        }
+        all.sort_by_key(|device| device.seen_at);
+        let is_comparable = all.len() <= DEVICES_MAX && all[0].seen_at.is_some();
+        let newest = match all[..] {
+            [.., before, last] if is_comparable && before.seen_at < last.seen_at => Some(last),
+            _ => None,
+        };
+        let newest_key = newest.and_then(|device| device.newest_key);
+        let is_newest = newest.is_some_and(|device| std::ptr::eq(device, own));
+        // The cluster ends the assignment of an older key's user when a newer key names another.
+        let is_replaced = made_at.zip(newest_key).is_some_and(|(own, (newer, _))| own < newer);
+        match &mut row.record {
+            ImportRecord::Key(_) if is_newest || is_replaced => return,
+            ImportRecord::Key(key) => key.deposit.user = None,
+            ImportRecord::Machine(machine) if is_newest => {
+                // This row has no date. It would take the date from the assignment that the key has made.
+                let dated = newest_key.map(|(_, user)| user);
+                machine.users.retain(|user| Some(hash(user.folded())) != dated);
+                return;
+            }
+            ImportRecord::Machine(machine) => machine.users.clear(),
+            ImportRecord::Other | ImportRecord::Rejected(_) => return,
+        }
+        let why = match newest {
+            Some(_) => "a newer device of this name has other users, so this row assigns nobody",
+            None => {
+                "devices of this name have different users, and no date tells the newest, so nobody is assigned"
+            }
+        };
+        row.remark = Some(match row.remark.take() {
+            Some(other) => Invalid::new("user", format!("{why}; {other}")),
+            None => Invalid::new("user", why),
+        });
+    }
+}
+
+impl<'a> Claim<'a> {
+    fn of(row: &'a ImportRow) -> Option<Self> {
+        let claim = match &row.record {
+            ImportRecord::Key(key) => Self {
+                machine: &key.deposit.machine,
+                domain: &key.machine_domain,
+                users: key.deposit.user.as_slice(),
+                made_at: key.made_at,
+            },
+            ImportRecord::Machine(machine) => Self {
+                machine: &machine.machine,
+                domain: &machine.description.domain,
+                users: &machine.users,
+                made_at: None,
+            },
+            ImportRecord::Other | ImportRecord::Rejected(_) => return None,
+        };
+        (*claim.machine != MachineId::none()).then_some(claim)
+    }
+
+    fn host(&self) -> u64 {
+        hash(lower(self.machine.parts().0))
+    }
+
+    fn id(&self) -> u64 {
+        hash((lower(self.machine.as_str()), lower(self.domain)))
+    }
+}
+
+/// The serial number and the id of the device of a row.
+fn device_of(row: &ImportRow) -> (u64, u64) {
+    let serial =
+        Some(row.label.serial.as_str()).filter(|serial| !serial.is_empty()).and_then(MachineId::of_serial);
+    (serial.map_or(NO_SERIAL, |serial| hash(lower(serial.as_str()))), hash(lower(&row.device)))
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
