@@ -22,7 +22,7 @@ use crate::policy::document::UserRules;
 use crate::policy::patterns::PatternSet;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{DeviceId, KeyId, MachineId, Role, Timestamp, UserName};
+use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp, UserName};
 
 /// The access of a machine with its added fields, and the rules that apply to it.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl Rights {
         let access = access.map_or_else(|| level_11::convert(rows, machine), Ok)?;
         let mut rights = Self::of(rows, access, usage)?;
         rights.end_lapsed(rows, at)?;
-        rights.usage.ending_waits.take_if(|(_, until)| *until <= at);
+        rights.usage.waiting_ends.retain(|_, end| end.until > at);
         Ok(rights)
     }
 
@@ -190,10 +190,9 @@ impl Rights {
             }) && !(own.source.is_officer() && own.rights_from > at)
         };
         // A row without a user may be of one who waits in another row.
-        let is_imported_since =
-            |since: &Timestamp| key.escrowed_by.role == Role::Importer && key.escrowed_at >= *since;
-        let waits = self.usage.ending_waits.map(|(since, _)| since).filter(is_imported_since);
-        if KeyPast::of(rows, key.id)?.user_waits_since.or(waits).is_some_and(had_it_then)
+        let waits = self.usage.waiting_ends.get(&own.user).map(|end| end.since);
+        let waits = waits.filter(|since| key.is_imported_since(*since));
+        if KeyPast::of(rows, key.id)?.user_waits_since.into_iter().chain(waits).any(had_it_then)
             && !self.has_proved(own.source.device(), key.id)
         {
             return Ok(Some(Reason::OtherInstallation));

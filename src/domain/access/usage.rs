@@ -1,10 +1,12 @@
 //! How a machine is used: what each of its devices has seen. These are the added fields of
 //! [`MachineAccess`](super::MachineAccess).
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::installations::host_of;
-use crate::access::control::need::FormerUser;
+use crate::access::control::need::{FormerUser, KEPT_PATTERNS_MAX};
 use crate::state::Table;
 use crate::state::growth::AddedRow;
 use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp, UserName, VolumeId};
@@ -28,9 +30,23 @@ pub struct Usage {
     /// The rules on approvals that named users whom the machine has forgotten.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_users: Vec<FormerUser>,
-    /// While imports wait for a second person to end one of its users: from the start of the first, until the last request expires.
+    /// The users whom imports would have ended, had a second person agreed. They do not get the keys of those imports.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub waiting_ends: BTreeMap<UserName, WaitingEnd>,
+    /// The patterns for approvals that match what imports have called the machine, and the start of the first such import. They count
+    /// for the keys that were imported since, also while the name itself waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ending_waits: Option<(Timestamp, Timestamp)>,
+    pub imported_needs: Option<(Timestamp, Vec<String>)>,
+}
+
+/// The time in which imports wait to end a user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WaitingEnd {
+    /// The start of the first of them.
+    pub since: Timestamp,
+    /// When the last request expires.
+    pub until: Timestamp,
 }
 
 /// The system behind one device. A key pair is stored on the system drive, so a reinstallation brings a new device.
@@ -120,7 +136,8 @@ impl Usage {
             listed_serial: None,
             observed_since: Timestamp(0),
             former_users: Vec::new(),
-            ending_waits: None,
+            waiting_ends: BTreeMap::new(),
+            imported_needs: None,
         }
     }
 
@@ -156,7 +173,16 @@ impl Usage {
     pub(super) fn absorb(&mut self, other: Self) {
         self.listed_serial = self.listed_serial.take().or(other.listed_serial);
         self.observed_since = self.observed_since.max(other.observed_since);
-        self.ending_waits = self.ending_waits.or(other.ending_waits);
+        for (user, theirs) in other.waiting_ends {
+            let own = self.waiting_ends.entry(user).or_insert(theirs);
+            *own = WaitingEnd { since: own.since.min(theirs.since), until: own.until.max(theirs.until) };
+        }
+        if let Some((since, patterns)) = other.imported_needs {
+            let own = self.imported_needs.get_or_insert((since, Vec::new()));
+            own.0 = own.0.min(since);
+            own.1.extend(Vec::from_iter(patterns.into_iter().filter(|pattern| !own.1.contains(pattern))));
+            own.1.truncate(KEPT_PATTERNS_MAX);
+        }
         for theirs in other.former_users {
             match self.former_users.iter_mut().find(|own| own.pattern == theirs.pattern) {
                 Some(own) if own.end.0 < theirs.end.0 => *own = theirs,
@@ -192,7 +218,8 @@ impl Usage {
     /// Whether it has one of these `names`.
     pub fn mentions(&self, names: &[UserName]) -> bool {
         let accounts = self.installations.iter().flat_map(|own| &own.accounts).flat_map(|own| &own.names);
-        accounts.chain(self.orders.iter().map(|order| &order.user)).any(|user| names.contains(user))
+        let ordered = self.orders.iter().map(|order| &order.user);
+        accounts.chain(ordered).chain(self.waiting_ends.keys()).any(|user| names.contains(user))
     }
 
     /// Removes every trace of these `names`.
@@ -201,6 +228,7 @@ impl Usage {
             installation.accounts.retain(|account| !account.names.iter().any(|name| names.contains(name)));
         }
         self.orders.retain(|order| !names.contains(&order.user));
+        self.waiting_ends.retain(|user, _| !names.contains(user));
     }
 
     /// Gives the marks of the key `old` to the id `new`.

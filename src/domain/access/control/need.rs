@@ -6,6 +6,7 @@
 //! |---|---|---|
 //! | a key moves, or a copy of it is withdrawn | the key: [`KeyPast`] | that secret |
 //! | a machine forgets a user | the machine: [`FormerUser`] | the keys of that user's time |
+//! | an imported name or unit waits for a second person | the machine: `imported_needs` | the keys imported since |
 //! | a name loses a link | the name: [`FormerLinks`] | all keys of its machines |
 //!
 //! Such a pattern counts while the policy has it. A machine remembers its former names and units by itself.
@@ -156,6 +157,8 @@ impl<'a> Demands<'a> {
         key: &KeyRecord,
     ) -> Result<BTreeSet<String>, StateError> {
         let mut found = self.matching(&PatternTargets::read_with(rows, self.policy, rights, None)?);
+        let imported = rights.usage.imported_needs.iter().filter(|(since, _)| key.is_imported_since(*since));
+        found.extend(self.still(imported.flat_map(|(_, patterns)| patterns)));
         if !self.names_people() {
             return Ok(found);
         }

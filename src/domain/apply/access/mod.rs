@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 
 use super::ApplyContext;
 use super::compliance::others;
+use super::control::leave::is_importer;
 use super::control::need;
 use super::control::users::UsersBefore;
 use super::keys::copies;
@@ -89,7 +90,7 @@ impl AccessEdit {
             let keys = known.map(|machine| keys_of(context.state, machine)).transpose()?.unwrap_or_default();
             edit.access.add_device(context.state, (device, context.by()), &keys, context.at)?;
         }
-        if context.by().role == Role::Importer && edit.device.is_none() {
+        if is_importer(context) {
             edit.users_before = UsersBefore::of(context, &edit.access)?;
         }
         Ok(edit)
@@ -121,8 +122,8 @@ impl AccessEdit {
         machine: &MachineRecord,
         (key, volume): (&KeyRecord, &VolumeId),
     ) -> Result<(), StateError> {
-        let is_import = self.device.is_none() && context.by().role == Role::Importer;
-        if !(is_import && self.access.waits_for_device(key)) && self.access.is_new_proof(self.device, key.id)
+        if !(is_importer(context) && self.access.waits_for_device(key))
+            && self.access.is_new_proof(self.device, key.id)
         {
             self.access.note_resent_key(
                 context.state,

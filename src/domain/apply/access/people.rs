@@ -7,7 +7,7 @@ use crate::access::assignments::{Assignment, EndCause};
 use crate::access::control::LINK_WAITS;
 use crate::access::credential::SessionGeneration;
 use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
-use crate::apply::control::{endings, need, users};
+use crate::apply::control::{endings, names, need};
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
@@ -63,7 +63,7 @@ pub(crate) fn import<S: State>(
     for names in people {
         let (person, refusal) = Person::after_import(context.state, names, context.at)?;
         if let Some(person) = &person {
-            if !users::may_link(context, context.state.row(&person.key())?.as_ref(), person)? {
+            if !names::may_link(context, context.state.row(&person.key())?.as_ref(), person)? {
                 outcomes.push(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
                 continue;
             }

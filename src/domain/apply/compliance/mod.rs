@@ -20,7 +20,7 @@ use super::keys::rotation;
 use super::machines::{life, machine};
 use super::{ApplyContext, ApplyError};
 use crate::access::names::{domain_by, domain_of, speaks_for};
-use crate::apply::control::users;
+use crate::apply::control::names::{self, Naming};
 use crate::command::{Contact, Reply, UploadOutcome};
 use crate::legacy;
 use crate::machines::MachineRecord;
@@ -90,7 +90,8 @@ fn receive<S: State>(
         life::bring_back(context, &mut edit, false);
     }
     for report in &mut reports {
-        if !users::may_name(context, machine, &[&report.name], (&report.domain, ""))? {
+        let namings = [Naming::Name(&report.name), Naming::Domain(&report.domain)];
+        if names::may_name(context, &mut edit.access, namings)? != [true; 2] {
             keep_names(context, machine, std::slice::from_mut(report))?;
         }
     }

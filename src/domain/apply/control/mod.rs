@@ -4,14 +4,18 @@
 //! |---|---|
 //! | `consent` | asking for a second person, their decision, and the use of their consent |
 //! | `endings` | what ends a consent |
+//! | `leave` | how much one person's imports may change in a day |
 //! | `many` | requests for many keys, and their pages |
+//! | `names` | the names, units and links in imports |
 //! | `need` | how a key keeps its need for approval |
 //! | `upgrade` | the requests of level 12 |
-//! | `users` | what imports take from users |
+//! | `users` | the users in imports |
 
 pub(super) mod consent;
 pub(super) mod endings;
+pub(super) mod leave;
 pub(super) mod many;
+pub(super) mod names;
 pub(super) mod need;
 pub(super) mod upgrade;
 pub(super) mod users;

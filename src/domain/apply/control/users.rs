@@ -1,36 +1,24 @@
-//! What imports take from users: their machines, their keys, the links of their names, the group of their desk, or a reveal without an approval. Changes of users
-//! are audited. With the control on, one person may make only so many of all these a day.
-//!
-//! A change beyond that is left out, and listed in a request. The rest of its row takes effect, so no key waits for anybody.
+//! The changes that imports make to the users of machines. All are audited, and some need a [`Leave`].
 
 use std::collections::BTreeSet;
 
-use super::consent::Wish;
+use super::leave::{Leave, began_at, deed_of, is_importer};
+use super::names::new_needs;
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment};
 use crate::access::control::need::{Demands, KeyPast};
 use crate::access::control::request::UserChange;
-use crate::access::control::{self, Deed, Listed, USER_CHANGES_PER_DAY, UserChanges};
+use crate::access::control::{self, Deed, Listed};
 use crate::access::disks::ClosedKey;
-use crate::access::people::Person;
 use crate::access::rights::Rights;
-use crate::access::usage::Usage;
-use crate::apply::machines::imports;
-use crate::apply::{ApplyContext, ApplyError};
-use crate::command::Action;
-use crate::command::filing::{Correction, Filing};
+use crate::access::usage::{Usage, WaitingEnd};
+use crate::apply::ApplyContext;
 use crate::keys::KeyRecord;
-use crate::keys::rotation::keys_of;
-use crate::keys::sources::ImportLog;
 use crate::latest::{AddedEvent, Denial};
-use crate::machines::UserMachine;
-use crate::machines::inventory::InventoryRecord;
-use crate::mutation::Mutation;
-use crate::policy::patterns::{self, PatternSet, PatternTargets};
 use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
-use crate::values::ids::{KeyId, MachineId, Role, Timestamp, UserName};
+use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
 use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
 /// What the rows of one command have done to users.
@@ -85,7 +73,7 @@ impl UsersBefore {
         // A user who ends at once, as an earlier owner does, still guards the keys that were there.
         let needs = self.needs_by_new_users(context, rights)?;
         change.other.extend(needs.clone().filter(|_| change.count() == 0));
-        let ends_user = !change.ended.is_empty();
+        let ended = change.ended.clone();
         let stands = self.allow(context, &rights.machine, change, needs.is_some())?;
         if let Some((access, usage)) = self.rows.filter(|_| !stands).map(|rows| *rows) {
             let MachineAccess { assignments, imports, closed_keys, new_volume_at, system_volume, .. } =
@@ -106,10 +94,13 @@ impl UsersBefore {
                 by_import: true,
             }));
         }
-        if ends_user && (rights.usage.ending_waits.is_some() || !stands) {
-            let since = rights.usage.ending_waits.map_or(began_at(context)?, |(since, _)| since);
-            let until = Timestamp(context.at.0.saturating_add(REQUEST_DAYS * DAY_MS));
-            rights.usage.ending_waits = (!stands).then_some((since, until));
+        for user in ended {
+            let earlier = rights.usage.waiting_ends.remove(&user);
+            if !stands {
+                let since = earlier.map_or_else(|| began_at(context), |earlier| Ok(earlier.since))?;
+                let until = Timestamp(context.at.0.saturating_add(REQUEST_DAYS * DAY_MS));
+                rights.usage.waiting_ends.insert(user, WaitingEnd { since, until });
+            }
         }
         Ok(stands)
     }
@@ -129,11 +120,12 @@ impl UsersBefore {
         if users.is_empty() {
             return Ok(None);
         }
-        new_needs(context, &rights.machine, |demands| {
-            users
-                .iter()
-                .try_fold(BTreeSet::new(), |all, user| Ok(&all | &demands.on_user(context.state, user)?))
-        })
+        let policy = lookup::policy(context.state)?;
+        let (demands, mut found) = (Demands::of(&policy), BTreeSet::new());
+        for user in users.into_iter().filter(|_| !demands.is_empty()) {
+            found.extend(demands.on_user(context.state, user)?);
+        }
+        new_needs(context, &rights.machine, &demands, &found)
     }
 
     /// Whether the caller may end all assignments, by retiring the machine.
@@ -167,163 +159,6 @@ impl UsersBefore {
     }
 }
 
-/// The leave for one change.
-#[must_use]
-pub(crate) struct Leave {
-    /// The row that counts it, unless it is free.
-    tally: Option<Vec<u8>>,
-}
-
-impl Leave {
-    /// The leave for a change of the keys, the groups or the links of `machine`, which `what` describes.
-    pub fn for_other<S: State>(
-        context: &mut ApplyContext<'_, S>,
-        machine: &MachineId,
-        what: String,
-    ) -> Result<Option<Self>, StateError> {
-        Self::ask(context, machine, &UserChange { other: [what].into(), ..UserChange::default() }, 1)
-    }
-
-    /// Whether a second person has granted that change.
-    pub fn is_granted<S: State>(
-        context: &ApplyContext<'_, S>,
-        machine: &MachineId,
-        what: String,
-    ) -> Result<bool, StateError> {
-        let change = UserChange { other: [what].into(), ..UserChange::default() };
-        Ok(control::is_on(context.state)?
-            && Wish::of(context, Deed::ImportUsers, Some(machine))?.with_users(&change).granted(context)?)
-    }
-
-    /// `None` if the change must wait, because fewer than `needed` are left for today. It is then listed in a request.
-    fn ask<S: State>(
-        context: &mut ApplyContext<'_, S>,
-        machine: &MachineId,
-        change: &UserChange,
-        needed: u64,
-    ) -> Result<Option<Self>, StateError> {
-        let (free, deed) = (Some(Self { tally: None }), deed_of(context));
-        if !control::is_on(context.state)? || Mutation::LetImportsChangeAll.is_active() {
-            return Ok(free);
-        }
-        // An undo is granted whole.
-        let listed = (deed == Deed::ImportUsers).then_some(machine);
-        let wish = Wish::of(context, deed, listed)?.with_users(change);
-        // A consent lasts until its request expires, because several rows may be about one machine.
-        if wish.granted(context)? {
-            return Ok(free);
-        }
-        let tally = tally_of(context, change.other.is_empty());
-        if room(context, &tally)? >= needed {
-            return Ok(Some(Self { tally: Some(tally) }));
-        }
-        context.imported.waits = Some(match wish.ask(context) {
-            Ok(denial) | Err(ApplyError::Denied(denial)) => denial,
-            Err(other) => other.into_refusal().map(|_| Denial::QueueFull)?,
-        });
-        Ok(None)
-    }
-
-    /// Counts the change. A command that must come again with a sealing has not made it yet.
-    pub fn use_up<S: State>(self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
-        if let Some(tally) = self.tally {
-            let mut changes = UserChanges::read(context.state, &tally)?.unwrap_or_default();
-            changes.slots.count(context.at);
-            changes.put(context.state, &tally);
-        }
-        Ok(())
-    }
-}
-
-/// Whether the caller may make the change of [`Leave::for_other`] now. If so, it is counted.
-pub(crate) fn may_change<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-    what: String,
-) -> Result<bool, StateError> {
-    let Some(leave) = Leave::for_other(context, machine, what)? else { return Ok(false) };
-    leave.use_up(context).map(|()| true)
-}
-
-/// Whether an import may give a machine this unit or description. A desk that is limited to a group which it leaves would lose it.
-pub(crate) fn may_regroup<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    access: &MachineAccess,
-    (unit, described): (&str, Option<&InventoryRecord>),
-) -> Result<bool, StateError> {
-    if !control::is_on(context.state)? {
-        return Ok(true);
-    }
-    let (id, policy) = (&access.machine, lookup::policy(context.state)?);
-    let stored = lookup::inventory(context.state, id)?;
-    let before = PatternTargets::without_reports(id, stored.as_ref(), Some(access));
-    let after = PatternTargets::without_reports(id, described.or(stored.as_ref()), None);
-    let after = PatternTargets { units: patterns::units(unit), ..after };
-    let keeps = |old: &[String], new: &[String]| old.iter().all(|own| new.contains(own));
-    if keeps(&before.machine_names, &after.machine_names) && keeps(&before.units, &after.units) {
-        return Ok(true);
-    }
-    let left = policy.machine_groups().filter(|(_, patterns)| {
-        let group = PatternSet::new(*patterns);
-        group.matches(&before) && !group.matches(&after)
-    });
-    let left = Vec::from_iter(left.map(|(name, _)| name.as_str())).join(", ");
-    Ok(left.is_empty() || may_change(context, id, format!("it leaves the group {left}"))?)
-}
-
-/// Whether the caller may give a machine these names, this domain and this unit, each of which may be empty. No import takes
-/// back a need for approval, so one could otherwise make the desk ask for every key.
-pub(crate) fn may_name<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    id: &MachineId,
-    names: &[&str],
-    (domain, unit): (&str, &str),
-) -> Result<bool, StateError> {
-    if !is_importer(context) || !control::is_on(context.state)? {
-        return Ok(true);
-    }
-    let full = if domain.is_empty() { String::new() } else { format!("{}.{domain}", id.parts().0) };
-    let names = names.iter().copied().chain([full.as_str()]).filter(|name| !name.is_empty());
-    let targets = PatternTargets {
-        machine_names: names.flat_map(patterns::forms).collect(),
-        user_names: Vec::new(),
-        units: patterns::units(unit),
-    };
-    new_needs(context, id, |demands| Ok(demands.matching(&targets)))?
-        .map_or(Ok(true), |what| may_change(context, id, what))
-}
-
-/// Names the patterns that `find` gives, if a key of the machine is older than this import and needs no approval yet.
-fn new_needs<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: &MachineId,
-    find: impl FnOnce(&Demands<'_>) -> Result<BTreeSet<String>, StateError>,
-) -> Result<Option<String>, StateError> {
-    let (rows, policy) = (&*context.state, lookup::policy(context.state)?);
-    let demands = Demands::of(&policy);
-    let found = if demands.is_empty() { BTreeSet::new() } else { find(&demands)? };
-    if !found.is_empty()
-        && let Some(machine) = lookup::machine(rows, id)?
-    {
-        let began = began_at(context)?;
-        for known in keys_of(rows, &machine)?.iter().filter(|known| known.key.escrowed_at < began) {
-            if !demands.apply_to(rows, &known.key, context.at)? {
-                return Ok(Some(format!(
-                    "its keys come to need an approval, by {}",
-                    Vec::from_iter(found).join(", ")
-                )));
-            }
-        }
-    }
-    Ok(None)
-}
-
-/// When this import began, but at most a day ago: an importer may use the id of an old one again.
-fn began_at<S: State>(context: &ApplyContext<'_, S>) -> Result<Timestamp, StateError> {
-    let began = imports::log(context)?.map_or(context.at, |log| log.began_at);
-    Ok(began.max(Timestamp(context.at.0.saturating_sub(DAY_MS))))
-}
-
 /// Notes whether the `user` in an importer's row of `key` `stands`. While that user waits, a new key goes to nobody who has the
 /// machine now, and needs the approval that it would need as theirs.
 pub(crate) fn note_user_of_key<S: State>(
@@ -345,66 +180,6 @@ pub(crate) fn note_user_of_key<S: State>(
         past.put(context.state, &key.id.row_key());
     }
     Ok(())
-}
-
-/// Whether the caller is an importer, and not a device with that role.
-pub(crate) fn is_importer<S: State>(context: &ApplyContext<'_, S>) -> bool {
-    context.by().role == Role::Importer && context.command.source.device().is_none()
-}
-
-/// Whether an import may turn the person `before` into `after`. That matters for each name that has a machine: the desk finds its
-/// user by the links, and a new link can end the guess that a name is the same in two domains.
-pub(crate) fn may_link<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    before: Option<&Person>,
-    after: &Person,
-) -> Result<bool, StateError> {
-    if !control::is_on(context.state)? {
-        return Ok(true);
-    }
-    let (policy, mut is_guarded) = (lookup::policy(context.state)?, false);
-    let (domains, demands) = (&policy.domains, Demands::of(&policy));
-    for own in after.names.iter().filter(|_| demands.names_people()) {
-        is_guarded |= !demands.on_user(context.state, &own.name)?.is_empty();
-    }
-    let names = before.into_iter().chain([after]).flat_map(|person| &person.names);
-    let linked = Vec::from_iter(after.names.iter().map(|own| own.name.to_string())).join(", ");
-    let mut rows = Vec::new();
-    for name in BTreeSet::from_iter(names.flat_map(|own| domains.names_of(&own.name))) {
-        // A link to a guarded name makes the keys of all its machines need an approval.
-        let adds_need = is_guarded && demands.on_user(context.state, &name)?.is_empty();
-        let most = if adds_need { USER_CHANGES_PER_DAY as usize + 1 } else { 1 };
-        rows.extend(context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, most)?);
-    }
-    // All of them are counted, or all are listed.
-    let change = UserChange {
-        other: [format!("only these names are linked: {linked}")].into(),
-        ..UserChange::default()
-    };
-    let leaves = rows.iter().map(|row| Leave::ask(context, &row.machine, &change, rows.len() as u64));
-    let leaves = leaves.collect::<Result<Vec<_>, _>>()?;
-    let may = leaves.iter().all(Option::is_some);
-    leaves.into_iter().flatten().try_for_each(|leave| leave.use_up(context))?;
-    Ok(may)
-}
-
-/// With the control on, an undo that would not get through needs a second person before it withdraws the first key.
-pub(crate) fn guard_undo<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    log: &ImportLog,
-) -> Result<(), ApplyError> {
-    let fits = match log.undone_at {
-        None => {
-            log.keys <= room(context, &tally_of(context, false))?
-                && log.machines <= room(context, &tally_of(context, true))?
-        }
-        Some(_) => log.keys.max(log.machines) <= USER_CHANGES_PER_DAY,
-    };
-    if fits || !control::is_on(context.state)? {
-        return Ok(());
-    }
-    let wish = Wish::of(context, Deed::UndoImport { import: log.id }, None)?;
-    if wish.granted(context)? { Ok(()) } else { Err(wish.ask(context)?.into()) }
 }
 
 /// Audits the changes of this command, in one record unless its line would be too long for an export.
@@ -445,24 +220,4 @@ fn newly_closed<S: State>(
 
 fn users_of(rights: &Rights) -> BTreeSet<UserName> {
     rights.current().map(|own| own.user.clone()).collect()
-}
-
-fn deed_of<S: State>(context: &ApplyContext<'_, S>) -> Deed {
-    match context.command.action.released() {
-        Some(Action::Filing(Filing::Correct(Correction::UndoImport { import, .. }), _)) => {
-            Deed::UndoImport { import: *import }
-        }
-        _ => Deed::ImportUsers,
-    }
-}
-
-/// The key of the row that counts the caller's changes of users, or their other changes.
-fn tally_of<S: State>(context: &ApplyContext<'_, S>, is_of_users: bool) -> Vec<u8> {
-    [context.by().person().as_bytes(), if is_of_users { b"" } else { b"\0" }].concat()
-}
-
-/// How many more changes the row `tally` takes today.
-fn room<S: State>(context: &ApplyContext<'_, S>, tally: &[u8]) -> Result<u64, StateError> {
-    let changes = UserChanges::read(context.state, tally)?.unwrap_or_default();
-    Ok(USER_CHANGES_PER_DAY.saturating_sub(changes.slots.within(DAY_MS, context.at)))
 }

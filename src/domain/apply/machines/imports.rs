@@ -3,7 +3,7 @@
 use super::life;
 use crate::access::imports::ImportStatement;
 use crate::apply::access::{AccessEdit, access_of};
-use crate::apply::control::users;
+use crate::apply::control::leave;
 use crate::apply::keys::escrow::Offer;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies};
@@ -119,7 +119,7 @@ pub(crate) fn claim<S: State>(
         && (is_new || !key.state.is_disputed_or_withdrawn())
         && !sources.is_vouched()
         && access_of(context, &key.machine)?.rests_on_imports(key)
-        && (is_new || users::may_change(context, &key.machine, format!("key {} counts as invalid", key.id))?)
+        && (is_new || leave::may_change(context, &key.machine, format!("key {} counts as invalid", key.id))?)
     {
         refile::change_state(context, key.id, Verdict::Disputed, "its source knows that it is invalid")?;
         let (withdrawal, judged) =

@@ -5,9 +5,10 @@
 //! remembered.
 
 use super::{earlier, imports, machine};
-use crate::access::{MachineAccess, control};
+use crate::access::control;
+use crate::access::rights::Rights;
 use crate::apply::access::AccessEdit;
-use crate::apply::control::users;
+use crate::apply::control::names::{self, Naming};
 use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::command::filing::RowNotes;
 use crate::command::{ImportOutcome, Reply};
@@ -49,7 +50,7 @@ fn note<S: State>(
     let known = lookup::machine(context.state, id)?;
     let mut edit = AccessEdit::of(context, id, known.as_ref())?;
     let is_new = known.is_none();
-    let may_name = is_new || may_describe(context, &edit.access, imported)?;
+    let may_name = is_new || may_describe(context, &mut edit.access, imported)?;
     let says_more = may_name && describe(context, id, imported)?;
     machine::note_machine(context, known, id, Vec::new())?;
     let before = (edit.access.users(), edit.access.life.clone());
@@ -65,7 +66,7 @@ fn note<S: State>(
 /// Whether the description may replace the stored one, by which a group or a pattern for approvals may know the machine.
 fn may_describe<S: State>(
     context: &mut ApplyContext<'_, S>,
-    access: &MachineAccess,
+    access: &mut Rights,
     imported: &ImportedMachine,
 ) -> Result<bool, StateError> {
     if !control::is_on(context.state)? {
@@ -75,8 +76,9 @@ fn may_describe<S: State>(
     let stored = lookup::inventory(context.state, id)?.map(|row| row.description).unwrap_or_default();
     let described = InventoryRecord { machine: id.clone(), description: new.clone().or(&stored) };
     Ok(described.description == stored
-        || (users::may_name(context, id, &[&new.name], (&new.domain, ""))?
-            && users::may_regroup(context, access, (&access.unit, Some(&described)))?))
+        || (names::may_name(context, access, [Naming::Name(&new.name), Naming::Domain(&new.domain)])?
+            == [true; 2]
+            && names::may_regroup(context, access, (&access.unit, Some(&described)))?))
 }
 
 /// Adds the imported description to the stored one, and returns whether that has changed.

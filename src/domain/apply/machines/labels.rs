@@ -6,7 +6,8 @@ use crate::access::labels::MachineLabel;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
 use crate::access::{FORMER_IDS_MAX, MachineAccess};
 use crate::apply::access::AccessEdit;
-use crate::apply::control::users;
+use crate::apply::control::leave::is_importer;
+use crate::apply::control::names::{self, Naming};
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
 use crate::machines::inventory::InventoryRecord;
@@ -30,7 +31,7 @@ pub(crate) fn apply<S: State>(
             );
         }
     }
-    if users::is_importer(context) {
+    if is_importer(context) {
         imports::begin(context)?;
     }
     labels.iter().try_for_each(|label| store(context, label))?;
@@ -39,7 +40,7 @@ pub(crate) fn apply<S: State>(
 
 fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> Result<(), ApplyError> {
     // A device stays with the machine in its certificate, whatever serial number it states.
-    let is_import = users::is_importer(context);
+    let is_import = is_importer(context);
     let domain = domain_by(context.by(), &label.domain);
     let named = machine::addressed(context, &label.machine, domain)?;
     let id = if is_import { label.place(context.state)?.id() } else { named.clone() };
@@ -54,9 +55,9 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
     }
     let name = if label.name.is_empty() && id != named { label.machine.as_str() } else { &label.name };
     let serial = label.serial.as_ref().map_or("", MachineId::as_str);
-    if !users::may_name(context, &id, &[name, serial], ("", &label.unit))? {
-        return Ok(edit.finish(context)?);
-    }
+    let namings = [Naming::Name(name), Naming::Name(serial), Naming::Unit(&label.unit)];
+    let [takes_name, takes_serial, takes_unit] = names::may_name(context, &mut edit.access, namings)?;
+    let name = if takes_name { name } else { "" };
     if !edit.access.is_authoritative(edit.device) {
         edit.access.claim_name(name);
     } else if !name.is_empty() {
@@ -69,8 +70,10 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
             context.state.put(&InventoryRecord { machine: id.clone(), description });
         }
     }
-    if let Some(serial) =
-        label.serial.as_ref().filter(|serial| edit.access.note_serial(edit.device, serial, is_import))
+    if let Some(serial) = label
+        .serial
+        .as_ref()
+        .filter(|serial| takes_serial && edit.access.note_serial(edit.device, serial, is_import))
     {
         if let Some(old) = edit.access.serial.replace(serial.clone()) {
             serial_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
@@ -86,9 +89,10 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
         edit.access.tpm = label.tpm;
     }
     if is_import
+        && takes_unit
         && !label.unit.is_empty()
         && label.unit != edit.access.unit
-        && (known.is_none() || users::may_regroup(context, &edit.access, (&label.unit, None))?)
+        && (known.is_none() || names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
         edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
     }

@@ -7,7 +7,7 @@ use crate::access::names::{
 };
 use crate::access::usage::Usage;
 use crate::apply::ApplyContext;
-use crate::apply::control::users;
+use crate::apply::control::names::may_give_domain;
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::inventory::InventoryRecord;
@@ -57,7 +57,10 @@ pub(crate) fn addressed<S: State>(
     }
     let machine = resolve(context.state, name, domain)?;
     if let NamedMachine::OfNewDomain(id) = &machine {
-        note_domain(context, id, if domain.is_empty() { name.parts().1 } else { domain })?;
+        let domain = if domain.is_empty() { name.parts().1 } else { domain };
+        if may_give_domain(context, id, domain)? {
+            note_domain(context, id, domain)?;
+        }
     }
     Ok(machine.id())
 }
@@ -97,10 +100,7 @@ pub(crate) fn note_domain<S: State>(
 ) -> Result<(), StateError> {
     let known = lookup::inventory(context.state, machine)?;
     let mut description = known.map(|known| known.description).unwrap_or_default();
-    if real_domain(&description.domain).is_empty()
-        && !real_domain(domain).is_empty()
-        && users::may_name(context, machine, &[], (domain, ""))?
-    {
+    if real_domain(&description.domain).is_empty() && !real_domain(domain).is_empty() {
         domain.clone_into(&mut description.domain);
         context.state.put(&InventoryRecord { machine: machine.clone(), description });
     }

@@ -5,7 +5,8 @@ use super::{erase, life, machine};
 use crate::access::disclosure;
 use crate::access::life::RetiredBy;
 use crate::apply::access::{AccessEdit, access_of};
-use crate::apply::control::users::{self, Leave, UsersBefore};
+use crate::apply::control::leave::{self, Leave};
+use crate::apply::control::users::UsersBefore;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError, ESCROWS_PER_ENTRY_MAX_BYTES};
@@ -35,7 +36,7 @@ pub(crate) fn apply<S: State>(
         ))
         .into());
     };
-    users::guard_undo(context, &log)?;
+    leave::guard_undo(context, &log)?;
     if !allows(context.by().role, Operation::Correct) && legacy::SIX_SECOND_PERSONS.holds(context.state)? {
         keys.iter().try_for_each(|id| check_stays_guarded(context, import, *id))?;
     }

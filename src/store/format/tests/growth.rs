@@ -269,7 +269,8 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         orders: vec![latest::Order { user, devices: vec![device] }],
         observed_since: at,
         former_users: Vec::new(),
-        ending_waits: None,
+        waiting_ends: [].into(),
+        imported_needs: None,
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put(&mut written, &[1]);

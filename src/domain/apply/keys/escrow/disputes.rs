@@ -16,7 +16,7 @@ use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
 use crate::access::{MachineAccess, control};
 use crate::apply::access::access_of;
-use crate::apply::control::users::Leave;
+use crate::apply::control::leave::Leave;
 use crate::apply::keys::copies;
 use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError};

@@ -22,7 +22,7 @@ pub(crate) use self::classify::covers;
 use self::execute::execute;
 pub(crate) use self::execute::machine_is_full;
 use crate::access::names::{domain_by, speaks_for};
-use crate::apply::control::users::Leave;
+use crate::apply::control::leave::Leave;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::filing::RowNotes;
 use crate::command::{Escrow, Reply};

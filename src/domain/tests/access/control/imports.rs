@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use super::*;
 use crate::access::control::USER_CHANGES_PER_DAY;
+use crate::access::labels::MachineLabel;
 use crate::command::EscrowAnswer;
 use crate::command::filing::{Renaming, RowNotes};
 
@@ -118,9 +119,57 @@ fn a_key_without_a_user_waits_in_any_order_of_the_rows_but_no_longer_than_the_re
 }
 
 #[test]
-fn an_import_makes_many_keys_need_an_approval_only_with_a_second_person() {
-    use crate::access::labels::MachineLabel;
+fn the_end_of_one_user_gives_no_key_to_another_whose_end_still_waits() {
+    let (kim, lee) = (r"CORP\kim", r"CORP\lee");
+    let owners = |names: &[&str]| {
+        machines(130..131, |_| Vec::from_iter(names.iter().copied().map(user)), RowNotes::default())
+    };
+    let mut fleet = migrated();
+    fleet.does(&importer(), owners(&[kim, lee]));
+    fleet.wait(2);
+    fleet.import_owners(0..100, "new");
+    fleet.waits(&importer(), owners(&[THIEF]));
+    fleet.import("WS-130", &[(1, None, None)]);
+    fleet.wait(2);
+    fleet.does(&importer(), owners(&[lee]));
+    assert_eq!(fleet.owner_of(130), ["lee"]);
+    assert!(fleet.gets(lee).is_empty());
+}
 
+#[test]
+fn a_waiting_name_or_unit_guards_the_keys_of_its_import_and_leaves_the_rest_of_its_label() {
+    let label = |number, name: &str, unit| {
+        MachineLabel::read(id(&format!("WS-{number}")), "", name, &format!("SN-{number}")).in_unit(unit)
+    };
+    let mut described = machines(100..101, |_| Vec::new(), RowNotes::default());
+    let Action::Filing(Filing::ImportMachines(rows), _) = &mut described else { unreachable!() };
+    rows[0].0.description.domain = "board.example".to_owned();
+    let labelled = |labels| Action::Access(AccessAction::Label(labels));
+    let ways = [
+        (labelled(vec![label(100, "", "corp.example/board")]), true),
+        (labelled(vec![label(100, "board-1", "")]), true),
+        (described, false),
+    ];
+    for (import, has_serial) in ways {
+        let mut fleet = Fleet::staffed();
+        fleet
+            .set_policy(r#"{"approval": {"machines": ["board*", "*.board.example", "corp.example/board"]}}"#);
+        fleet.does(&ann(), require(true));
+        fleet.does(&importer(), fleet.key_rows(0..101, RowNotes::default(), |_| {}));
+        fleet.wait(1);
+        fleet.does(
+            &importer(),
+            labelled((0..100).map(|number| label(number, "", "corp.example/board")).collect()),
+        );
+        fleet.waits(&importer(), import);
+        fleet.import("WS-100", &[(1, None, None)]);
+        assert_eq!([1, u128::from(FIRST_KEY) + 100].map(|key| fleet.needs_approval(key)), [true, false]);
+        assert_eq!(fleet.access("WS-100").serial.is_some(), has_serial);
+    }
+}
+
+#[test]
+fn an_import_makes_many_keys_need_an_approval_only_with_a_second_person() {
     let labels = |edit: fn(MachineId) -> MachineLabel| {
         Action::Access(AccessAction::Label(
             (0..130).map(|number| edit(id(&format!("WS-{number}")))).collect(),
