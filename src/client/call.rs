@@ -17,10 +17,12 @@ use strongroom_protocol::proto::correction_service_client::CorrectionServiceClie
 use strongroom_protocol::proto::enrolment_service_client::EnrolmentServiceClient;
 use strongroom_protocol::proto::invitation_service_client::InvitationServiceClient;
 use strongroom_protocol::proto::keyring_service_client::KeyringServiceClient;
+use strongroom_protocol::proto::latest::correction_service_client::CorrectionServiceClient as LatestCorrectionClient;
 use strongroom_protocol::proto::latest::escrow_service_client::EscrowServiceClient;
 use strongroom_protocol::proto::latest::policy_service_client::PolicyServiceClient as LatestPolicyClient;
 use strongroom_protocol::proto::latest::{
-    LiftBlockRequest, LiftBlockResponse, ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest,
+    CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse, LiftBlockRequest,
+    LiftBlockResponse, ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest,
     SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest, SalvageKeyringResponse,
     ShowRequestRequest, ShowRequestResponse, TwoPersonControl,
 };
@@ -159,6 +161,10 @@ unary! {
         add_recipient(AddRecipientRequest) -> RecipientList;
         list_recipients(ListRecipientsRequest) -> RecipientList;
         remove_recipients(RemoveRecipientsRequest) -> RecipientList;
+    }
+    LatestCorrectionClient {
+        count_import(CountImportRequest) -> CountImportResponse;
+        join_sources(JoinSourcesRequest) -> JoinSourcesResponse;
     }
     LatestPolicyClient {
         lift_block(LiftBlockRequest) -> LiftBlockResponse;

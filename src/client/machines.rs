@@ -3,8 +3,13 @@
 
 use futures_util::stream::{Stream, StreamExt as _};
 use strongroom_domain::machines::inventory::ImportedMachine;
+use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::metadata::TraceId;
+use strongroom_protocol::proto::latest::{
+    CountImportRequest, ForeseenRow, ImportChanges, JoinSourcesRequest, SourceRow,
+};
 use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
+use tonic::Code;
 
 use super::call::WithAdditions;
 use super::{BulkRefused, Client, ClientError, Label};
@@ -84,6 +89,43 @@ impl Client {
             }
         }
         Ok(())
+    }
+
+    /// Joins `rows` by their source's id. Returns the machine of each key that had none, if an import has told it.
+    #[doc(hidden)]
+    pub async fn join_sources(
+        &self,
+        rows: Vec<SourceRow>,
+        dry_run: bool,
+    ) -> Result<Vec<Option<MachineId>>, ClientError> {
+        let request = JoinSourcesRequest { rows, dry_run };
+        let joined = unless_unknown(self.call_as(self.import_trace(), |_| request.clone()).await)?;
+        self.note_waiting(joined.waiting_users);
+        Ok((0..request.rows.len()).map(|place| joined.machines.get(place)?.parse().ok()).collect())
+    }
+
+    /// The changes of this import so far, and those with `rows`, each of which may have the date of its key. `None` if the
+    /// cluster does not count them.
+    #[doc(hidden)]
+    pub async fn count_import(
+        &self,
+        rows: &[(Option<Timestamp>, (ImportedMachine, Label))],
+    ) -> Result<Option<(ImportChanges, ImportChanges)>, ClientError> {
+        let rows = rows.iter().cloned().map(|(made_at, row)| ForeseenRow {
+            machine: Some(message(row)),
+            made_at_ms: made_at.map(|at| at.0),
+        });
+        let request = CountImportRequest { rows: rows.collect() };
+        let counted = unless_unknown(self.call_as(self.import_trace(), |_| request.clone()).await)?;
+        Ok(counted.made.zip(counted.with_rows))
+    }
+}
+
+/// An empty response in place of the error of a node that does not know the call.
+fn unless_unknown<T: Default>(response: Result<T, ClientError>) -> Result<T, ClientError> {
+    match response {
+        Err(ClientError::Failed(answer)) if answer.status.code() == Code::Unimplemented => Ok(T::default()),
+        response => response,
     }
 }
 

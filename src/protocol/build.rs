@@ -82,6 +82,7 @@ const PRINTED_MESSAGES: &[(&str, &[(&str, &str)])] = &[
     ),
     ("Freshness", &[]),
     ("GuardedRequest", &[("granted_by", TEXT_OR_NULL), ("obstacle", TEXT_OR_NULL)]),
+    ("ImportChanges", &[]),
     ("ImportFacts", &[]),
     ("Invitation", &[("approved_by", TEXT_OR_NULL), ("name", TEXT_OR_NULL)]),
     ("Key", &[("replaced_by", TEXT_OR_NULL)]),

@@ -80,6 +80,19 @@ impl MachineLabel {
         check_text("domain", &self.domain, TEXT_MAX_BYTES).and(check_text("name", &self.name, TEXT_MAX_BYTES))
     }
 
+    /// This label, with the leading zeros that a spreadsheet has dropped from its serial number. It would make a second machine.
+    #[doc(hidden)]
+    pub fn with_lost_zeros<R: Rows>(self, rows: &R) -> Result<Self, StateError> {
+        let is_number = |serial: &&MachineId| serial.as_str().bytes().all(|byte| byte.is_ascii_digit());
+        let Some(stated) = self.serial.as_ref().filter(is_number) else { return Ok(self) };
+        let id = resolve(rows, &self.machine, &self.domain)?.id();
+        let known = lookup::access(rows, &id)?.and_then(|access| access.serial);
+        let known = known.filter(|known| {
+            known.as_str().trim_start_matches('0') == stated.as_str().trim_start_matches('0')
+        });
+        Ok(Self { serial: known.or(self.serial), ..self })
+    }
+
     /// The machine that an importer means by this label. If the name is that of a machine with another serial number,
     /// it is a second machine, whose id is its serial number.
     ///

@@ -17,6 +17,7 @@
 //! | [`credential`], `latest` | accounts and sessions, and how the caller of a request has proved its identity |
 //! | [`revocation`] | the revocation lists of other CAs |
 //! | [`names`], [`people`] | which machine a name means, and which names a person has |
+//! | `sources` | the ids that other systems have for machines |
 //!
 //! | reveals | contents |
 //! |---|---|
@@ -72,6 +73,7 @@ pub mod revocation;
 pub(crate) mod rights;
 pub mod scope;
 pub(crate) mod sign_ins;
+pub(crate) mod sources;
 mod targets;
 pub(crate) mod usage;
 

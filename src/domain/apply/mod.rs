@@ -37,6 +37,8 @@ pub use self::compliance::exemption::EXEMPTION_REQUESTS_PER_HOUR_MAX;
 pub use self::keys::escrow::{DISPUTED_MAX, SEALED_OVERHEAD_MAX_BYTES};
 pub use self::keys::escrow_many::{ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES};
 pub use self::keys::reseal::{RESEAL_ROWS_MAX, sealed_digest};
+#[doc(hidden)]
+pub use self::machines::changes::{ForeseenRow, ImportChanges};
 pub use self::machines::inventory::MACHINES_PER_ENTRY_MAX;
 pub use self::machines::review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
 pub use self::salvage::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, salvaged};
@@ -89,6 +91,7 @@ impl Command {
         let mut left_out = None;
         let outcome = ApplyContext::begin(state, position, self).and_then(|(mut context, cluster)| {
             let outcome = context.act(cluster.as_ref());
+            machines::changes::count(&mut context)?;
             control::users::audit(&mut context);
             left_out = context.imported.waits;
             salvage::note_decisions(&mut context)?;
@@ -234,7 +237,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
         }
     }
 
-    fn act_added(&mut self, action: &AddedAction) -> Result<Reply, ApplyError> {
+    fn act_added(&mut self, action: &'a AddedAction) -> Result<Reply, ApplyError> {
         match *action {
             AddedAction::MoveNode(ref place) => nodes::relocate(self, place),
             AddedAction::ReportAgent { ref report, ref own } => agents::report(self, report, own),
@@ -247,6 +250,10 @@ impl<'a, S: State> ApplyContext<'a, S> {
             AddedAction::LiftBlock(ref name) => denials::lift(self, name),
             AddedAction::AskMany(ref asked) => control::many::ask(self, asked),
             AddedAction::RevealMany(ref page) => control::many::show(self, page),
+            AddedAction::JoinSources { ref links, ref sealings } => {
+                self.sealings = sealings;
+                machines::sources::apply(self, links)
+            }
             #[cfg(test)]
             AddedAction::Example(ref machine) => {
                 if let Some(reply) = requests::answered(self)? {

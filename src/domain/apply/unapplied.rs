@@ -56,7 +56,9 @@ impl Unapplied {
                 AddedAction::RequireApproval(_) | AddedAction::Escalate(_) | AddedAction::LiftBlock(_) => {
                     return;
                 }
-                AddedAction::AskMany(_) | AddedAction::RevealMany(_) => return,
+                AddedAction::AskMany(_) | AddedAction::RevealMany(_) | AddedAction::JoinSources { .. } => {
+                    return;
+                }
                 #[cfg(test)]
                 crate::latest::AddedAction::Example(_) => return,
             },
@@ -98,7 +100,9 @@ impl Unapplied {
                 AddedAction::RequireApproval(_) | AddedAction::Escalate(_) | AddedAction::LiftBlock(_) => {
                     return;
                 }
-                AddedAction::AskMany(_) | AddedAction::RevealMany(_) => return,
+                AddedAction::AskMany(_) | AddedAction::RevealMany(_) | AddedAction::JoinSources { .. } => {
+                    return;
+                }
                 #[cfg(test)]
                 crate::latest::AddedAction::Example(_) => return,
             },

@@ -10,6 +10,7 @@ use crate::access::control::many::{AskMany, RevealMany};
 use crate::access::credential;
 use crate::access::disclosure::denial::Denial;
 use crate::access::latest::{Credential, Source};
+use crate::access::sources::SourceLink;
 use crate::compliance::latest::AgentReport;
 use crate::legacy;
 use crate::machines::reported::MachineReport;
@@ -69,6 +70,13 @@ pub enum AddedAction {
     AskMany(AskMany),
     /// Show a page of those keys.
     RevealMany(RevealMany),
+    /// Join keys and machines of imports by their source's id of the machine.
+    JoinSources {
+        /// The rows that have such an id.
+        links: Vec<SourceLink>,
+        /// The keys that move, sealed for their next machines.
+        sealings: Vec<SealedCopy>,
+    },
     /// Audits an example of an added event.
     #[cfg(test)]
     Example(crate::values::ids::MachineId),
@@ -150,6 +158,10 @@ impl Command {
                     self
                 }
                 AddedAction::AskMany(_) | AddedAction::RevealMany(_) => self,
+                AddedAction::JoinSources { ref links, .. } => Self {
+                    action: Grown::Added(AddedAction::JoinSources { links: links.clone(), sealings }),
+                    ..self
+                },
                 #[cfg(test)]
                 AddedAction::Example(_) => self,
             },
@@ -198,6 +210,7 @@ impl AnyAction {
                     false
                 }
                 AddedAction::AskMany(_) | AddedAction::RevealMany(_) => false,
+                AddedAction::JoinSources { .. } => true,
                 #[cfg(test)]
                 AddedAction::Example(_) => false,
             },
@@ -218,6 +231,7 @@ impl AnyAction {
                 AddedAction::LiftBlock(_) => "lift-block",
                 AddedAction::AskMany(_) => "ask-many",
                 AddedAction::RevealMany(_) => "reveal-many",
+                AddedAction::JoinSources { .. } => "join-sources",
                 #[cfg(test)]
                 AddedAction::Example(_) => "example",
             },

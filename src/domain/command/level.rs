@@ -83,6 +83,7 @@ impl Command {
                 | latest::AddedAction::Escalate(_)
                 | latest::AddedAction::AskMany(_)
                 | latest::AddedAction::RevealMany(_)
+                | latest::AddedAction::JoinSources { .. }
                 | latest::AddedAction::LiftBlock(_) => return FeatureLevel::VERSION_0_3,
                 #[cfg(test)]
                 latest::AddedAction::Example(_) => return FeatureLevel::VERSION_0_3,

@@ -190,6 +190,8 @@ adapter! {
         list_imports(ListImportsRequest) -> ListImportsResponse, ListImports;
         undo_import(UndoImportRequest) -> CorrectionStep, UndoImport;
         verify_keys(VerifyKeysRequest) -> VerifyKeysResponse, EscrowMany;
+        join_sources(JoinSourcesRequest) -> JoinSourcesResponse, EscrowMany;
+        count_import(CountImportRequest) -> CountImportResponse, EscrowMany;
     }
 }
 

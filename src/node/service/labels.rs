@@ -49,7 +49,7 @@ impl Service {
             let (mut machines, mut news) = (Vec::new(), Vec::new());
             for mut label in labels {
                 if caller.identity.role == Role::Importer {
-                    restore_zeros(view, &mut label)?;
+                    label = label.with_lost_zeros(view)?;
                 }
                 let (machine, is_news) = place_one(view, &caller, &label)?;
                 machines.push(machine);
@@ -61,19 +61,6 @@ impl Service {
         });
         read.await
     }
-}
-
-/// Gives a serial number back the leading zeros that a spreadsheet has dropped. It would make a second machine of the name.
-fn restore_zeros<R: Rows>(rows: &R, label: &mut MachineLabel) -> Result<(), StateError> {
-    let is_number = |serial: &&MachineId| serial.as_str().bytes().all(|byte| byte.is_ascii_digit());
-    let Some(stated) = label.serial.as_ref().filter(is_number) else { return Ok(()) };
-    let id = resolve(rows, &label.machine, &label.domain)?.id();
-    if let Some(known) = lookup::access(rows, &id)?.and_then(|access| access.serial)
-        && known.as_str().trim_start_matches('0') == stated.as_str().trim_start_matches('0')
-    {
-        label.serial = Some(known);
-    }
-    Ok(())
 }
 
 fn place_one<R: Rows>(

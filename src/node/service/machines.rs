@@ -99,7 +99,7 @@ impl Service {
     }
 }
 
-fn machine(message: proto::ImportedMachine) -> Result<ImportedMachine, Invalid> {
+pub(super) fn machine(message: proto::ImportedMachine) -> Result<ImportedMachine, Invalid> {
     let proto::ImportedMachine { machine, domain, name, make, model, r#type, os, users, .. } = message;
     if users.len() > USERS_MAX {
         return Err(Invalid::new("users", format!("at most {USERS_MAX} entries, not {}", users.len())));

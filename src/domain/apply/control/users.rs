@@ -13,6 +13,7 @@ use crate::access::disks::ClosedKey;
 use crate::access::rights::Rights;
 use crate::access::usage::{Usage, WaitingEnd};
 use crate::apply::ApplyContext;
+use crate::apply::machines::changes::ChangedMachines;
 use crate::keys::KeyRecord;
 use crate::latest::{AddedEvent, Denial};
 use crate::reports::lookup;
@@ -21,10 +22,11 @@ use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
 use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
-/// What the rows of one command have done to users.
+/// What the rows of one command have done to users and their machines.
 #[derive(Default)]
 pub(crate) struct ImportedUsers {
-    changed: Vec<Listed>,
+    pub machines: ChangedMachines,
+    pub changed: Vec<Listed>,
     /// The answer about the changes that were left out.
     pub waits: Option<Denial>,
 }

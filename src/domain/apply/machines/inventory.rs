@@ -17,7 +17,7 @@ use crate::machines::inventory::{ImportedMachine, InventoryRecord};
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::MachineId;
+use crate::values::ids::{MachineId, Timestamp};
 
 /// Most machines of one command.
 pub const MACHINES_PER_ENTRY_MAX: usize = 256;
@@ -30,15 +30,17 @@ pub(crate) fn apply<'m, S: State>(
     check_count("machines", machines.len(), MACHINES_PER_ENTRY_MAX)?;
     imports::begin(context)?;
     let outcomes: Vec<_> =
-        machines.map(|(machine, notes)| note(context, machine, notes)).collect::<Result<_, _>>()?;
+        machines.map(|(machine, notes)| note(context, machine, notes, None)).collect::<Result<_, _>>()?;
     imports::count(context, 0, outcomes.iter().filter(|outcome| **outcome == ImportOutcome::Noted).count())?;
     Ok(Reply::MachinesImported(outcomes))
 }
 
-fn note<S: State>(
+/// Stores one row. `made_at` is the date of the key, if the row stands for one.
+pub(super) fn note<S: State>(
     context: &mut ApplyContext<'_, S>,
     imported: &ImportedMachine,
     notes: RowNotes,
+    made_at: Option<Timestamp>,
 ) -> Result<ImportOutcome, StateError> {
     if let Err(invalid) = imported.check() {
         return Ok(ImportOutcome::Refused(invalid.into()));
@@ -54,7 +56,7 @@ fn note<S: State>(
     let says_more = may_name && describe(context, id, imported)?;
     machine::note_machine(context, known, id, Vec::new())?;
     let before = (edit.access.users(), edit.access.life.clone());
-    imports::state_users(context, &mut edit, (&imported.users, notes), (None, false))?;
+    imports::state_users(context, &mut edit, (&imported.users, notes), (made_at, false))?;
     if may_name {
         edit.access.note_name(&imported.description.name);
     }

@@ -38,7 +38,10 @@ pub(crate) fn apply<S: State>(
     Ok(Reply::AccessChanged)
 }
 
-fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> Result<(), ApplyError> {
+pub(super) fn store<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    label: &MachineLabel,
+) -> Result<(), ApplyError> {
     // A device stays with the machine in its certificate, whatever serial number it states.
     let is_import = is_importer(context);
     let domain = domain_by(context.by(), &label.domain);
@@ -50,6 +53,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, label: &MachineLabel) -> R
     let known = lookup::machine(context.state, &id)?;
     let mut edit = AccessEdit::of(context, &id, known.as_ref())?;
     if known.is_none() {
+        context.imported.machines.namesakes += u64::from(id != named);
         machine::note_domain(context, &id, if domain.is_empty() { label.machine.parts().1 } else { domain })?;
         machine::note_machine(context, None, &id, Vec::new())?;
     }

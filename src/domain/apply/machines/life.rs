@@ -87,6 +87,7 @@ pub(crate) fn note_source<S: State>(
                     .map_or(Ok(true), |before| before.may_end(context, &edit.access.machine))?
             {
                 edit.access.life.is_retired_in_source = true;
+                context.imported.machines.retired += u64::from(edit.access.life.retirement().is_none());
                 retire(context, edit, RetiredBy::Import, "")?;
             }
         }

@@ -30,6 +30,7 @@ pub(crate) fn known_or_new<S: State>(
     if legacy::NEWCOMER_TAKES_NAME.holds(context.state)? {
         return earlier::new_machine(context, id, at);
     }
+    context.imported.machines.added.extend(context.import.map(|_| id.clone()));
     // A name without a domain stays with the machine that had it first.
     if !id.parts().1.is_empty() {
         let earlier_namesakes = machines_of_host(context.state, id.parts().0)?.len();

@@ -37,7 +37,25 @@ pub(crate) fn join<S: State>(
     from: &MachineId,
     into: &MachineId,
 ) -> Result<(), ApplyError> {
-    move_all(context, from, into, false, true)?;
+    join_as(context, from, into, true)
+}
+
+/// As [`join`], for a machine that only keys have named. Its name is free for another computer.
+pub(crate) fn join_keys<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: &MachineId,
+    into: &MachineId,
+) -> Result<(), ApplyError> {
+    join_as(context, from, into, false)
+}
+
+fn join_as<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    from: &MachineId,
+    into: &MachineId,
+    keeps_name: bool,
+) -> Result<(), ApplyError> {
+    move_all(context, from, into, false, keeps_name)?;
     context.audit(AuditEvent::MachinesJoined { machine: into.clone(), name: from.clone() });
     Ok(())
 }

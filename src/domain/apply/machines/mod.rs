@@ -1,5 +1,6 @@
 //! The commands that import, correct and erase machines.
 
+pub(super) mod changes;
 pub(super) mod correction;
 pub(super) mod earlier;
 pub(super) mod erase;
@@ -10,4 +11,5 @@ pub(super) mod life;
 pub(super) mod machine;
 pub(super) mod merge;
 pub(super) mod review;
+pub(super) mod sources;
 pub(super) mod undo;

@@ -1,5 +1,6 @@
 //! Corrections: of keys, of imports, and erasing a person.
 
+mod imports;
 mod steps;
 mod verify;
 

@@ -40,6 +40,18 @@ fn a_move_of_a_node_keeps_its_bytes() {
 }
 
 #[test]
+fn the_sources_and_the_counts_of_imports_keep_their_bytes() {
+    let label = strongroom_domain::access::labels::MachineLabel::read(machine(), "a", "b", "SN-1");
+    let links = vec![latest::SourceLink { source: "host-fleet-7".parse().unwrap(), label }];
+    let action: latest::AnyAction =
+        Grown::Added(latest::AddedAction::JoinSources { links, sealings: Vec::new() });
+    let mut written = Written(Vec::new());
+    latest::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
+        .put(&mut written, &[1]);
+    check("sources and counts", &(action, written.0));
+}
+
+#[test]
 fn denials_and_added_rows_keep_their_bytes() {
     let denial = Some(Denial::WrongUser(Role::Helpdesk));
     check("reply with denial", &Answer { reply: Reply::Refused(Refusal::Denied("no".to_owned())), denial });

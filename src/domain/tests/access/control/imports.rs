@@ -8,7 +8,7 @@ use crate::access::labels::MachineLabel;
 use crate::command::EscrowAnswer;
 use crate::command::filing::{Renaming, RowNotes};
 
-fn importer() -> Staff {
+pub(super) fn importer() -> Staff {
     staff(Role::Importer, "ann")
 }
 
@@ -43,7 +43,7 @@ impl Fleet {
 }
 
 /// 130 machines have had their users for two days.
-fn migrated() -> Fleet {
+pub(super) fn migrated() -> Fleet {
     let mut fleet = Fleet::controlled();
     assert_eq!(fleet.import_owners(0..130, "old").1.denial, None, "they had no users");
     fleet.wait(2);

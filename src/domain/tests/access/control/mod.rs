@@ -6,6 +6,7 @@ mod many;
 mod need;
 mod not_drawn;
 mod search;
+mod sources;
 mod table;
 
 use super::*;

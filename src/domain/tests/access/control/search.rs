@@ -7,6 +7,7 @@ use super::*;
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::invitations::Seat;
 use crate::access::labels::MachineLabel;
+use crate::access::sources::SourceLink;
 use crate::command::filing::{Renaming, RowNotes};
 use crate::command::{
     AdmitNode, BackupAction, BatchedEscrow, DecideExemption, RemoveNode, RequestExemption, SalvagedKey,
@@ -194,6 +195,7 @@ impl Search {
             identity(Role::SelfService, "corp/eve"),
             Credential::Account { subject, scope: Scope::ALL },
         );
+        let source = id("host-fleet-7");
         let label = MachineLabel {
             unit: "corp.example/Sales".to_owned(),
             ..MachineLabel::read(machine.clone(), "", other.as_str(), self.dice.pick(&["", "SN-1"]))
@@ -306,7 +308,14 @@ impl Search {
             (&importer, filing(Filing::ImportKeys(vec![(imported, notes)]))),
             (&importer, Action::ImportMachines(vec![row.clone()]).into()),
             (&importer, filing(Filing::ImportMachines(vec![(row, notes)]))),
-            (&importer, access(AccessAction::Label(vec![label]))),
+            (&importer, access(AccessAction::Label(vec![label.clone()]))),
+            (
+                &importer,
+                Grown::Added(AddedAction::JoinSources {
+                    links: vec![SourceLink { source, label }],
+                    sealings: Vec::new(),
+                }),
+            ),
             (&importer, access(AccessAction::ImportPeople(vec![vec![name.clone(), second_name.clone()]]))),
             (
                 &importer,

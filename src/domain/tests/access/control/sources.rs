@@ -1,0 +1,144 @@
+//! Keys and machines that come in different files, and the counts of what an import changes.
+
+use super::imports::{importer, migrated};
+use super::*;
+use crate::access::labels::MachineLabel;
+use crate::access::names::resolve;
+use crate::access::sources::SourceLink;
+use crate::command::filing::RowNotes;
+use crate::latest::{Command, ForeseenRow, ImportChanges};
+use crate::values::refusal::Refusal;
+
+const DEVICE: &str = "de000000-0000-4000-8000-000000000001";
+const KIM: &str = r"CORP\kim";
+
+fn link(source: &str, machine: &str) -> SourceLink {
+    SourceLink { source: id(source), label: MachineLabel::read(id(machine), "", "", "") }
+}
+
+fn joining(links: Vec<SourceLink>) -> AnyAction {
+    Grown::Added(AddedAction::JoinSources { links, sealings: Vec::new() })
+}
+
+impl Fleet {
+    /// A file of keys that knows their machine only by `source`, or by `name` too.
+    fn import_lone_key(&mut self, (source, name): (&str, &str), number: u128) {
+        let own = link(source, name);
+        let machine = own.told_machine(&self.replica.state).unwrap().map_or(name.to_owned(), String::from);
+        self.does(&importer(), joining(vec![own]));
+        self.import(&machine, &[(number, None, None)]);
+    }
+
+    fn import_host(&mut self, source: &str, machine: &str, owner: &str) {
+        self.import_users(machine, &[owner]);
+        self.does(&importer(), joining(vec![link(source, machine)]));
+    }
+}
+
+#[test]
+fn the_id_of_a_source_joins_a_key_to_its_machine_in_either_order_of_the_files() {
+    for lone in [(DEVICE, DEVICE), ("host-fleet-7", "host-fleet-7"), ("Air-jamf-7", "Air")] {
+        for keys_first in [true, false] {
+            let mut fleet = Fleet::staffed();
+            if keys_first {
+                fleet.import_lone_key(lone, 1);
+            }
+            fleet.import_host(lone.0, "C02X7", KIM);
+            fleet.import_lone_key(lone, 1);
+            fleet.import_lone_key(lone, 2);
+            assert_eq!(fleet.gets(KIM), [1, 2], "{lone:?} {keys_first}");
+            assert!(!link(lone.0, "C02X7").is_news(&fleet.replica.state).unwrap());
+        }
+    }
+}
+
+#[test]
+fn another_mac_of_that_name_stays_apart() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_lone_key(("Air-jamf-7", "Air"), 1);
+    fleet.import_host("Air-jamf-7", "C02X7", KIM);
+    fleet.import_lone_key(("Air-jamf-8", "Air"), 2);
+    // These two cannot be told apart any more, so neither user gets a key.
+    fleet.import_lone_key(("Air-jamf-9", "Air"), 3);
+    fleet.import_host("Air-jamf-9", "C02X9", THIEF);
+    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1], vec![]]);
+}
+
+#[test]
+fn an_id_takes_no_key_from_a_machine_that_has_a_user() {
+    let mut fleet = Fleet::staffed();
+    fleet.import(DEVICE, &[(1, Some(KIM), None)]);
+    fleet.import_host(DEVICE, "PC-1", THIEF);
+    fleet.import_host("host-fleet-7", "PC-7", KIM);
+    fleet.import_lone_key(("host-fleet-7", "host-fleet-7"), 2);
+    // Only later keys follow the id.
+    fleet.import_host("host-fleet-7", "PC-1", THIEF);
+    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![]]);
+    assert_eq!(resolve(&fleet.replica.state, &id("host-fleet-7"), "").unwrap().id(), id("PC-1"));
+    let refused = fleet.answer(&importer(), joining(vec![link("PC-7", "PC-1")]));
+    assert!(matches!(refused.reply, Reply::Refused(Refusal::Invalid(_))), "{refused:?}");
+}
+
+#[test]
+fn a_machine_keeps_the_newest_ids_of_its_installations() {
+    let mut fleet = Fleet::staffed();
+    (1..=9).for_each(|number| fleet.import_host(&format!("host-fleet-{number}"), "PC-1", KIM));
+    assert_eq!(
+        fleet.access("PC-1").former_ids,
+        [6, 7, 8, 9].map(|number| id(&format!("host-fleet-{number}")))
+    );
+    assert_eq!(resolve(&fleet.replica.state, &id("host-fleet-5"), "").unwrap().id(), id("host-fleet-5"));
+}
+
+#[test]
+fn the_keys_of_many_machines_join_others_only_with_a_second_person() {
+    let mut fleet = migrated();
+    let source = |number| format!("host-fleet-{number}");
+    (1..=101).for_each(|number| fleet.import(&source(number), &[(number, None, None)]));
+    let join = joining((1..=101).map(|number| link(&source(number), &format!("WS-{number}"))).collect());
+    let gets = |fleet: &Fleet, number| fleet.keys_for(&format!(r"CORP\old-{number}"), [number]) == [number];
+    let request = fleet.waits(&importer(), join.clone());
+    assert_eq!([100, 101].map(|number| gets(&fleet, number)), [true, false]);
+    fleet.does(&bob(), grant(request));
+    fleet.does(&importer(), join);
+    assert!(gets(&fleet, 101));
+}
+
+#[test]
+fn an_import_counts_the_changes_that_were_foreseen() {
+    let mut fleet = migrated();
+    let row = |number: u32, owner: &str, is_retired| {
+        let users = vec![user(&format!(r"CORP\{owner}-{number}"))];
+        let machine = ImportedMachine {
+            machine: id(&format!("WS-{number}")),
+            description: Description::default(),
+            users,
+        };
+        (machine, RowNotes { is_retired, ..RowNotes::default() })
+    };
+    let rows =
+        vec![row(1, "old", None), row(2, "new", None), row(3, "old", Some(true)), row(200, "new", None)];
+    let (import, Staff(by, credential)) = (RequestId(Uuid::from_u128(5)), importer());
+    let action = Action::Filing(Filing::ImportMachines(rows.clone()), Vec::new());
+    let source = crate::latest::Source::new(1, String::new()).with(credential);
+    let command = Command { request: import, at: fleet.now, by, source, action: action.clone().into() };
+    let foreseen = rows.into_iter().map(|(machine, notes)| {
+        let label = MachineLabel::read(machine.machine.clone(), "", "", "");
+        ForeseenRow { machine, label, notes, made_at: None }
+    });
+    let (mut copy, next) =
+        (fleet.replica.state.clone(), LogPosition { term: 1, index: fleet.replica.index + 1 });
+    command.foresee(&mut copy, next, foreseen.collect()).unwrap();
+    fleet.send_as(import, &importer(), action.into());
+    let expected = ImportChanges {
+        machines_added: 1,
+        namesakes_added: 0,
+        machines_retired: 1,
+        assignments_added: 2,
+        assignments_ended: 2,
+    };
+    assert_eq!(
+        [&copy, &fleet.replica.state].map(|state| ImportChanges::of(state, import).unwrap()),
+        [expected; 2]
+    );
+}

@@ -1,0 +1,129 @@
+//! What surrounds the rows of an import: the ids of their source, and the counts of what they change.
+
+use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::command::Action;
+use strongroom_domain::latest::{AddedAction, ForeseenRow, ImportChanges, SourceLink};
+use strongroom_domain::policy::Operation;
+use strongroom_domain::state::LogPosition;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::growth::Grown;
+use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
+use strongroom_protocol::proto::latest::{
+    self as proto, CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
+};
+use strongroom_store::view::Transaction;
+
+use crate::raft::{NodeError, on_own_thread};
+use crate::service::authz::Caller;
+use crate::service::machines::{machine, waiting_users};
+use crate::service::{Service, ServiceError, wire};
+
+impl Service {
+    /// Joins the keys and machines of an import by the ids that their source has for the machines.
+    pub async fn join_sources(
+        &self,
+        caller: &Caller,
+        request: JoinSourcesRequest,
+    ) -> Result<JoinSourcesResponse, ServiceError> {
+        wire::check_count("rows", request.rows.len(), MACHINES_PER_ENTRY_MAX)?;
+        if !self.follows_imports(caller).await? {
+            return Ok(JoinSourcesResponse {
+                machines: vec![String::new(); request.rows.len()],
+                waiting_users: None,
+            });
+        }
+        // A row that is not valid is refused when it is imported.
+        let links = Vec::from_iter(request.rows.into_iter().map(|row| link(row).ok()));
+        let read = self.read_state(move |view| {
+            let (mut machines, mut news) = (vec![String::new(); links.len()], Vec::new());
+            for (link, machine) in links.into_iter().zip(&mut machines) {
+                let Some(SourceLink { source, label }) = link else { continue };
+                let link = SourceLink { source, label: label.with_lost_zeros(view)? };
+                *machine = link.told_machine(view)?.map(String::from).unwrap_or_default();
+                if link.is_news(view)? && !news.contains(&link) {
+                    news.push(link);
+                }
+            }
+            Ok((machines, news))
+        });
+        let (machines, links) = read.await?;
+        if request.dry_run || links.is_empty() {
+            return Ok(JoinSourcesResponse { machines, waiting_users: None });
+        }
+        let command =
+            caller.import_command(Grown::Added(AddedAction::JoinSources { links, sealings: Vec::new() }));
+        let committed = self.unless_removed(self.commit_to_end(command, None)).await?;
+        self.node.wait_applied(committed.position.index).await?;
+        Ok(JoinSourcesResponse { machines, waiting_users: committed.denial.map(waiting_users) })
+    }
+
+    /// Counts what an import has changed, and what further rows would change.
+    pub async fn count_import(
+        &self,
+        caller: &Caller,
+        request: CountImportRequest,
+    ) -> Result<CountImportResponse, ServiceError> {
+        if !request.rows.is_empty() {
+            wire::check_count("rows", request.rows.len(), MACHINES_PER_ENTRY_MAX)?;
+        }
+        if !self.follows_imports(caller).await? {
+            return Ok(CountImportResponse::default());
+        }
+        let rows = Vec::from_iter(request.rows.into_iter().filter_map(|row| foreseen_row(row).ok()));
+        let (command, node) = (caller.import_command(Action::ImportMachines(Vec::new())), self.node.clone());
+        let counted = on_own_thread(move || {
+            let view = node.view()?;
+            let (made, last) =
+                (ImportChanges::of(&view, command.request)?, view.position().unwrap_or_default());
+            let mut copy = Transaction::over(view);
+            command.foresee(&mut copy, LogPosition { index: last.index + 1, ..last }, rows)?;
+            let with_rows = ImportChanges::of(&copy, command.request)?;
+            Ok::<_, NodeError>(CountImportResponse {
+                made: Some(message(made)),
+                with_rows: Some(message(with_rows)),
+            })
+        });
+        Ok(counted.await?)
+    }
+
+    /// Authorises an importer, and says whether the cluster's feature level has both of these.
+    async fn follows_imports(&self, caller: &Caller) -> Result<bool, ServiceError> {
+        self.authorize(caller, Operation::EscrowMany)?;
+        if self.node.feature_level()? < FeatureLevel::VERSION_0_3 {
+            return Ok(false);
+        }
+        self.authorize_change(caller, Operation::EscrowMany).await.map(|()| true)
+    }
+}
+
+fn link(row: proto::SourceRow) -> Result<SourceLink, Invalid> {
+    let label = MachineLabel::read(MachineId::called(&row.machine)?, &row.domain, "", &row.serial);
+    let link = SourceLink { source: row.source_id.parse()?, label };
+    link.check().map(|()| link)
+}
+
+fn foreseen_row(row: proto::ForeseenRow) -> Result<ForeseenRow, Invalid> {
+    let said = row.machine.unwrap_or_default();
+    let (serial, unit, notes) = (said.serial.clone(), said.unit.clone(), wire::row_notes(said.notes));
+    let machine = machine(said)?;
+    let label = MachineLabel::read(machine.machine.clone(), &machine.description.domain, "", &serial);
+    Ok(ForeseenRow { machine, label: label.in_unit(&unit), notes, made_at: row.made_at_ms.map(Timestamp) })
+}
+
+fn message(changes: ImportChanges) -> proto::ImportChanges {
+    let ImportChanges {
+        machines_added,
+        namesakes_added,
+        machines_retired,
+        assignments_added,
+        assignments_ended,
+    } = changes;
+    proto::ImportChanges {
+        machines_added,
+        namesakes_added,
+        machines_retired,
+        assignments_added,
+        assignments_ended,
+    }
+}
