@@ -91,7 +91,7 @@ pub(super) fn check_is_decrypted(text: &str) -> Result<(), Invalid> {
 pub(super) fn keys(text: &str) -> Result<Vec<CellKey>, Invalid> {
     let keys = keys_of_any_kind(text);
     if keys.len() > KEYS_MAX {
-        return Err(Invalid::new("secret", format!("at most {KEYS_MAX} recovery keys in one value")));
+        return Err(Invalid::new("secret", format!("one value may have at most {KEYS_MAX} recovery keys")));
     }
     let drives = drive_letters(text);
     let letters_lead = drives.first().zip(keys.first()).is_some_and(|((at, _), key)| *at < key.at);

@@ -138,8 +138,11 @@ const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 13] = [
 const DISTINGUISHED_NAMES: ColumnNames =
     &["distinguishedname", "dn", "computerdistinguishedname", "computerdn"];
 
-/// Names of a column with Microsoft's id of the device, in either table.
-const DEVICES: ColumnNames = &["deviceid", "azureaddeviceid", "entradeviceid"];
+/// Names of a column with Microsoft's id of the device, in either table. Beside one of the others, `deviceid` is Intune's own.
+const DEVICES: ColumnNames = &["azureaddeviceid", "entradeviceid", "microsoftentradeviceid", "deviceid"];
+
+/// Parts of the names of columns that make a table one about encryption.
+const ENCRYPTION_WORDS: [&str; 5] = ["bitlocker", "filevault", "encrypt", "protect", "tpm"];
 
 /// Names of columns that give a machine its id only if no better column does.
 const LAST_RESORTS: ColumnNames = &["name", "displayname", "dnshostname", "uuid"];
@@ -236,7 +239,7 @@ impl ColumnMapping {
         if names.iter().any(|name| self.is_called(name)) {
             return Ok(());
         }
-        Err(Invalid::new("header", format!("the column that --map names for {}", self.column)))
+        Err(Invalid::new("header", format!("the column that --map names for {} is missing", self.column)))
     }
 }
 
@@ -245,7 +248,10 @@ impl std::str::FromStr for ColumnMapping {
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let wrong = || {
             let ours: Vec<&str> = own_names().collect();
-            Invalid::new("map", format!("COLUMN=NAME IN THE FILE, with COLUMN one of {}", ours.join(", ")))
+            Invalid::new(
+                "map",
+                format!("write COLUMN=NAME IN THE FILE, where COLUMN is one of {}", ours.join(", ")),
+            )
         };
         let (column, name) = text.split_once('=').ok_or_else(wrong)?;
         let column = own_names().find(|own| letters(own) == letters(column)).ok_or_else(wrong)?;
@@ -351,7 +357,10 @@ impl TableHeader {
         let is_ignored = |name: &str| {
             (has_dn && ["name", "displayname"].contains(&name)) || (name == "id" && !has_graph_ids)
         };
-        let switch = |name: &str| notes::own_name_of_switch(name).filter(|_| is_of_keys && !has_dn);
+        let is_of_encryption =
+            is_of_keys || own.iter().any(|name| ENCRYPTION_WORDS.iter().any(|word| name.contains(word)));
+        let is_ledger = is_of_encryption && !has_name(DISTINGUISHED_NAMES) && !has_name(&["samaccountname"]);
+        let switch = |name: &str| notes::own_name_of_switch(name).filter(|_| is_ledger);
         let mut columns: Vec<_> =
             own.iter().map(|name| (notes::is_note(name) && switch(name).is_none()).then_some(Note)).collect();
         let mut choices = Vec::new();
@@ -376,7 +385,7 @@ impl TableHeader {
             };
             let Some(place) = known.find_map(free) else { continue };
             if own[place + 1..].contains(&own[place]) && !column.is_auxiliary() {
-                return Err(Invalid::new("header", format!("one column {}, not two", own[place])));
+                return Err(Invalid::new("header", format!("the column {} is there twice", own[place])));
             }
             columns[place] = Some(*column);
         }
@@ -415,7 +424,9 @@ impl TableHeader {
     fn check(&self, names: &[&str]) -> Result<(), Invalid> {
         let is_of_keys = self.kind == TableKind::Keys;
         let missing = |column: &str, others: &str| {
-            format!("a column {column}, under that name, as {others}, or by --map {column}=NAME")
+            format!(
+                "a column {column} is missing: call it that or {others}, or name it with --map {column}=NAME"
+            )
         };
         let expected = if is_of_keys && !self.has(Secret) && !self.has(TpmOwner) {
             missing("secret", "RecoveryPassword or RecoveryKey")

@@ -84,7 +84,7 @@ impl RecoveryName {
             Some((made_at.to_owned(), Uuid::try_parse(id).ok()?))
         });
         let (made_at, key_id) = parts.ok_or_else(|| {
-            Invalid::new(FIELD, "to begin with CN=<time>{<key id>}, as recovery information is named")
+            Invalid::new(FIELD, "the name of recovery information must begin with CN=<time>{<key id>}")
         })?;
         let computer = ComputerName::of(names)
             .ok_or_else(|| Invalid::new(FIELD, "CN=<computer> after the name of the key"))?;
@@ -95,7 +95,7 @@ impl RecoveryName {
 impl ComputerName {
     pub(super) fn parse(dn: &str) -> Result<Self, Invalid> {
         Self::of(relative_names(dn)?.into_iter())
-            .ok_or_else(|| Invalid::new(FIELD, "to begin with CN=<computer>"))
+            .ok_or_else(|| Invalid::new(FIELD, "the name of a computer must begin with CN=<computer>"))
     }
 
     fn of(mut names: impl Iterator<Item = String>) -> Option<Self> {
@@ -132,8 +132,9 @@ fn value_of(kind: &str, relative_name: &str) -> Option<String> {
 
 /// The parts of a name, between its commas and unescaped (RFC 4514 §2.4).
 fn relative_names(dn: &str) -> Result<Vec<String>, Invalid> {
-    let malformed =
-        || Invalid::new(FIELD, r"a distinguished name, with \ before a special character or two digits");
+    let malformed = || {
+        Invalid::new(FIELD, r"in a distinguished name, \ must stand before a special character or two digits")
+    };
     let mut names = Vec::new();
     let mut name = Vec::new();
     let mut bytes = dn.bytes();

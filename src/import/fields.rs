@@ -137,7 +137,10 @@ impl MachineFields<'_> {
         };
         let mut users = users(self.users, defaults, &mut remarks);
         if users.len() > USERS_MAX {
-            remarks.add(Invalid::new("users", format!("at most {USERS_MAX}: the last ones are kept")));
+            remarks.add(Invalid::new(
+                "users",
+                format!("a machine may have at most {USERS_MAX}, so the last ones are kept"),
+            ));
             users.drain(..users.len() - USERS_MAX);
         }
         let imported = ImportedMachine { machine, description, users };

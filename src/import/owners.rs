@@ -9,7 +9,7 @@ use strongroom_domain::values::typed::lower;
 
 use super::{ImportRecord, ImportRow};
 
-/// Most host names that are remembered, and most rows with the id of a device.
+/// Most host names and key ids that are remembered, and most rows with the id of a device.
 const REMEMBERED_MAX: usize = 1_000_000;
 /// Most devices of one machine that are compared. With more, none counts as the newest.
 const DEVICES_MAX: usize = 64;
@@ -21,6 +21,8 @@ const NO_SERIAL: u64 = 0;
 pub(super) struct Owners {
     /// For each host name, what its keys say about their machine and user; `None` if they differ.
     keys: HashMap<u64, Option<u64>>,
+    /// For each key id, whether several rows have it.
+    ids: HashMap<u64, bool>,
     /// For each machine, its devices by their serial number and id.
     machines: HashMap<u64, BTreeMap<(u64, u64), Device>>,
     rows_of_devices: usize,
@@ -45,6 +47,11 @@ struct Claim<'a> {
 
 impl Owners {
     pub(super) fn learn(&mut self, row: &ImportRow, enrolled_at: Option<Timestamp>) {
+        if let Some(id) =
+            id_of_key(row).filter(|id| self.ids.len() < REMEMBERED_MAX || self.ids.contains_key(id))
+        {
+            self.ids.entry(id).and_modify(|is_repeated| *is_repeated = true).or_default();
+        }
         let Some(claim) = Claim::of(row) else { return };
         let users = || claim.users.iter().map(|user| hash(user.folded()));
         if matches!(row.record, ImportRecord::Key(_))
@@ -63,10 +70,12 @@ impl Owners {
         device.newest_key = device.newest_key.max(claim.made_at.zip(users().next()));
     }
 
-    /// Whether `row` is a key, and the keys of its host name differ in their user, domain or serial number.
+    /// Whether `row` is a key whose id another row has too, or the keys of its host name differ in their user, domain or serial
+    /// number.
     pub(super) fn is_contested(&self, row: &ImportRow) -> bool {
-        matches!(row.record, ImportRecord::Key(_))
-            && Claim::of(row).is_some_and(|claim| self.keys.get(&claim.host()) == Some(&None))
+        id_of_key(row).is_some_and(|id| self.ids.get(&id) == Some(&true))
+            || (matches!(row.record, ImportRecord::Key(_))
+                && Claim::of(row).is_some_and(|claim| self.keys.get(&claim.host()) == Some(&None)))
     }
 
     /// Takes the users out of `row` who must not be assigned by it.
@@ -105,7 +114,11 @@ impl Owners {
                 machine.users.retain(|user| Some(hash(user.folded())) != dated);
                 return;
             }
-            ImportRecord::Machine(machine) => machine.users.clear(),
+            ImportRecord::Machine(machine) => {
+                machine.users.clear();
+                // Its keys in another file must not join the machine of other users.
+                row.device.clear();
+            }
             ImportRecord::Other | ImportRecord::Rejected(_) => return,
         }
         let why = match newest {
@@ -148,6 +161,10 @@ impl<'a> Claim<'a> {
     fn id(&self) -> u64 {
         hash((lower(self.machine.as_str()), lower(self.domain)))
     }
+}
+
+fn id_of_key(row: &ImportRow) -> Option<u64> {
+    if let ImportRecord::Key(key) = &row.record { key.deposit.key_id.map(hash) } else { None }
 }
 
 /// The serial number and the id of the device of a row.

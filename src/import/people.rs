@@ -58,7 +58,7 @@ impl<R: Read> PeopleRows<R> {
             if columns.is_empty() {
                 return Err(Invalid::new(
                     "header",
-                    "columns such as UserPrincipalName, SamAccountName, SID or other_names",
+                    "no column has names: call them UserPrincipalName, SamAccountName, SID or other_names",
                 ));
             }
             let domains = [DOMAIN_COLUMNS.into_iter().find_map(place), place(SYNCED_DOMAIN_COLUMN)];
@@ -131,7 +131,7 @@ impl<R: Read> PeopleRows<R> {
         if (expected..found).any(|place| !self.values.at(place).trim_ascii().is_empty()) {
             return Err(Invalid::new(
                 FIELD,
-                format!("{expected} values, as many as there are columns, not {found}"),
+                format!("the header has {expected} columns, but this row has {found} values"),
             ));
         }
         let stated = self.domain_column.map(|place| self.text(place, "domain")).transpose()?;
@@ -152,7 +152,10 @@ impl<R: Read> PeopleRows<R> {
             }
         }
         if !(1..=STATED_NAMES_MAX).contains(&names.len()) {
-            return Err(Invalid::new(FIELD, format!("1 to {STATED_NAMES_MAX} names, not {}", names.len())));
+            return Err(Invalid::new(
+                FIELD,
+                format!("a person must have 1 to {STATED_NAMES_MAX} names, not {}", names.len()),
+            ));
         }
         Ok(names)
     }

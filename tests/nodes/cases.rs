@@ -12,6 +12,7 @@
 //! The profiles `agent-MACHINE` and `self-service-NAME` (for the user `CORP\NAME`) are created on first use.
 //!
 //! `{7}` is the seventh recovery password. `{bytes ID}` is a GUID in base64, with its bytes as a directory stores them.
+//! `{found}` in a command is the first key id that the command before it has printed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -154,7 +155,9 @@ fn problems(test: &TestCluster, body: &str) -> Vec<String> {
             write(file.replace((header.to_owned(), String::new())));
         } else if let Some((profile, asked)) = asked {
             write(file.take());
-            let asked = arguments(&filled(asked));
+            let before = output.as_ref().map(text_of).unwrap_or_default();
+            let found = before.split("\"key_id\": \"").nth(1).and_then(|rest| rest.get(..36));
+            let asked = arguments(&filled(&asked.replace("{found}", found.unwrap_or("none"))));
             let asked: Vec<&str> = asked.iter().map(String::as_str).collect();
             let mut started = test.command(&profile_of(test, profile), &[1], &asked);
             started.current_dir::<&Path>(test.dir.path());

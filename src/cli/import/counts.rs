@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use strongroom_domain::values::ids::RequestId;
-use strongroom_protocol::proto::latest::WaitingUsers;
+use strongroom_protocol::proto::latest::{ImportChanges, WaitingUsers};
 
 use super::preview::Understood;
 use super::run::Purpose;
@@ -74,7 +74,7 @@ impl RecordCounts {
                 "nobody could find {unfindable} of the keys: they have neither a machine nor a key id"
             ));
             return Err(failure.with_hint(
-                "add their machines to the file, or name the column with --map machine=NAME, and import it again",
+                "import their machines, or name the column with --map machine=NAME, and repeat this command",
             ));
         }
         Ok(())
@@ -90,6 +90,8 @@ pub(super) struct ImportSummary {
     #[serde(flatten)]
     pub(super) counts: RecordCounts,
     pub(super) understood: Understood,
+    /// What it has changed, or would change; `None` if the cluster has not said.
+    pub(super) changes: Option<ImportChanges>,
     pub(super) seconds: f64,
     pub(super) per_second: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -98,7 +100,7 @@ pub(super) struct ImportSummary {
 
 /// The summary for people.
 pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
-    let ImportSummary { dry_run, import, counts, understood, seconds, per_second, .. } = summary;
+    let ImportSummary { dry_run, import, counts, understood, changes, seconds, per_second, .. } = summary;
     let well_formed = ("well formed", (counts.records - counts.rejected).to_string());
     let mut lines = vec![("records", counts.records.to_string())];
     let has_machines = counts.machines_noted + counts.machines_known > 0;
@@ -134,8 +136,20 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
     lines.push(("machines in the file", understood.machines.to_string()));
     lines.push(("machines without a key", understood.machines_without_key.to_string()));
     if purpose != Purpose::Verify {
-        lines.push(("assignments in the file", understood.assignments.to_string()));
-        lines.push(("machines called retired", understood.retired.to_string()));
+        let changed = match changes {
+            Some(changes) => vec![
+                ("adds machines", changes.machines_added),
+                ("of them with a known name", changes.namesakes_added),
+                ("retires machines", changes.machines_retired),
+                ("adds assignments", changes.assignments_added),
+                ("ends assignments", changes.assignments_ended),
+            ],
+            None => vec![
+                ("machines called retired", understood.retired as u64),
+                ("assignments in the file", understood.assignments as u64),
+            ],
+        };
+        lines.extend(changed.into_iter().map(|(name, count)| (name, count.to_string())));
         let mapping = understood.mapping.iter().map(|line| line.replace(", ", "\n  ").replace(": ", ":\n  "));
         let lists = [("read as", mapping.collect::<Vec<_>>()), ("examples", understood.examples.clone())];
         lines.extend(

@@ -1,17 +1,28 @@
 //! The records that wait for the end of the file: all machines, and the keys of machines about which rows disagree. They
 //! are sent in an order that depends only on their content, so the order of the rows has no effect.
 
-use strongroom_client::{ImportedDeposit, Label};
+use std::collections::HashMap;
+
+use strongroom_client::{Deposit, ImportedDeposit, Label};
 use strongroom_domain::machines::inventory::ImportedMachine;
+use strongroom_domain::values::ids::MachineId;
 use strongroom_domain::values::typed::lower;
+
+use super::surprises::hash;
 
 /// Most memory for waiting records, in KiB. A record counts as one, and its secrets by their size.
 const HELD_MAX_KIB: usize = 200_000;
+/// Most rounds. The last one takes all further records of a name.
+const ROUNDS_MAX: usize = 64;
+
+type HeldKey<T> = (T, (ImportedDeposit, Label));
+type HeldMachine<T> = (T, (ImportedMachine, Label));
+type Rounds<R> = Vec<Vec<R>>;
 
 /// Waiting records, each with a tag.
 pub(super) struct HeldRecords<T> {
-    pub(super) keys: Vec<(T, (ImportedDeposit, Label))>,
-    pub(super) machines: Vec<(T, (ImportedMachine, Label))>,
+    keys: Vec<HeldKey<T>>,
+    machines: Vec<HeldMachine<T>>,
     kib: usize,
 }
 
@@ -37,8 +48,11 @@ impl<T> HeldRecords<T> {
         self.kib >= HELD_MAX_KIB
     }
 
-    /// Puts the records in the order in which they are sent. The keys of a machine go from the oldest to the newest.
-    pub(super) fn sort(&mut self) {
+    /// The keys, and then the machines, in the rounds in which they are sent. The keys of a machine go from the oldest to the newest.
+    pub(super) fn into_rounds(mut self) -> (Rounds<HeldKey<T>>, Rounds<HeldMachine<T>>) {
+        self.keys.sort_by(|(_, (one, _)), (_, (other, _))| {
+            one.deposit.secret.expose().cmp(other.deposit.secret.expose())
+        });
         self.keys.sort_by_cached_key(|(_, (key, label))| {
             let ImportedDeposit { deposit, machine_domain, made_at } = key;
             let machine = (lower(deposit.machine.as_str()), lower(machine_domain), lower(&label.serial));
@@ -49,7 +63,27 @@ impl<T> HeldRecords<T> {
                 (lower(machine.machine.as_str()), lower(&machine.description.domain), lower(&label.serial));
             (id, format!("{machine:?}{label:?}"))
         });
+        let host = |machine: &MachineId| hash(&lower(machine.parts().0));
+        let of_key = |key: &Deposit| [Some(host(&key.machine)), key.key_id.as_ref().map(hash)];
+        (
+            rounds(self.keys, |(_, (key, _))| of_key(&key.deposit)),
+            rounds(self.machines, |(_, (machine, _))| [Some(host(&machine.machine)), None]),
+        )
     }
+}
+
+/// The messages of one round overtake each other. So a record goes in a later round than the last one with one of its `subjects`.
+fn rounds<R>(records: Vec<R>, subjects: impl Fn(&R) -> [Option<u64>; 2]) -> Rounds<R> {
+    let (mut rounds, mut next): (Rounds<R>, HashMap<u64, usize>) = Default::default();
+    for record in records {
+        let subjects = subjects(&record).into_iter().flatten();
+        let round =
+            subjects.clone().filter_map(|own| next.get(&own).copied()).max().unwrap_or(0).min(ROUNDS_MAX - 1);
+        next.extend(subjects.map(|own| (own, round + 1)));
+        rounds.resize_with(rounds.len().max(round + 1), Vec::new);
+        rounds[round].push(record);
+    }
+    rounds
 }
 
 #[cfg(test)]
@@ -80,9 +114,12 @@ mod tests {
             }
         }
         at_once.sort();
-        held.sort();
-        let keys = held.keys.iter().map(|key| format!("{key:?}"));
-        (at_once, keys.chain(held.machines.iter().map(|machine| format!("{machine:?}"))).collect())
+        let (keys, machines) = held.into_rounds();
+        let secrets = |round: &[HeldKey<_>]| {
+            Vec::from_iter(round.iter().map(|(_, (key, _))| hash(&key.deposit.secret.expose())))
+        };
+        let keys = keys.iter().map(|round| format!("{round:?} {:?}", secrets(round)));
+        (at_once, keys.chain(machines.iter().map(|round| format!("{round:?}"))).collect())
     }
 
     /// Records of Graph and Fleet that share ids, names, serial numbers and dates in every way.
@@ -101,13 +138,36 @@ mod tests {
                     "hardware_serial": format!("C02{day}X"), "end_users": [{"idp_username": user}]}),
                 3 => serde_json::json!({"host_id": id,
                     "encryption_key": {"key": secret, "updated_at": format!("2026-02-01T08:{place:02}:00Z")}}),
-                _ => serde_json::json!({"id": format!("ce000000-0000-4000-8000-{place:012}"),
+                _ => serde_json::json!({"id": format!("ce000000-0000-4000-8000-{:012}", place % 9),
                     "deviceId": device, "createdDateTime": at, "key": secret}),
             };
             value.to_string()
         };
         proptest::collection::vec((0..6_u8, 1..5_u8, 0..2_u8, 0..3_u8, 1..4_u8), 1..14)
             .prop_map(move |all| all.into_iter().enumerate().map(record).collect::<Vec<String>>())
+    }
+
+    #[test]
+    fn records_of_one_subject_go_one_after_the_other() {
+        let records = vec![(1, None), (1, Some(7)), (2, None), (3, Some(7))];
+        let sent = rounds(records, |(host, id)| [Some(*host), *id]);
+        assert_eq!(sent, [vec![(1, None), (2, None)], vec![(1, Some(7))], vec![(3, Some(7))]]);
+        assert_eq!(rounds(vec![1; 100], |host| [Some(*host), None]).len(), ROUNDS_MAX);
+    }
+
+    #[test]
+    fn the_records_that_wait_take_bounded_memory() {
+        let mut held = HeldRecords::new();
+        let machine = ImportedMachine {
+            machine: "PC-1".parse().unwrap(),
+            description: Default::default(),
+            users: Vec::new(),
+        };
+        for _ in 0..HELD_MAX_KIB {
+            assert!(!held.is_full());
+            held.hold_machine((), (machine.clone(), Label::default()));
+        }
+        assert!(held.is_full());
     }
 
     proptest! {

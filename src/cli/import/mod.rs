@@ -1,6 +1,7 @@
 //! `strongroom import`: keys and machines from files of other systems, the proof that they have arrived, and the way
 //! back.
 
+mod changes;
 mod counts;
 mod held;
 mod history;
@@ -8,6 +9,7 @@ mod people;
 mod preview;
 mod rejected;
 mod run;
+mod send;
 mod source;
 mod state;
 mod surprises;
@@ -39,7 +41,7 @@ pub(super) enum ImportCommand {
     Csv(ImportArgs),
     /// Import keys and machines from a JSON file.
     ///
-    /// It reads the exports of Microsoft Graph, Fleet and Crypt-Server, and objects with the column names of
+    /// It reads the exports of Microsoft Graph, Fleet, Jamf and Crypt-Server, and objects with the column names of
     /// `import csv`.
     Json(ImportArgs),
     /// Import BitLocker keys and machines from an LDIF export of Active Directory.
@@ -79,7 +81,8 @@ pub(super) enum ImportCommand {
 pub(super) struct ImportArgs {
     #[command(flatten)]
     file: FileArgs,
-    /// Read and check the file only; contact no node. With --correct, list the keys that the cluster has otherwise.
+    /// Check the file, and show what it would change if a node answers. No secret is sent, unless --correct asks for the
+    /// keys that the cluster has otherwise.
     #[arg(long)]
     dry_run: bool,
     /// Let this file overrule earlier imports: their secrets, machines and users. It overrules no device.
@@ -147,7 +150,7 @@ impl ImportCommand {
                 return history::undo(&global.client()?, &import, dry_run, printer).await;
             }
         };
-        let client = (purpose != Purpose::Check).then(|| global.client()).transpose()?;
+        let client = if purpose == Purpose::Check { global.client().ok() } else { Some(global.client()?) };
         let overrules = purpose == Purpose::Import { overrules: true };
         let options = format!("{:?}", (overrules, &file.map, file.kind, &file.volume, &file.default_domain));
         let source = SourceFile::open(&file.file, &options)?;

@@ -1,5 +1,4 @@
-//! What an import has understood of its file. It describes the file, not the cluster: an importer may not read who has
-//! which machine.
+//! What an import has understood of its file. [`changes`](super::changes) compares it with the cluster.
 
 use std::collections::HashMap;
 
@@ -22,8 +21,6 @@ pub(super) struct Preview {
     machine_rows: Vec<String>,
     /// By the hash of name and serial number.
     machines: HashMap<u64, NamedMachine>,
-    /// Keys that are stored under the id of their device, because the file has no name for it.
-    pub(super) under_device_id: u64,
 }
 
 #[derive(Default)]
@@ -57,7 +54,6 @@ impl Preview {
                     let users = listed(key.user.as_slice());
                     self.keys.push(format!("line {line}: {kind} of {machine} {volume}, for {users}"));
                 }
-                self.under_device_id += u64::from(key.machine.as_str().eq_ignore_ascii_case(&row.device));
                 (Some(key.machine.clone()), key.kind.opens_volume())
             }
             ImportRecord::Machine(machine) => {

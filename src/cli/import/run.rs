@@ -1,30 +1,23 @@
-//! One pass over a file. The keys go to the nodes first, and then the records that were [held back](super::held).
+//! One pass over a file: it reads the records, has them [sent](super::send), and sums up.
 //!
-//! A thread of its own reads the file, a bounded way ahead of the nodes. Problems are reported with their
-//! line and never with its content. Importing is idempotent: after any interruption, the same command
+//! Problems are reported with their line and never with its content. Importing is idempotent: after any interruption, the same command
 //! finishes the work, and `--from-line` only saves time.
 
 use std::fs::File;
 use std::io::Read;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Poll, ready};
 use std::time::Instant;
 
-use futures_util::{StreamExt as _, stream};
 use indicatif::ProgressBar;
-use strongroom_client::{
-    BulkAnswer, BulkRefused, Client, ClientError, ImportedDeposit, Label, MachineNoted, UNANSWERED_MAX,
-};
+use strongroom_client::{BulkRefused, Client, ImportedDeposit, Label};
 use strongroom_domain::command::filing::{Renaming, RowNotes};
 use strongroom_domain::machines::inventory::ImportedMachine;
 use strongroom_domain::values::ids::{Invalid, MachineId, RequestId};
-use strongroom_protocol::proto::latest::WaitingUsers;
-use tokio::sync::mpsc;
-use tonic::Code;
+use strongroom_protocol::proto::latest::{ImportChanges, WaitingUsers};
 
+use super::changes::Counter;
 use super::counts::{ImportSummary, RecordCounts, text};
-use super::held::HeldRecords;
 use super::rejected::{Rejection, RejectionFile};
 use super::source::{SourceFile, unreadable};
 use super::state::{ImportState, RecordLabel};
@@ -39,13 +32,11 @@ use crate::import::{
 pub(super) const PRINTED_MAX: u64 = 20;
 /// Records between two updates of the progress bar: an update costs more than a record.
 const RECORDS_PER_UPDATE: u64 = 256;
-/// Most keys that wait for the end of the file because their computers may have been renamed.
-const DEFERRED_MAX: usize = 100_000;
 
 /// What a pass does with the records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// It only reads them.
+    /// It only reads them, and asks what they would change if a node answers.
     Check,
     /// It lists the keys that the cluster lacks or has otherwise.
     Compare,
@@ -58,7 +49,7 @@ pub(super) enum Purpose {
 
 /// An import in progress.
 pub(super) struct ImportRun {
-    purpose: Purpose,
+    pub(super) purpose: Purpose,
     /// The file comes from a directory, whatever its rows say.
     is_of_directory: bool,
     from_line: u64,
@@ -71,11 +62,8 @@ pub(super) struct ImportRun {
     surprises: Mutex<Surprises>,
 }
 
-/// What comes back with the answer to a key: its label, and the key itself if the answer may be to send it again.
-type KeyTag = (RecordLabel, Option<Box<(ImportedDeposit, Label)>>);
-
 /// A record to import.
-enum ImportItem {
+pub(super) enum ImportItem {
     Key(RecordLabel, (ImportedDeposit, Label)),
     /// A key whose effect depends on the order in which the keys of its machine are stored.
     Contested(RecordLabel, (ImportedDeposit, Label)),
@@ -128,122 +116,21 @@ impl ImportRun {
             state: Mutex::new(ImportState { rejected_out, ..ImportState::default() }),
             surprises: Mutex::default(),
         });
-        let (ended, waiting) = match client {
-            Some(client) => (import.send(&client, rows).await, client.waiting_users()),
-            None => (import.check(rows), None),
+        let counter = Counter::begin(client.as_ref().filter(|_| purpose != Purpose::Verify)).await;
+        let ended = match client.as_ref().filter(|_| purpose != Purpose::Check || counter.is_some()) {
+            Some(client) => import.send(client, rows).await,
+            None => import.check(rows),
         };
-        let ended = ended.map_err(|failure| import.with_resume_hint(failure, waiting.is_some()));
-        let ended = ended.and_then(|()| import.summarize(id, waiting.clone()));
+        let waiting = client.as_ref().and_then(Client::waiting_users);
+        let ended = match (ended, counter) {
+            (Ok(()), Some(counter)) => {
+                let foreseen = std::mem::take(&mut import.state().foreseen);
+                import.summarize(id, counter.end(foreseen).await, waiting.clone())
+            }
+            (Ok(()), None) => import.summarize(id, None, waiting.clone()),
+            (Err(failure), _) => Err(import.with_resume_hint(failure, waiting.is_some())),
+        };
         waiting::finish(ended, waiting, "the keys and machines are stored")
-    }
-
-    /// Sends every valid record to the cluster.
-    async fn send(self: &Arc<Self>, client: &Client, rows: ImportRows) -> Result<(), Failure> {
-        let (sender, items) = mpsc::channel(UNANSWERED_MAX);
-        // A plain thread, because the runtime would wait for its own: this one may wait for standard input.
-        let import = self.clone();
-        let reader = std::thread::spawn(move || {
-            let is_import = matches!(import.purpose, Purpose::Import { .. });
-            import.read(rows, |item| match item {
-                ImportItem::Machine(label, _) if !is_import => {
-                    import.state().settle(label.line);
-                    true
-                }
-                ImportItem::Contested(label, key) if !is_import => {
-                    sender.blocking_send(ImportItem::Key(label, key)).is_ok()
-                }
-                item => sender.blocking_send(item).is_ok(),
-            });
-        });
-        // After Ctrl-C, too, the failure says where to go on.
-        let kept = tokio::select! {
-            kept = Box::pin(self.send_items(client, items)) => kept,
-            _ = tokio::signal::ctrl_c() => return Err(Failure::failed("it was interrupted")),
-        };
-        kept?;
-        let mut deferred = std::mem::take(&mut self.state().deferred);
-        if !deferred.is_empty() {
-            deferred.iter_mut().for_each(|(_, (_, label))| label.notes.rename = Renaming::Now);
-            self.send_keys(client, stream::iter(deferred)).await?;
-        }
-        // The thread has dropped its sender, so it is about to end.
-        if reader.join().is_err() {
-            return Err(Failure::failed("reading the file failed: this is a fault of the program"));
-        }
-        self.read_to_its_end()
-    }
-
-    /// Sends the keys as they come, and the other records at the end, or whenever too many wait.
-    async fn send_items(
-        &self,
-        client: &Client,
-        mut items: mpsc::Receiver<ImportItem>,
-    ) -> Result<(), ClientError> {
-        loop {
-            let mut held = HeldRecords::new();
-            let keys = stream::poll_fn(|context| {
-                while !held.is_full() {
-                    match ready!(items.poll_recv(context)) {
-                        Some(ImportItem::Key(label, key)) => return Poll::Ready(Some((label, key))),
-                        Some(ImportItem::Contested(label, key)) => held.hold_key(label, key),
-                        Some(ImportItem::Machine(label, machine)) => held.hold_machine(label, machine),
-                        None => break,
-                    }
-                }
-                Poll::Ready(None)
-            });
-            if !matches!(self.purpose, Purpose::Import { .. }) {
-                return self.verify_keys(client, keys).await;
-            }
-            self.send_keys(client, keys).await?;
-            let is_last = !held.is_full();
-            held.sort();
-            if !held.keys.is_empty() {
-                self.send_keys(client, stream::iter(held.keys)).await?;
-            }
-            let machines = stream::iter(held.machines);
-            client.import_labelled_machines(machines, |label, noted| self.noted(&label, noted)).await?;
-            if is_last {
-                return Ok(());
-            }
-        }
-    }
-
-    async fn send_keys(
-        &self,
-        client: &Client,
-        keys: impl stream::Stream<Item = (RecordLabel, (ImportedDeposit, Label))> + Unpin + Send,
-    ) -> Result<(), ClientError> {
-        let tagged = keys.map(|(label, key)| {
-            let again = (key.1.notes.rename == Renaming::Later).then(|| Box::new(key.clone()));
-            ((label, again), key)
-        });
-        client.escrow_labelled(tagged, |tag, answer| self.key_answered(tag, answer)).await
-    }
-
-    async fn verify_keys(
-        &self,
-        client: &Client,
-        keys: impl stream::Stream<Item = (RecordLabel, (ImportedDeposit, Label))> + Unpin + Send,
-    ) -> Result<(), ClientError> {
-        let mut chunks = keys.ready_chunks(UNANSWERED_MAX);
-        while let Some(chunk) = chunks.next().await {
-            let (labels, keys): (Vec<_>, Vec<_>) =
-                chunk.into_iter().map(|(label, (key, _))| (label, key)).unzip();
-            for (label, verified) in labels.into_iter().zip(client.verify_keys(&keys).await?) {
-                self.state().counts.already_escrowed += u64::from(verified.is_there);
-                if verified.is_there || self.purpose == Purpose::Compare {
-                    self.remark(label.line, None, Some(verified.remark).filter(|remark| !remark.is_empty()));
-                } else {
-                    self.refused(
-                        &label,
-                        BulkRefused { code: Code::NotFound, field: None, message: verified.remark },
-                    );
-                }
-                self.state().settle(label.line);
-            }
-        }
-        Ok(())
     }
 
     /// How the cluster is to take a row about which its source knows this.
@@ -263,8 +150,14 @@ impl ImportRun {
     /// Checks every record and sends none.
     fn check(&self, rows: ImportRows) -> Result<(), Failure> {
         self.read(rows, |item| {
-            let (ImportItem::Key(label, _) | ImportItem::Contested(label, _) | ImportItem::Machine(label, _)) = item;
-            self.state().settle(label.line);
+            let mut state = self.state();
+            match item {
+                ImportItem::Key(label, key) | ImportItem::Contested(label, key) => {
+                    state.note_machine_of(&label, &key);
+                    state.settle(label.line);
+                }
+                ImportItem::Machine(label, _) => state.settle(label.line),
+            }
             true
         });
         self.read_to_its_end()
@@ -272,7 +165,7 @@ impl ImportRun {
 
     /// Passes every key and machine to `take`, until the end of the file, a failure, or until `take` returns
     /// false.
-    fn read(&self, mut rows: ImportRows, mut take: impl FnMut(ImportItem) -> bool) {
+    pub(super) fn read(&self, mut rows: ImportRows, mut take: impl FnMut(ImportItem) -> bool) {
         while let Some(row) = rows.next() {
             let row = match row {
                 Ok(row) => row,
@@ -287,6 +180,7 @@ impl ImportRun {
             let item = if rows.is_contested(&row) { ImportItem::Contested } else { ImportItem::Key };
             let ImportRow { line, record, remark, device, label, notes } = row;
             let written = Label { notes: self.row_notes(notes), ..label };
+            let source = device.parse().ok().filter(MachineId::is_source_id);
             let mut take = |item| {
                 self.count_record();
                 *self.state().unanswered.entry(line).or_default() += 1;
@@ -307,17 +201,14 @@ impl ImportRun {
                     self.surprises().count_users(&key.machine, key.user.as_slice());
                     let surprise = self.surprises().of(line, key, &written.serial, &device);
                     self.remark(line, remark, surprise);
-                    let label = RecordLabel { line, machine: key.machine.clone(), key_id: key.key_id };
-                    let has_name = key.machine != MachineId::none() || !written.name.is_empty();
-                    if !has_name && key.key_id.is_none() && key.kind.opens_volume() {
-                        self.state().counts.unfindable += 1;
-                    }
+                    let label =
+                        RecordLabel { line, machine: key.machine.clone(), key_id: key.key_id, source };
                     take(item(label, (*deposit, written)))
                 }
                 ImportRecord::Machine(machine) => {
                     self.surprises().count_users(&machine.machine, &machine.users);
                     self.remark(line, remark, None);
-                    let label = RecordLabel { line, machine: machine.machine.clone(), key_id: None };
+                    let label = RecordLabel { line, machine: machine.machine.clone(), key_id: None, source };
                     take(ImportItem::Machine(label, (*machine, written)))
                 }
                 ImportRecord::Rejected(invalid) => {
@@ -337,7 +228,7 @@ impl ImportRun {
     }
 
     /// Prints what is left out of an imported record, and what may surprise about it.
-    fn remark(&self, line: u64, left_out: Option<Invalid>, surprise: Option<String>) {
+    pub(super) fn remark(&self, line: u64, left_out: Option<Invalid>, surprise: Option<String>) {
         let left_out = left_out.map(|invalid| format!("kept, but for this: {invalid}"));
         for what in left_out.into_iter().chain(surprise) {
             let remarks = {
@@ -351,7 +242,7 @@ impl ImportRun {
         }
     }
 
-    fn read_to_its_end(&self) -> Result<(), Failure> {
+    pub(super) fn read_to_its_end(&self) -> Result<(), Failure> {
         self.state().ended.take().map_or(Ok(()), Err)
     }
 
@@ -364,34 +255,7 @@ impl ImportRun {
         }
     }
 
-    fn key_answered(&self, (label, again): KeyTag, answer: BulkAnswer) {
-        let has_room = self.state().deferred.len() < DEFERRED_MAX;
-        match answer {
-            BulkAnswer::Refused(refused) if refused.code == Code::Aborted && has_room && again.is_some() => {
-                return self.state().deferred.extend(again.map(|key| (label, *key)));
-            }
-            // A nightly import of a directory that still has a purged key must not fail for ever.
-            BulkAnswer::Refused(refused) if refused.code == Code::NotFound => {
-                self.state().counts.purged += 1;
-                self.remark(label.line, None, Some(refused.message));
-            }
-            BulkAnswer::Kept(kept) if kept.already_escrowed => self.state().counts.already_escrowed += 1,
-            BulkAnswer::Kept(_) => self.state().counts.kept += 1,
-            BulkAnswer::Refused(refused) => self.refused(&label, refused),
-        }
-        self.state().settle(label.line);
-    }
-
-    fn noted(&self, label: &RecordLabel, noted: MachineNoted) {
-        match noted {
-            MachineNoted::New => self.state().counts.machines_noted += 1,
-            MachineNoted::KnownBefore => self.state().counts.machines_known += 1,
-            MachineNoted::Refused(refused) => self.refused(label, refused),
-        }
-        self.state().settle(label.line);
-    }
-
-    fn refused(&self, label: &RecordLabel, refused: BulkRefused) {
+    pub(super) fn refused(&self, label: &RecordLabel, refused: BulkRefused) {
         // If this fails, the reading ends at the next record.
         self.reject(&Rejection::of_answer(label.line, &label.machine, label.key_id, refused));
     }
@@ -433,7 +297,12 @@ impl ImportRun {
         failure.with_resume_hint(self.from_line, if users_wait { 0 } else { settled_line }, &so_far)
     }
 
-    fn summarize(&self, id: RequestId, waiting_users: Option<WaitingUsers>) -> Result<(), Failure> {
+    fn summarize(
+        &self,
+        id: RequestId,
+        changes: Option<ImportChanges>,
+        waiting_users: Option<WaitingUsers>,
+    ) -> Result<(), Failure> {
         let mut state = self.state();
         if let Some(file) = &mut state.rejected_out {
             file.flush()?;
@@ -448,11 +317,16 @@ impl ImportRun {
         let import = (is_sent && counts.settled_line > 0).then_some(id);
         let has_examples = matches!(self.purpose, Purpose::Check | Purpose::Compare);
         let understood = state.preview.understood(self.surprises().assignments(), has_examples);
-        if state.preview.under_device_id > 0 && self.purpose != Purpose::Verify {
+        if state.under_source_id > 0 {
+            let count = state.under_source_id;
             self.printer.note(&format!(
-                "keys under the id of their device: {}; to give them names and users, import the devices with \
-                 --map machine=COLUMN, where COLUMN has their Entra ids",
-                state.preview.under_device_id
+                "keys that have only their source's id of the machine: {count}; import its list of devices, and they get their names and users"
+            ));
+        }
+        if changes.is_none() && has_examples {
+            self.printer.note(&format!(
+                "what this file would add and end is not counted: that takes an importer's profile, a node that answers, and at most {} rows",
+                super::changes::FORESEEN_MAX
             ));
         }
         let summary = ImportSummary {
@@ -460,6 +334,7 @@ impl ImportRun {
             import,
             counts,
             understood,
+            changes,
             seconds,
             per_second,
             waiting_users,
@@ -472,7 +347,7 @@ impl ImportRun {
         self.surprises.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn state(&self) -> MutexGuard<'_, ImportState> {
+    pub(super) fn state(&self) -> MutexGuard<'_, ImportState> {
         // Counts and a file are still usable after a panic elsewhere.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

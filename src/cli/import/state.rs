@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_client::{ImportedDeposit, Label};
+use strongroom_client::{Deposit, ImportedDeposit, Label};
 use strongroom_domain::values::ids::{KeyId, MachineId};
 
+use super::changes::ForeseenRows;
 use super::counts::RecordCounts;
 use super::preview::Preview;
 use super::rejected::RejectionFile;
@@ -20,6 +21,10 @@ pub(super) struct ImportState {
     pub(super) last_answered: u64,
     /// Keys that are sent again at the end.
     pub(super) deferred: Vec<(RecordLabel, (ImportedDeposit, Label))>,
+    /// The keys that are stored under their source's id of the machine, because no file has told its name.
+    pub(super) under_source_id: u64,
+    /// What the rows of a dry run say about their machines.
+    pub(super) foreseen: ForeseenRows,
     pub(super) rejected_out: Option<RejectionFile>,
     /// The failure that ended the reading early.
     pub(super) ended: Option<Failure>,
@@ -30,9 +35,21 @@ pub(super) struct RecordLabel {
     pub(super) line: u64,
     pub(super) machine: MachineId,
     pub(super) key_id: Option<KeyId>,
+    /// The source's id of the machine, if it holds beyond this file.
+    pub(super) source: Option<MachineId>,
 }
 
 impl ImportState {
+    /// Counts a key whose machine has no name.
+    pub(super) fn note_machine_of(&mut self, label: &RecordLabel, (key, written): &(ImportedDeposit, Label)) {
+        let Deposit { machine, key_id, kind, .. } = &key.deposit;
+        let is_under_source = label.source.as_ref().is_some_and(|source| source.has_host_of(machine));
+        let is_nameless = *machine == MachineId::none() || (is_under_source && machine.is_source_number());
+        self.under_source_id += u64::from(is_under_source && written.name.is_empty());
+        self.counts.unfindable +=
+            u64::from(is_nameless && written.name.is_empty() && key_id.is_none() && kind.opens_volume());
+    }
+
     /// Notes that the record on this line is answered.
     pub(super) fn settle(&mut self, line: u64) {
         if let Some(count @ 2..) = self.unanswered.remove(&line) {

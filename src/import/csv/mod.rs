@@ -127,7 +127,7 @@ pub(super) fn find_header<R: Read, H>(
     let mut titles = Vec::new();
     loop {
         let Some(line) = records.line()? else {
-            let none = || (1, Invalid::new("header", "a line that names the columns"));
+            let none = || (1, Invalid::new("header", "a line that names the columns is missing"));
             let (line, invalid) = titles.into_iter().next().unwrap_or_else(none);
             return Err(ImportError::Header { line, invalid });
         };

@@ -75,7 +75,7 @@ impl<R: Read> RecordReader<R> {
         };
         let number = line.number;
         if line.is_cut {
-            let expected = format!("a line of at most {LINE_MAX_BYTES} bytes");
+            let expected = format!("a line may have at most {LINE_MAX_BYTES} bytes");
             return Ok(Some((number, Err(Invalid::new(FIELD, expected)))));
         }
         let split = values.split(line.bytes, delimiter);
@@ -130,7 +130,7 @@ impl RowValues {
                 Some(quoted) => {
                     let Some(after) = self.unquote(quoted) else {
                         self.is_open = true;
-                        return Err(wrong("to end with a quotation mark"));
+                        return Err(wrong("must end with a quotation mark"));
                     };
                     if self.bytes[begin..].starts_with(b"=\"") && self.bytes[begin + 2..].ends_with(b"\"") {
                         self.bytes.pop();
@@ -138,7 +138,7 @@ impl RowValues {
                     }
                     if after.first().is_some_and(|byte| *byte != delimiter) {
                         return Err(wrong(
-                            "to end at its closing quotation mark, with those inside it doubled",
+                            "must end at its closing quotation mark, with those inside it doubled",
                         ));
                     }
                     after
@@ -148,7 +148,7 @@ impl RowValues {
                     let (value, after) = rest.split_at(end);
                     if value.contains(&b'"') {
                         return Err(wrong(
-                            "to be quoted as a whole, with the quotation marks inside it doubled",
+                            "must be quoted as a whole, with the quotation marks inside it doubled",
                         ));
                     }
                     self.bytes.extend_from_slice(value);

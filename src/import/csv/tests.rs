@@ -313,6 +313,13 @@ fn the_usual_ways_to_write_no_key_are_no_error() {
 }
 
 #[test]
+fn in_a_table_about_encryption_enabled_retires_no_machine() {
+    let notes = |header: &str| noted(&read(format!("{header}\nPC-1,No,x\n")).unwrap());
+    assert_eq!(notes("Computer,Enabled,Encryption method"), [""]);
+    assert_eq!(notes("Computer,Enabled,Room"), ["retired"]);
+}
+
+#[test]
 fn columns_that_disagree_about_the_user_assign_nobody_until_one_is_chosen() {
     let text = format!("Name,key,Owner,PrimaryUser\nPC-1,{},setup@corp,ada@corp\n", password(1));
     let guessed = read(&text).unwrap();

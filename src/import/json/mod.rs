@@ -185,7 +185,6 @@ impl<R: Read> JsonRows<R> {
             Err(invalid) if shape.is_key() => return Err(invalid),
             Err(_) => None,
         };
-        let is_joined = known.is_some() || names_machine || reference.is_empty();
         let referred = known.unwrap_or(&own);
         let (machine, serial) = self.machines.id_of(&reference, referred);
         if !shape.is_key() {
@@ -193,8 +192,7 @@ impl<R: Read> JsonRows<R> {
         }
         record.set_machine(&machine, &serial, referred);
         let header = self.vendor_headers.of(&record, &[])?;
-        let rows = RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits);
-        Ok(with_hint(rows, is_joined))
+        Ok(RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits))
     }
 
     /// Reads a record of no known shape as a row of a table.

@@ -191,7 +191,7 @@ impl<R: Read> ObjectReader<R> {
         if self.found_any {
             return Ok(None);
         }
-        let invalid = Invalid::new("json", "an object, or a list of objects");
+        let invalid = Invalid::new("json", "the file must have an object, or a list of objects");
         Err(ImportError::Header { line: 1, invalid })
     }
 

@@ -264,7 +264,7 @@ impl JsonRecord {
     pub(super) fn values(&self) -> Result<RowValues, Invalid> {
         let bytes = self.fields.iter().map(|field| field.value.len()).sum();
         if bytes > LINE_MAX_BYTES {
-            return Err(Invalid::new(FIELD, format!("a record of at most {LINE_MAX_BYTES} bytes")));
+            return Err(Invalid::new(FIELD, format!("a record may have at most {LINE_MAX_BYTES} bytes")));
         }
         let mut values = RowValues::with_capacity(bytes);
         for field in &self.fields {

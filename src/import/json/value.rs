@@ -159,7 +159,7 @@ fn flattened(
     *inherited += records.len() * own.bytes();
     if *inherited > INHERITED_MAX_BYTES {
         let expected = format!(
-            "fewer keys in one record, or fewer fields around them: it has {} keys; export one record for each",
+            "this record has {} keys and too many fields around them: export one record for each key",
             records.len()
         );
         return Err(Invalid::new(FIELD, expected));

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use crate::import::tests::{described, password, read_file, secrets};
 use crate::import::{ImportFormat, ImportRecord, ImportRow};
 
-const DEVICE: &str = "de000000-0000-4000-8000-000000000001";
-const KEY_ID: &str = "ce000000-0000-4000-8000-000000000001";
+const KEY_ID: &str = "ce000000-0000-4000-8000-000000007001";
 const AT: &str = "2026-03-01T08:00:00Z";
+const STAMP: &str = "2026-03-01T08:00:00.000Z";
 const FILEVAULT: &str = "AAAA-TEST-ONLY-KEYS-ZZZZ-0001";
 
 fn read(records: &[Value]) -> Vec<ImportRow> {
@@ -23,68 +23,22 @@ fn faults(rows: &[ImportRow]) -> Vec<String> {
     rows.iter().filter_map(fault).collect()
 }
 
-/// `record` with further fields, which must have no effect whatever they hold.
-fn with(mut record: Value, names: &str) -> Value {
-    for name in names.split_whitespace() {
-        record[name] = json!("other");
-    }
-    record
+/// The record in a file of `testdata`. Every field that could be mistaken for one that counts has a value that begins with `decoy`.
+macro_rules! record {
+    ($name:literal) => {
+        serde_json::from_str::<Value>(include_str!(concat!("testdata/", $name, ".json"))).unwrap()
+    };
 }
 
 fn graph_key() -> Value {
-    json!({"@odata.context": "keys/$entity", "id": KEY_ID, "createdDateTime": AT, "volumeType": "1",
-        "deviceId": DEVICE, "key": password(1)})
-}
-
-fn entra_device() -> Value {
-    let device = json!({"id": "0b000000-0000-4000-8000-000000000001", "deviceId": DEVICE, "displayName": "PC-1",
-        "accountEnabled": true, "deletedDateTime": null, "registrationDateTime": AT, "operatingSystem": "Windows",
-        "manufacturer": "Contoso", "model": "X13", "physicalIds": ["[HWID]:h:1"], "systemLabels": [],
-        "alternativeSecurityIds": [{"type": 2, "identityProvider": null, "key": "bm90IGEga2V5"}],
-        "extensionAttributes": {"extensionAttribute1": null},
-        "registeredOwners": [{"displayName": "Set Up", "userPrincipalName": "setup@corp", "accountEnabled": false}]});
-    with(
-        device,
-        "approximateLastSignInDateTime complianceExpirationDateTime deviceCategory deviceMetadata deviceOwnership \
-         deviceVersion enrollmentProfileName isCompliant isManaged mdmAppId onPremisesLastSyncDateTime \
-         onPremisesSyncEnabled operatingSystemVersion profileType trustType",
-    )
-}
-
-fn intune_device() -> Value {
-    let device = json!({"id": "0c000000-0000-4000-8000-000000000001", "azureADDeviceId": DEVICE, "deviceName": "PC-1",
-        "serialNumber": "SN1X", "userPrincipalName": "ada@corp", "enrolledDateTime": AT, "operatingSystem": "Windows",
-        "manufacturer": "Contoso", "model": "X13", "deviceActionResults": [{"actionName": "wipe"}],
-        "configurationManagerClientEnabledFeatures": {"inventory": true},
-        "deviceHealthAttestationState": {"bitLockerStatus": "on", "attestationIdentityKey": "other"}});
-    with(
-        device,
-        "userId managedDeviceOwnerType lastSyncDateTime complianceState jailBroken managementAgent osVersion \
-         easActivated easDeviceId easActivationDateTime azureADRegistered deviceEnrollmentType activationLockBypassCode \
-         emailAddress deviceRegistrationState deviceCategoryDisplayName isSupervised exchangeAccessState isEncrypted \
-         imei phoneNumber androidSecurityPatchLevel userDisplayName wiFiMacAddress subscriberCarrier meid \
-         totalStorageSpaceInBytes managedDeviceName partnerReportedThreatState iccid udid notes ethernetMacAddress",
-    )
+    record!("graph-key")
 }
 
 fn fleet_host() -> Value {
-    let host = json!({"id": 7, "hostname": "mac-7.local", "computer_name": "Mac 7", "hardware_serial": "C02X7",
-        "hardware_vendor": "Apple", "hardware_model": "Air", "os_version": "macOS 15", "status": "online",
-        "mdm": {"enrollment_status": "On (automatic)", "name": "Fleet", "encryption_key_available": true},
-        "users": [{"uid": 0, "username": "root", "type": ""}], "labels": [{"id": 1, "name": "All Hosts"}],
-        "issues": {"failing_policies_count": 0}, "policies": [{"id": 1, "name": "Disk", "response": "pass"}],
-        "device_mapping": [{"email": "guest@corp", "source": "google_chrome_profiles"},
-            {"email": "ada@corp", "source": "mdm_idp_accounts"}]});
-    with(
-        host,
-        "created_at updated_at detail_updated_at label_updated_at policy_updated_at last_enrolled_at seen_time \
-         refetch_requested uuid platform osquery_version build platform_like code_name uptime memory cpu_type cpu_brand \
-         hardware_version display_name display_text public_ip primary_ip primary_mac team_id team_name pack_stats \
-         gigs_disk_space_available disk_encryption_enabled",
-    )
+    record!("fleet-host")
 }
 
-fn fleet_key(host: u8, key: &str) -> Value {
+fn fleet_key(host: u16, key: &str) -> Value {
     json!({"host_id": host, "encryption_key": {"key": key, "updated_at": AT}})
 }
 
@@ -99,14 +53,17 @@ fn jamf_key(id: &str, name: &str) -> Value {
 fn the_records_of_entra_and_intune_for_one_device_are_joined_and_intune_names_the_user() {
     let key = |line: u8, user: &str| {
         format!(
-            r"{line} PC-1 operatingSystemVolume bitlocker-password {KEY_ID} corp\{user} 0 of 2026-03-01T08:00:00.000Z"
+            r"{line} PC-7001 operatingSystemVolume bitlocker-password {KEY_ID} corp.example\{user} 0 of {STAMP}"
         )
     };
-    let machine = |line: u8, user: &str| format!(r"{line} PC-1 is ||Contoso|X13|unknown|Windows|corp\{user}");
-    assert_eq!(described(&read(&[entra_device(), graph_key()])), [machine(1, "setup"), key(2, "setup")]);
-    let rows = read(&[graph_key(), entra_device(), intune_device()]);
-    assert_eq!(described(&rows), [key(1, "ada"), machine(2, "ada"), machine(3, "ada")]);
-    assert!(rows.iter().all(|row| row.label.serial == "SN1X"));
+    let machine = |line: u8, user: &str| {
+        format!(r"{line} PC-7001 is ||TestMake|TestModel|unknown|Windows|corp.example\{user}")
+    };
+    let rows = read(&[record!("entra-device"), json!({"value": graph_key()})]);
+    assert_eq!(described(&rows), [machine(1, "owner7001"), key(2, "owner7001")]);
+    let rows = read(&[graph_key(), record!("entra-device"), record!("intune-device")]);
+    assert_eq!(described(&rows), [key(1, "user7001"), machine(2, "user7001"), machine(3, "user7001")]);
+    assert!(rows.iter().all(|row| row.label.serial == "PCTEST7001" && row.notes.is_retired == Some(false)));
 }
 
 #[test]
@@ -114,20 +71,47 @@ fn a_host_of_fleet_is_read_whatever_software_it_has() {
     let mut host = fleet_host();
     host["software"] =
         (0..4_000).map(|n| json!({"name": format!("App ]{n}"), "paths": ["/Applications/App"]})).collect();
-    let rows = read(&[json!({"host": host}), fleet_key(7, FILEVAULT)]);
+    let rows = read(&[json!({"host": host}), record!("fleet-key")]);
     assert_eq!(
         described(&rows),
         [
-            r"1 C02X7 is |Mac 7|Apple|Air|unknown|macOS 15|corp\ada",
-            r"2 C02X7 unknown filevault-recovery - corp\ada 0 of 2026-03-01T08:00:00.000Z"
+            r"1 C02TEST7001 is |Mac-7001|TestMake|TestModel|unknown|macOS 15.1|corp.example\user7001"
+                .to_owned(),
+            format!(r"2 C02TEST7001 unknown filevault-recovery - corp.example\user7001 0 of {STAMP}")
         ]
     );
+    assert!(rows.iter().all(|row| row.device == "host-fleet-7001"));
+    host["end_users"].take();
+    assert!(described(&read(&[host]))[0].ends_with(r"|corp.example\mapped7001"));
+}
+
+#[test]
+fn a_key_of_jamf_is_joined_to_its_computer() {
+    let rows = read(&[record!("jamf-filevault"), record!("jamf-inventory")]);
+    assert_eq!(
+        described(&rows),
+        [
+            r"1 C02TEST7002 unknown filevault-recovery - corp.example\user7002 0",
+            r"2 C02TEST7002 is |Mac-7002|TestMake|TestModel|unknown||corp.example\user7002"
+        ]
+    );
+    assert!(rows.iter().all(|row| row.device == "Mac-7002-jamf-7002"));
+}
+
+#[test]
+fn a_dump_of_crypt_server_has_keys_that_were_seen() {
+    let rows = read(&[record!("crypt-dump")]);
+    assert!(
+        described(&rows)[1]
+            .starts_with(r"1 C02TEST7003 unknown filevault-recovery - .\user7003 0 of 2026-03-01")
+    );
+    assert!(rows[1].notes.is_disclosed && faults(&rows).is_empty());
 }
 
 #[test]
 fn a_passphrase_of_fleet_keeps_its_case() {
     let passphrase = "TestOnly-aB3dE6gH-0000zzzz-Passw0rd";
-    let rows = read(&[fleet_host(), fleet_key(7, passphrase)]);
+    let rows = read(&[fleet_host(), fleet_key(7001, passphrase)]);
     assert_eq!(secrets(&rows), [passphrase]);
     assert!(described(&rows)[1].contains("luks-recovery"));
 }

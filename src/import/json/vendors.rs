@@ -2,12 +2,14 @@
 //! A field means nothing by its name alone: Fleet's `mdm.name` is no machine, and Entra's `alternativeSecurityIds.key`
 //! is no secret.
 
-use strongroom_domain::values::ids::Invalid;
+use strongroom_domain::latest::{FLEET_PREFIX, JAMF_INFIX};
+use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::{SecretKind, canonical, kind_of, likely_kind};
 use strongroom_domain::values::typed::letters;
 use zeroize::Zeroizing;
 
+use super::machines::is_id;
 use super::record::JsonRecord;
 use super::value::JsonValue;
 use crate::import::columns::{ColumnMapping, ImportColumn, TableHeader, is_account};
@@ -82,7 +84,8 @@ static SHAPES: [Shape; 9] = [
         marks: &["deviceId", "displayName"],
         id: "deviceId",
         columns: &[
-            ("machine", "displayName"), ("user", "registeredOwners.userPrincipalName"), ("make", "manufacturer"),
+            ("machine", "displayName"), ("user", "registeredOwners.userPrincipalName"),
+            ("user", "registeredOwners.AdditionalProperties.userPrincipalName"), ("make", "manufacturer"),
             ("model", "model"), ("os", "operatingSystem"), ("account_enabled", "accountEnabled"),
             ("deleted", "deletedDateTime"), ("enrolled", "registrationDateTime"), ("enrolled", "createdDateTime"),
         ],
@@ -98,7 +101,6 @@ static SHAPES: [Shape; 9] = [
         id: "host_id",
         columns: &[
             ("secret", "encryption_key.key"), ("created", "encryption_key.updated_at"),
-            ("valid", "encryption_key.decryptable"),
         ],
         lacks_key: "the record lacks its key: Fleet has sent an empty one for this host",
         rank: 0,
@@ -183,10 +185,10 @@ impl VendorRecord {
         seen: &mut [bool],
         dropped: &mut DroppedFields,
     ) -> Option<Self> {
-        // Fleet wraps a single host, and so does fleetctl.
+        // Fleet wraps a single host, and so does fleetctl. Graph's reference wraps a single key.
         let wrapped = |name: &str, only: &[&str]| value.member(name).filter(|_| value.has_only(only));
         let host = wrapped("host", &["host"]).or_else(|| wrapped("spec", &["apiVersion", "kind", "spec"]));
-        let value = host.unwrap_or(value);
+        let value = host.or_else(|| wrapped("value", &["value"])).unwrap_or(value);
         let shape = SHAPES.iter().find(|shape| shape.fits(value))?;
         let mut record = JsonRecord::default();
         for (column, path) in shape.columns {
@@ -215,7 +217,10 @@ impl VendorRecord {
             *is_seen = true;
         }
         let reference = reference(shape.vendor, value.text(shape.id));
-        record.set("deviceid", &reference);
+        record.set(
+            "deviceid",
+            &source_id(shape.vendor, value.text(shape.id), record.value("name").unwrap_or_default()),
+        );
         if let Some(kind) = kind(shape.vendor, value, &record) {
             record.set("kind", kind.as_str());
         }
@@ -303,6 +308,19 @@ pub(super) fn reference(vendor: Vendor, id: &str) -> String {
         Vendor::Graph | Vendor::Fleet => id.to_ascii_lowercase(),
         Vendor::Jamf => format!("jamf-{id}"),
         Vendor::Crypt => format!("crypt-{id}"),
+    }
+}
+
+/// The vendor's id of a machine of this `name`, as the cluster knows it. Crypt-Server's dump is whole, so its numbers stay in the file.
+fn source_id(vendor: Vendor, id: &str, name: &str) -> String {
+    let of_name = || {
+        let name = MachineId::called(name).ok().filter(|_| is_id(name))?;
+        Some(format!("{}{JAMF_INFIX}{id}", name.parts().0)).filter(|id| is_id(id))
+    };
+    match vendor {
+        Vendor::Fleet if !id.is_empty() => format!("{FLEET_PREFIX}{id}"),
+        Vendor::Jamf if !id.is_empty() => of_name().unwrap_or_else(|| format!("unnamed{JAMF_INFIX}{id}")),
+        _ => reference(vendor, id),
     }
 }
 

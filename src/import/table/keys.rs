@@ -16,7 +16,7 @@ use crate::import::{ImportDefaults, ImportRecord, ImportRow, SourceNotes, volume
 
 /// The error for a record that has the id of a key but not the key. Nobody would miss it until it is needed.
 pub(in crate::import) fn missing_secret() -> Invalid {
-    let expected = "a value beside the key id: export again with the right to read and decrypt the keys, or add \
+    let expected = "the row has a key id but no key: export again with the right to read and decrypt the keys, or add \
                     the column KeyProtectorType if this is another protector";
     Invalid::new("secret", expected)
 }
@@ -71,7 +71,8 @@ impl RowReader {
             let mut package =
                 (!package.is_empty()).then(|| remarks.optional(binary("package", package))).flatten();
             if package.is_some() && !is_one {
-                remarks.add(Invalid::new("package", "one key in the row that it belongs to"));
+                remarks
+                    .add(Invalid::new("package", "the row has several keys, so the package belongs to none"));
                 package = None;
             }
             for CellKey { kind, secret, key_id, drive } in keys {
@@ -203,11 +204,12 @@ impl RowReader {
         let mut texts = texts.into_iter().filter(|text| !text.is_empty()).peekable();
         texts.peek()?;
         let Some(time) = texts.find_map(|text| habits.dates.read(text)) else {
-            remarks.add(Invalid::new("created", "a time, such as 2026-01-31T10:15:30Z"));
+            remarks.add(Invalid::new("created", "this is no time: write it as 2026-01-31T10:15:30Z"));
             return None;
         };
         if time.is_guessed {
-            let expected = format!("dates that show whether day or month comes first; read as {}", time.at);
+            let expected =
+                format!("no date shows whether day or month comes first, so it is read as {}", time.at);
             remarks.add(Invalid::new("created", expected));
         }
         Some(time.at)
@@ -243,7 +245,7 @@ fn pair(keys: &mut [CellKey], ids: &[KeyId], volume: &str, remarks: &mut Remarks
     } else if keys.len() == ids.len() {
         keys.iter_mut().zip(ids).for_each(|(key, id)| key.key_id = key.key_id.or(Some(*id)));
     } else if !ids.is_empty() && keys.iter().any(|key| key.key_id.is_none()) {
-        remarks.add(Invalid::new("key_id", "as many ids as there are keys in the row"));
+        remarks.add(Invalid::new("key_id", "the row must have as many ids as keys"));
     }
     let drives = volumes::drive_letters(volume);
     if keys.len() > 1 && keys.len() == drives.len() {

@@ -6,7 +6,7 @@ mod keys;
 use std::sync::Arc;
 
 use strongroom_client::Label;
-use strongroom_domain::values::ids::{Invalid, KeyId, with_domain_before};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, with_domain_before};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::{check_is_none, is_type_name};
 use strongroom_domain::values::times::DateOrder;
@@ -101,14 +101,14 @@ impl RowReader {
         // A spreadsheet omits empty values at the end, or adds some.
         let is_blank = |place| self.values.at(place).trim_ascii().is_empty();
         if found < expected || !(expected..found).all(is_blank) {
-            let expected = format!("{expected} values, as many as there are columns, not {found}");
+            let expected = format!("the header has {expected} columns, but this row has {found} values");
             return Err(Invalid::new(FIELD, expected));
         }
         // A stray separator shifts values into such a column. The first one cannot get any: it numbers the rows.
         if let Some(place) =
             (1..expected).find(|place| self.header.names[*place].is_empty() && !is_blank(*place))
         {
-            return Err(Invalid::new(FIELD, format!("nothing in column {}, which has no name", place + 1)));
+            return Err(Invalid::new(FIELD, format!("column {} has a value, but no name", place + 1)));
         }
         Ok(())
     }
@@ -204,8 +204,11 @@ impl RowReader {
             return Err(Invalid::new("machine", "the distinguished name is that of another computer"));
         }
         let others = self.choices(ImportColumn::Machine).map(|value| text(value, "").unwrap_or_default());
-        // Microsoft's id of a device never changes, so it can name the machine.
-        let device = Some(self.lossy(ImportColumn::Device)).filter(|id| id.parse::<KeyId>().is_ok());
+        // A later file can tell which machine the source means by its id.
+        let is_source_id = |id: &&str| {
+            id.parse::<KeyId>().is_ok() || id.parse().is_ok_and(|id: MachineId| id.is_source_number())
+        };
+        let device = Some(self.lossy(ImportColumn::Device)).filter(is_source_id);
         let names = [best, computer].into_iter().chain(others).chain(device);
         let domain = match self.first(ImportColumn::Domain, "domain", remarks) {
             "" if agrees => &name.computer.domain,
@@ -311,7 +314,7 @@ impl RowReader {
 fn written_text<'a>(value: &'a [u8], field: &str) -> Result<&'a str, Invalid> {
     let text = text(value, field)?;
     if is_type_name(text) {
-        return Err(Invalid::new(field, "the value, not the name of its .NET type"));
+        return Err(Invalid::new(field, "this is the name of a .NET type, not its value"));
     }
     Ok(text)
 }
@@ -323,7 +326,7 @@ fn is_distinguished(machine: &str) -> bool {
 
 /// The text of a value; empty for a placeholder.
 pub(super) fn text<'a>(value: &'a [u8], field: &str) -> Result<&'a str, Invalid> {
-    let expected = "UTF-8 text; spreadsheets can save it as \"CSV UTF-8\"";
+    let expected = "this is no UTF-8 text; spreadsheets can save it as \"CSV UTF-8\"";
     let text = std::str::from_utf8(value).map_err(|_| Invalid::new(field, expected))?;
     // Columns of a fixed width may be filled with zero bytes.
     let text = text.trim_end_matches('\0').trim();
@@ -367,8 +370,7 @@ fn is_of_host(machine: &str, host: &str) -> bool {
 fn binary(field: &str, text: &str) -> Result<Secret, Invalid> {
     let Some(digits) = hexadecimal(text) else { return base64(field, text.as_bytes()) };
     let decoded = data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map(Secret::new);
-    decoded
-        .map_err(|_| Invalid::new(field, "an even number of hexadecimal digits between the quotation marks"))
+    decoded.map_err(|_| Invalid::new(field, "it must have an even number of hexadecimal digits"))
 }
 
 /// The digits of `X'0a0b'`, as `csvde` writes bytes, and of `0x0a0b`, as databases do.
@@ -379,7 +381,7 @@ pub(super) fn hexadecimal(text: &str) -> Option<&str> {
 
 /// Decodes `text` from base64.
 pub(super) fn base64(field: &str, text: &[u8]) -> Result<Secret, Invalid> {
-    let wrong = || Invalid::new(field, "base64 with its padding");
+    let wrong = || Invalid::new(field, "it must be base64 with its padding");
     let length = data_encoding::BASE64.decode_len(text.len()).map_err(|_| wrong())?;
     let mut decoded = Zeroizing::new(vec![0; length]);
     let written = data_encoding::BASE64.decode_mut(text, &mut decoded).map_err(|_| wrong())?;

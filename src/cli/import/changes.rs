@@ -1,0 +1,86 @@
+//! How many machines and assignments an import adds, ends and retires. The cluster counts them. For a dry run it applies the rows,
+//! without their secrets, to a copy of its state. No import fails for want of these counts.
+
+use std::time::Duration;
+
+use strongroom_client::{Client, Label};
+use strongroom_domain::machines::inventory::ImportedMachine;
+use strongroom_domain::values::ids::Timestamp;
+use strongroom_domain::values::typed::lower;
+use strongroom_protocol::proto::latest::ImportChanges;
+
+/// Most rows of a dry run whose changes are counted.
+pub(super) const FORESEEN_MAX: usize = 500_000;
+/// Most rows of one call: it fits a node's limit even with every field at its maximum.
+const ROWS_PER_CALL_MAX: usize = 64;
+/// Longest wait for the first answer. A dry run needs no node.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What a row says about its machine, with the date of its key.
+type ForeseenRow = (Option<Timestamp>, (ImportedMachine, Label));
+
+/// The rows of a dry run.
+#[derive(Default)]
+pub(super) struct ForeseenRows {
+    rows: Vec<ForeseenRow>,
+    are_too_many: bool,
+}
+
+impl ForeseenRows {
+    pub(super) fn add(&mut self, made_at: Option<Timestamp>, row: (ImportedMachine, Label)) {
+        self.are_too_many |= self.rows.len() >= FORESEEN_MAX;
+        if !self.are_too_many {
+            self.rows.push((made_at, row));
+        }
+    }
+}
+
+/// Counts the changes of one run. The same file has the same import, so earlier runs are taken off.
+pub(super) struct Counter<'a> {
+    client: &'a Client,
+    before: ImportChanges,
+}
+
+impl<'a> Counter<'a> {
+    /// `None` if the cluster does not count.
+    pub(super) async fn begin(client: Option<&'a Client>) -> Option<Self> {
+        let (before, _) =
+            tokio::time::timeout(FIRST_ANSWER_TIMEOUT, client?.count_import(&[])).await.ok()?.ok()??;
+        Some(Self { client: client?, before })
+    }
+
+    /// The changes since the beginning, or else those that the `foreseen` rows would make.
+    pub(super) async fn end(self, foreseen: ForeseenRows) -> Option<ImportChanges> {
+        let (mut rows, mut all) =
+            (Some(foreseen.rows).filter(|_| !foreseen.are_too_many)?, ImportChanges::default());
+        if rows.is_empty() {
+            let (made, _) = self.client.count_import(&[]).await.ok()??;
+            add_difference(&mut all, (self.before, made));
+        }
+        // Each call has its own copy, so the rows of a machine go together. They come in the order of the import.
+        rows.sort_by_cached_key(|row| (host_of(row), row.0.is_none(), row.0));
+        let mut rest = rows.as_slice();
+        while !rest.is_empty() {
+            let most = rest.len().min(ROWS_PER_CALL_MAX);
+            let is_boundary = |place: &usize| {
+                rest.get(*place).is_none_or(|next| host_of(next) != host_of(&rest[place - 1]))
+            };
+            let (these, others) = rest.split_at((1..=most).rfind(is_boundary).unwrap_or(most));
+            add_difference(&mut all, self.client.count_import(these).await.ok()??);
+            rest = others;
+        }
+        Some(all)
+    }
+}
+
+fn host_of((_, (machine, _)): &ForeseenRow) -> String {
+    lower(machine.machine.parts().0)
+}
+
+fn add_difference(all: &mut ImportChanges, (before, after): (ImportChanges, ImportChanges)) {
+    all.machines_added += after.machines_added.saturating_sub(before.machines_added);
+    all.namesakes_added += after.namesakes_added.saturating_sub(before.namesakes_added);
+    all.machines_retired += after.machines_retired.saturating_sub(before.machines_retired);
+    all.assignments_added += after.assignments_added.saturating_sub(before.assignments_added);
+    all.assignments_ended += after.assignments_ended.saturating_sub(before.assignments_ended);
+}

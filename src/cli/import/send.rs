@@ -1,0 +1,265 @@
+//! Sends the records of a file to the cluster: first the keys, and then the records that were [held back](super::held).
+//! A thread of its own reads the file, a bounded way ahead of the nodes.
+
+use std::sync::Arc;
+use std::task::{Poll, ready};
+
+use futures_util::{Stream, StreamExt as _, stream};
+use strongroom_client::{
+    BulkAnswer, BulkRefused, Client, ClientError, ImportedDeposit, Label, MachineNoted, UNANSWERED_MAX,
+};
+use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::command::filing::Renaming;
+use strongroom_domain::machines::inventory::ImportedMachine;
+use strongroom_domain::values::ids::{MachineId, Timestamp};
+use strongroom_protocol::proto::latest::SourceRow;
+use tokio::sync::mpsc;
+use tonic::Code;
+
+use super::held::HeldRecords;
+use super::run::{ImportItem, ImportRun, Purpose};
+use super::state::RecordLabel;
+use crate::cli::Failure;
+use crate::import::ImportRows;
+
+/// Most keys that wait for the end of the file because their computers may have been renamed.
+const DEFERRED_MAX: usize = 100_000;
+
+type Key = (RecordLabel, (ImportedDeposit, Label));
+type Machine = (RecordLabel, (ImportedMachine, Label));
+/// What comes back with the answer to a key: its label, and the key itself if the answer may be to send it again.
+type KeyTag = (RecordLabel, Option<Box<(ImportedDeposit, Label)>>);
+
+impl ImportRun {
+    /// Sends every valid record to the cluster.
+    pub(super) async fn send(self: &Arc<Self>, client: &Client, rows: ImportRows) -> Result<(), Failure> {
+        let (sender, items) = mpsc::channel(UNANSWERED_MAX);
+        // A plain thread, because the runtime would wait for its own: this one may wait for standard input.
+        let import = self.clone();
+        let reader = std::thread::spawn(move || import.read(rows, |item| sender.blocking_send(item).is_ok()));
+        // After Ctrl-C, too, the failure says where to go on.
+        let kept = tokio::select! {
+            kept = Box::pin(self.send_items(client, items)) => kept,
+            _ = tokio::signal::ctrl_c() => return Err(Failure::failed("it was interrupted")),
+        };
+        kept?;
+        let mut deferred = std::mem::take(&mut self.state().deferred);
+        if !deferred.is_empty() {
+            deferred.iter_mut().for_each(|(_, (_, label))| label.notes.rename = Renaming::Now);
+            self.escrow(client, stream::iter(deferred)).await?;
+        }
+        // The thread has dropped its sender, so it is about to end.
+        if reader.join().is_err() {
+            return Err(Failure::failed("reading the file failed: this is a fault of the program"));
+        }
+        self.read_to_its_end()
+    }
+
+    fn is_import(&self) -> bool {
+        matches!(self.purpose, Purpose::Import { .. })
+    }
+
+    /// Sends the keys as they come, and the other records at the end, or whenever too many wait.
+    async fn send_items(
+        &self,
+        client: &Client,
+        mut items: mpsc::Receiver<ImportItem>,
+    ) -> Result<(), ClientError> {
+        loop {
+            let mut held = HeldRecords::new();
+            let keys = stream::poll_fn(|context| {
+                while !held.is_full() {
+                    match ready!(items.poll_recv(context)) {
+                        Some(ImportItem::Contested(label, key)) if self.is_import() => {
+                            held.hold_key(label, key)
+                        }
+                        Some(ImportItem::Key(label, key) | ImportItem::Contested(label, key)) => {
+                            return Poll::Ready(Some((label, key)));
+                        }
+                        Some(ImportItem::Machine(label, machine)) if self.is_import() => {
+                            held.hold_machine(label, machine)
+                        }
+                        Some(ImportItem::Machine(label, machine)) => self.foresee(label.line, None, machine),
+                        None => break,
+                    }
+                }
+                Poll::Ready(None)
+            });
+            self.send_keys(client, keys).await?;
+            let is_last = !held.is_full();
+            let (keys, machines) = held.into_rounds();
+            for round in keys {
+                self.send_keys(client, stream::iter(round)).await?;
+            }
+            for round in machines {
+                self.send_machines(client, round).await?;
+            }
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn send_keys(
+        &self,
+        client: &Client,
+        keys: impl Stream<Item = Key> + Unpin + Send,
+    ) -> Result<(), ClientError> {
+        let (sender, mut joined) = mpsc::channel(MACHINES_PER_ENTRY_MAX);
+        let join = async move {
+            let mut chunks = keys.ready_chunks(MACHINES_PER_ENTRY_MAX);
+            while let Some(mut chunk) = chunks.next().await {
+                self.join_keys(client, &mut chunk).await?;
+                for key in chunk {
+                    // If nobody takes it, the other half has failed, and ends this one.
+                    let _ = sender.send(key).await;
+                }
+            }
+            Ok(())
+        };
+        let joined = stream::poll_fn(move |context| joined.poll_recv(context));
+        let send = async {
+            if self.is_import() {
+                self.escrow(client, joined).await
+            } else {
+                self.compare(client, joined).await
+            }
+        };
+        tokio::try_join!(Box::pin(join), Box::pin(send)).map(drop)
+    }
+
+    /// Gives keys the machines that another file has named for their source's ids.
+    async fn join_keys(&self, client: &Client, keys: &mut [Key]) -> Result<(), ClientError> {
+        let row = |(label, (key, written)): &Key| source_row(label, &key.machine_domain, written);
+        let (places, rows): (Vec<usize>, Vec<_>) =
+            (0..).zip(&*keys).filter_map(|(place, key)| Some((place, row(key)?))).unzip();
+        if !rows.is_empty() {
+            let machines = match client.join_sources(rows, !self.is_import()).await {
+                Err(_) if self.purpose == Purpose::Check => Vec::new(),
+                machines => machines?,
+            };
+            for (place, machine) in places.into_iter().zip(machines) {
+                let (label, (key, _)) = &mut keys[place];
+                if let Some(machine) = machine {
+                    (label.machine, key.deposit.machine) = (machine.clone(), machine);
+                }
+            }
+        }
+        let mut state = self.state();
+        keys.iter().for_each(|(label, key)| state.note_machine_of(label, key));
+        Ok(())
+    }
+
+    async fn escrow(
+        &self,
+        client: &Client,
+        keys: impl Stream<Item = Key> + Unpin + Send,
+    ) -> Result<(), ClientError> {
+        let tagged = keys.map(|(label, key)| {
+            let again = (key.1.notes.rename == Renaming::Later).then(|| Box::new(key.clone()));
+            ((label, again), key)
+        });
+        client.escrow_labelled(tagged, |tag, answer| self.key_answered(tag, answer)).await
+    }
+
+    async fn send_machines(&self, client: &Client, machines: Vec<Machine>) -> Result<(), ClientError> {
+        let rows = machines.iter().filter_map(|(label, (machine, written))| {
+            source_row(label, &machine.description.domain, written)
+        });
+        let rows: Vec<SourceRow> = rows.collect();
+        // An import that is resumed must come to these lines again, until their ids are joined too.
+        let first =
+            machines.iter().filter(|(label, _)| label.source.is_some()).map(|(label, _)| label.line).min();
+        first.iter().for_each(|line| *self.state().unanswered.entry(*line).or_default() += 1);
+        client
+            .import_labelled_machines(stream::iter(machines), |label, noted| self.noted(&label, noted))
+            .await?;
+        for chunk in rows.chunks(MACHINES_PER_ENTRY_MAX) {
+            client.join_sources(chunk.to_vec(), false).await?;
+        }
+        first.iter().for_each(|line| self.state().settle(*line));
+        Ok(())
+    }
+
+    /// Takes the keys of a pass that stores none.
+    async fn compare(
+        &self,
+        client: &Client,
+        keys: impl Stream<Item = Key> + Unpin + Send,
+    ) -> Result<(), ClientError> {
+        let mut chunks = keys.ready_chunks(UNANSWERED_MAX);
+        while let Some(chunk) = chunks.next().await {
+            let (labels, keys): (Vec<_>, Vec<_>) =
+                chunk.into_iter().map(|(label, (key, written))| ((label, written), key)).unzip();
+            let answers =
+                if self.purpose == Purpose::Check { Vec::new() } else { client.verify_keys(&keys).await? };
+            for ((label, _), verified) in labels.iter().zip(answers) {
+                self.state().counts.already_escrowed += u64::from(verified.is_there);
+                if verified.is_there || self.purpose == Purpose::Compare {
+                    self.remark(label.line, None, Some(verified.remark).filter(|remark| !remark.is_empty()));
+                } else {
+                    self.refused(
+                        label,
+                        BulkRefused { code: Code::NotFound, field: None, message: verified.remark },
+                    );
+                }
+            }
+            for ((label, written), ImportedDeposit { deposit, machine_domain, made_at }) in
+                labels.into_iter().zip(keys)
+            {
+                let mut machine = ImportedMachine {
+                    machine: deposit.machine,
+                    description: Default::default(),
+                    users: Vec::from_iter(deposit.user),
+                };
+                machine.description.domain = machine_domain;
+                self.foresee(label.line, made_at, (machine, written));
+            }
+        }
+        Ok(())
+    }
+
+    fn foresee(&self, line: u64, made_at: Option<Timestamp>, row: (ImportedMachine, Label)) {
+        let mut state = self.state();
+        if self.purpose != Purpose::Verify && row.0.machine != MachineId::none() {
+            state.foreseen.add(made_at, row);
+        }
+        state.settle(line);
+    }
+
+    fn key_answered(&self, (label, again): KeyTag, answer: BulkAnswer) {
+        let has_room = self.state().deferred.len() < DEFERRED_MAX;
+        match answer {
+            BulkAnswer::Refused(refused) if refused.code == Code::Aborted && has_room && again.is_some() => {
+                return self.state().deferred.extend(again.map(|key| (label, *key)));
+            }
+            // A nightly import of a directory that still has a purged key must not fail for ever.
+            BulkAnswer::Refused(refused) if refused.code == Code::NotFound => {
+                self.state().counts.purged += 1;
+                self.remark(label.line, None, Some(refused.message));
+            }
+            BulkAnswer::Kept(kept) if kept.already_escrowed => self.state().counts.already_escrowed += 1,
+            BulkAnswer::Kept(_) => self.state().counts.kept += 1,
+            BulkAnswer::Refused(refused) => self.refused(&label, refused),
+        }
+        self.state().settle(label.line);
+    }
+
+    fn noted(&self, label: &RecordLabel, noted: MachineNoted) {
+        match noted {
+            MachineNoted::New => self.state().counts.machines_noted += 1,
+            MachineNoted::KnownBefore => self.state().counts.machines_known += 1,
+            MachineNoted::Refused(refused) => self.refused(label, refused),
+        }
+        self.state().settle(label.line);
+    }
+}
+
+fn source_row(label: &RecordLabel, domain: &str, written: &Label) -> Option<SourceRow> {
+    Some(SourceRow {
+        source_id: label.source.as_ref()?.to_string(),
+        machine: label.machine.to_string(),
+        domain: domain.to_owned(),
+        serial: written.serial.clone(),
+    })
+}
