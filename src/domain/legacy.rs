@@ -111,6 +111,8 @@ pub(crate) const KEY_RESTORE: LegacyRule = before(FeatureLevel::VERSION_0_3);
 pub(crate) const SIX_SECOND_PERSONS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, the users of a machine get the key of a removable drive if an import has brought it.
 pub(crate) const IMPORTED_DRIVES_ARE_FIXED: LegacyRule = before(FeatureLevel::VERSION_0_3);
+/// Up to level 12, no former id of a machine is a source's, and an undo keeps them all.
+pub(crate) const NO_SOURCE_IDS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, the changes of an import are not counted.
 pub(crate) const UNCOUNTED_IMPORTS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, each reveal in a journal is a single one, whatever request id its caller has chosen.

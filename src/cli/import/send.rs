@@ -171,12 +171,18 @@ impl ImportRun {
         let first =
             machines.iter().filter(|(label, _)| label.source.is_some()).map(|(label, _)| label.line).min();
         first.iter().for_each(|line| *self.state().unanswered.entry(*line).or_default() += 1);
+        let join = async || {
+            for chunk in rows.chunks(MACHINES_PER_ENTRY_MAX) {
+                client.join_sources(chunk.to_vec(), false).await?;
+            }
+            Ok::<_, ClientError>(())
+        };
+        // Known machines take their new names first, so that the rows replace their users. New ones get their ids afterwards.
+        join().await?;
         client
             .import_labelled_machines(stream::iter(machines), |label, noted| self.noted(&label, noted))
             .await?;
-        for chunk in rows.chunks(MACHINES_PER_ENTRY_MAX) {
-            client.join_sources(chunk.to_vec(), false).await?;
-        }
+        join().await?;
         first.iter().for_each(|line| self.state().settle(*line));
         Ok(())
     }
@@ -261,5 +267,6 @@ fn source_row(label: &RecordLabel, domain: &str, written: &Label) -> Option<Sour
         machine: label.machine.to_string(),
         domain: domain.to_owned(),
         serial: written.serial.clone(),
+        key_id: label.key_id.map(|id| id.to_string()).unwrap_or_default(),
     })
 }

@@ -190,9 +190,9 @@ impl Rights {
             }) && !(own.source.is_officer() && own.rights_from > at)
         };
         // A row without a user may be of one who waits in another row.
-        let waits = self.usage.waiting_ends.get(&own.user).map(|end| end.since);
-        let waits = waits.filter(|since| key.is_imported_since(*since));
-        if KeyPast::of(rows, key.id)?.user_waits_since.into_iter().chain(waits).any(had_it_then)
+        let past = KeyPast::of(rows, key.id)?;
+        let waits = self.usage.waiting_ends.get(&own.user).filter(|time| past.is_imported_in(key, **time));
+        if past.user_waits_since.into_iter().chain(waits.map(|time| time.since)).any(had_it_then)
             && !self.has_proved(own.source.device(), key.id)
         {
             return Ok(Some(Reason::OtherInstallation));

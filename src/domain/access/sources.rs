@@ -4,21 +4,24 @@
 //! |---|---|---|
 //! | Microsoft Graph | the GUID of the device | that id |
 //! | Fleet | `host-fleet-701` | that id |
-//! | Jamf | `NAME-jamf-716`. Another server has the same numbers, so the name must agree | the name |
+//! | Jamf | `NAME-jamf-716`. Another server has the same numbers, so the name must agree | the name, or that id if another computer has taken the name |
 //!
 //! A row that has both the id and the machine makes the id one of that machine's former ids. If keys have come first, their
-//! machine joins it. The id moves no key away from a machine that has a user or a device.
+//! machine joins it. A machine that only imports know follows its GUID to a new name. Otherwise the id moves no key.
 
 use serde::{Deserialize, Serialize};
 
 use super::enrolment::devices_of;
 use super::labels::MachineLabel;
-use super::lookup;
 use super::names::{NamedMachine, resolve};
-use crate::machines;
+use super::{FORMER_IDS_MAX, MachineAccess, lookup};
+use crate::keys::rotation::first_keys_of;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, MachineId};
+use crate::values::ids::{Invalid, KeyId, MachineId};
+use crate::{keys, machines};
 
+/// Most ids of sources that one machine keeps. Entra makes a new one with each installation, and the other former ids must stay.
+pub(crate) const SOURCE_IDS_MAX: usize = FORMER_IDS_MAX / 2;
 /// What stands before the number of a host of Fleet.
 pub const FLEET_PREFIX: &str = "host-fleet-";
 /// What stands between the name and the number of a computer of Jamf.
@@ -65,6 +68,8 @@ pub(crate) enum LinkChange {
     Id(Option<MachineId>),
     /// This machine, which has only keys, joins the row's.
     Join(MachineId),
+    /// This machine has got the row's name in its source.
+    Rename(MachineId),
 }
 
 impl SourceLink {
@@ -79,12 +84,27 @@ impl SourceLink {
         self.label.machine.check_is_one().and(self.label.check())
     }
 
-    /// The machine of a key whose own row does not know it, if another row has told.
+    /// The machine of a key whose own row does not know it, if it is not the one in the row. A stored `key` stays where it is.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds below.
-    pub fn told_machine<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
-        Ok(self.meant(rows)?.filter(|meant| self.lacks_machine() && !meant.has_host_of(&self.source)))
+    pub fn told_machine<R: Rows>(
+        &self,
+        rows: &R,
+        key: Option<KeyId>,
+    ) -> Result<Option<MachineId>, StateError> {
+        if !self.lacks_machine() {
+            return Ok(None);
+        }
+        let stored = key.map(|id| keys::lookup::key(rows, id)).transpose()?.flatten().map(|key| key.machine);
+        let told = match self.meant(rows)?.or(stored.filter(|machine| !machine.is_stand_in())) {
+            // Another computer of the source has this name.
+            None if !source_ids_of(rows, &self.label.place(rows)?.id())?.is_empty() => {
+                Some(self.source.clone())
+            }
+            told => told,
+        };
+        Ok(told.filter(|told| !told.has_host_of(&self.label.machine)))
     }
 
     /// Whether it would change anything.
@@ -93,23 +113,44 @@ impl SourceLink {
     }
 
     pub(crate) fn change<R: Rows>(&self, rows: &R) -> Result<Option<LinkChange>, StateError> {
-        let meant = self.meant(rows)?;
+        let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
+        let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
         if self.lacks_machine() {
-            let is_new = meant.is_none() && !self.source.has_host_of(&self.label.machine);
-            return Ok(is_new.then_some(LinkChange::Id(None)));
+            // Keys that are under the name already may be those of another computer.
+            let takes_name = meant.is_none()
+                && !self.source.has_host_of(&id)
+                && source_ids_of(rows, &id)?.is_empty()
+                && first_keys_of(rows, &id, 1)?.is_empty();
+            return Ok(takes_name.then_some(LinkChange::Id(None)));
         }
-        let placed = self.label.place(rows)?;
-        let is_known = !matches!(placed, NamedMachine::New(_));
-        Ok(match meant {
-            None => is_known.then_some(LinkChange::Id(None)),
-            Some(meant) if meant == placed.id() => None,
-            Some(meant) if self.has_only_its_keys(rows, &meant)? => Some(LinkChange::Join(meant)),
-            Some(meant) => {
-                let former =
-                    lookup::access(rows, &meant)?.map(|access| access.former_ids).unwrap_or_default();
-                let moves = is_known && former.iter().any(|id| id.has_host_of(&self.source));
-                moves.then_some(LinkChange::Id(Some(meant)))
-            }
+        let former = lookup::access(rows, &id)?.map_or(0, |access| access.former_ids.len());
+        let takes_id =
+            is_known && former < FORMER_IDS_MAX && source_ids_of(rows, &id)?.len() < SOURCE_IDS_MAX;
+        let Some(meant) = meant else { return Ok(takes_id.then_some(LinkChange::Id(None))) };
+        let access = lookup::access(rows, &meant)?.unwrap_or_else(|| MachineAccess::none(meant.clone()));
+        let has_id = access.former_ids.iter().any(|former| former.has_host_of(&self.source));
+        let is_only_imported = meant != id
+            && access.life.loss.is_none()
+            && access
+                .former_ids
+                .iter()
+                .all(|former| !former.is_source_id() || former.has_host_of(&self.source))
+            && machines::lookup::last_contact(rows, &meant)?.is_none()
+            && devices_of(rows, &meant)?.is_empty();
+        let has_only_keys = self.source.stands_for(&meant)
+            && access.assignments.is_empty()
+            && access.serial.is_none()
+            && access.former_ids.iter().all(MachineId::is_source_id);
+        // Another server has the same numbers. A former name comes from an officer, or from a file that is older.
+        let is_renamed = has_id
+            && !is_known
+            && !self.source.is_source_number()
+            && access.serial.iter().zip(&self.label.serial).all(|(known, stated)| known.has_host_of(stated))
+            && !access.former_ids.iter().any(|former| former.has_host_of(&id));
+        Ok(match () {
+            () if is_only_imported && has_only_keys => Some(LinkChange::Join(meant)),
+            () if is_only_imported && is_renamed => Some(LinkChange::Rename(meant)),
+            () => (has_id && takes_id && meant != id).then_some(LinkChange::Id(Some(meant))),
         })
     }
 
@@ -121,18 +162,10 @@ impl SourceLink {
         let meant = resolve(rows, &self.source, "")?;
         Ok((!matches!(meant, NamedMachine::New(_))).then(|| meant.id()))
     }
+}
 
-    /// Whether nothing is known of `machine` but keys that came with this id.
-    fn has_only_its_keys<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
-        let is_bare = lookup::access(rows, machine)?.is_none_or(|access| {
-            access.assignments.is_empty()
-                && access.serial.is_none()
-                && access.life.loss.is_none()
-                && access.former_ids.iter().all(|id| id.has_host_of(&self.source))
-        });
-        Ok(is_bare
-            && self.source.stands_for(machine)
-            && machines::lookup::last_contact(rows, machine)?.is_none()
-            && devices_of(rows, machine)?.is_empty())
-    }
+/// The ids that sources have for `machine`, the oldest first.
+pub(crate) fn source_ids_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<MachineId>, StateError> {
+    let former = lookup::access(rows, machine)?.map(|access| access.former_ids).unwrap_or_default();
+    Ok(former.into_iter().filter(MachineId::is_source_id).collect())
 }

@@ -32,21 +32,27 @@ pub struct Usage {
     pub former_users: Vec<FormerUser>,
     /// The users whom imports would have ended, had a second person agreed. They do not get the keys of those imports.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub waiting_ends: BTreeMap<UserName, WaitingEnd>,
-    /// The patterns for approvals that match what imports have called the machine, and the start of the first such import. They count
-    /// for the keys that were imported since, also while the name itself waits.
+    pub waiting_ends: BTreeMap<UserName, WaitingTime>,
+    /// The patterns for approvals that match what imports have called the machine. They count for the keys that were imported in that
+    /// time, also if the name itself waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub imported_needs: Option<(Timestamp, Vec<String>)>,
+    pub imported_needs: Option<(WaitingTime, Vec<String>)>,
 }
 
-/// The time in which imports wait to end a user.
+/// The time in which imports wait for a second person.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct WaitingEnd {
+pub struct WaitingTime {
     /// The start of the first of them.
     pub since: Timestamp,
     /// When the last request expires.
     pub until: Timestamp,
+}
+
+impl WaitingTime {
+    pub(crate) fn with(self, other: Self) -> Self {
+        Self { since: self.since.min(other.since), until: self.until.max(other.until) }
+    }
 }
 
 /// The system behind one device. A key pair is stored on the system drive, so a reinstallation brings a new device.
@@ -175,11 +181,11 @@ impl Usage {
         self.observed_since = self.observed_since.max(other.observed_since);
         for (user, theirs) in other.waiting_ends {
             let own = self.waiting_ends.entry(user).or_insert(theirs);
-            *own = WaitingEnd { since: own.since.min(theirs.since), until: own.until.max(theirs.until) };
+            *own = own.with(theirs);
         }
-        if let Some((since, patterns)) = other.imported_needs {
-            let own = self.imported_needs.get_or_insert((since, Vec::new()));
-            own.0 = own.0.min(since);
+        if let Some((time, patterns)) = other.imported_needs {
+            let own = self.imported_needs.get_or_insert((time, Vec::new()));
+            own.0 = own.0.with(time);
             own.1.extend(Vec::from_iter(patterns.into_iter().filter(|pattern| !own.1.contains(pattern))));
             own.1.truncate(KEPT_PATTERNS_MAX);
         }

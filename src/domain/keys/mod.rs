@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::LogPosition;
 use crate::state::rows::{joined, row, terminated};
-use crate::values::ids::{Identity, KeyId, MachineId, Role, Timestamp, VolumeId};
+use crate::values::ids::{Identity, KeyId, MachineId, Timestamp, VolumeId};
 use crate::values::named::named;
 use crate::values::sealed::{Fingerprint, Sealed};
 use crate::values::secrets::SecretKind;
@@ -53,10 +53,6 @@ pub struct KeyRecord {
 }
 
 impl KeyRecord {
-    pub(crate) fn is_imported_since(&self, since: Timestamp) -> bool {
-        self.escrowed_by.role == Role::Importer && self.escrowed_at >= since
-    }
-
     /// Whether the secret and the package are both sealed under this data key.
     pub fn is_sealed_under(&self, key_version: u32) -> bool {
         let package = self.sealed_package.as_ref();

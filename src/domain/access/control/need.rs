@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | a key moves, or a copy of it is withdrawn | the key: [`KeyPast`] | that secret |
 //! | a machine forgets a user | the machine: [`FormerUser`] | the keys of that user's time |
-//! | an imported name or unit waits for a second person | the machine: `imported_needs` | the keys imported since |
+//! | an imported name or unit waits for a second person | the machine: `imported_needs` | the keys imported meanwhile |
 //! | a name loses a link | the name: [`FormerLinks`] | all keys of its machines |
 //!
 //! Such a pattern counts while the policy has it. A machine remembers its former names and units by itself.
@@ -19,6 +19,7 @@ use crate::access::assignments::EndCause;
 use crate::access::disclosure::opened_by;
 use crate::access::people::UserNames;
 use crate::access::rights::Rights;
+use crate::access::usage::WaitingTime;
 use crate::keys::KeyRecord;
 use crate::keys::sources::SecretRecord;
 use crate::mutation::Mutation;
@@ -27,7 +28,7 @@ use crate::policy::patterns::{PatternSet, PatternTargets};
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError, Table};
 use crate::values::digest::Canonical;
-use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
+use crate::values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 
 /// Most patterns that stay with one key, machine or name. One is enough for the need, so further ones are dropped.
 pub(crate) const KEPT_PATTERNS_MAX: usize = 16;
@@ -47,6 +48,21 @@ pub struct KeyPast {
     /// When an import brought it for a user who had to wait for a second person. Those who had the machine then do not get it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user_waits_since: Option<Timestamp>,
+    /// How it came to its machine, if its own row had only a source's id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined: Option<Joined>,
+}
+
+/// The move of a key from its source's id to the machine with that id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Joined {
+    /// The import that has named the machine.
+    pub import: RequestId,
+    /// The id.
+    pub source: MachineId,
+    /// When the key moved.
+    pub at: Timestamp,
 }
 
 impl AddedRow for KeyPast {
@@ -86,6 +102,12 @@ impl KeyPast {
     /// The past of a key, which may be empty.
     pub fn of<R: Rows>(rows: &R, key: KeyId) -> Result<Self, StateError> {
         Ok(Self::read(rows, &key.row_key())?.unwrap_or_default())
+    }
+
+    /// Whether an import has brought `key`, whose past this is, to its machine in that `time`.
+    pub(crate) fn is_imported_in(&self, key: &KeyRecord, time: WaitingTime) -> bool {
+        let at = self.joined.as_ref().map_or(key.escrowed_at, |joined| joined.at);
+        key.escrowed_by.role == Role::Importer && (time.since..=time.until).contains(&at)
     }
 
     /// Adds what another history knows. Its policy may be lost too, so a pattern stays although this policy lacks it.
@@ -157,8 +179,11 @@ impl<'a> Demands<'a> {
         key: &KeyRecord,
     ) -> Result<BTreeSet<String>, StateError> {
         let mut found = self.matching(&PatternTargets::read_with(rows, self.policy, rights, None)?);
-        let imported = rights.usage.imported_needs.iter().filter(|(since, _)| key.is_imported_since(*since));
-        found.extend(self.still(imported.flat_map(|(_, patterns)| patterns)));
+        if let Some((time, patterns)) = &rights.usage.imported_needs
+            && KeyPast::of(rows, key.id)?.is_imported_in(key, *time)
+        {
+            found.extend(self.still(patterns));
+        }
         if !self.names_people() {
             return Ok(found);
         }

@@ -6,6 +6,7 @@
 use super::consent::Wish;
 use crate::access::control::request::UserChange;
 use crate::access::control::{self, Deed, USER_CHANGES_PER_DAY, UserChanges};
+use crate::access::usage::WaitingTime;
 use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Action;
@@ -16,7 +17,7 @@ use crate::mutation::Mutation;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Role, Timestamp};
-use crate::values::tally::DAY_MS;
+use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
 /// The leave for one change.
 #[must_use]
@@ -124,6 +125,14 @@ pub(crate) fn is_importer<S: State>(context: &ApplyContext<'_, S>) -> bool {
 pub(super) fn began_at<S: State>(context: &ApplyContext<'_, S>) -> Result<Timestamp, StateError> {
     let began = imports::log(context)?.map_or(context.at, |log| log.began_at);
     Ok(began.max(Timestamp(context.at.0.saturating_sub(DAY_MS))))
+}
+
+/// From the start of this import until a request of now would expire.
+pub(super) fn waiting_time<S: State>(context: &ApplyContext<'_, S>) -> Result<WaitingTime, StateError> {
+    Ok(WaitingTime {
+        since: began_at(context)?,
+        until: Timestamp(context.at.0.saturating_add(REQUEST_DAYS * DAY_MS)),
+    })
 }
 
 /// A change that is none of the users, as `what` describes it.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::leave::{Leave, began_at, is_importer, may_change, other};
+use super::leave::{Leave, began_at, is_importer, may_change, other, waiting_time};
 use crate::access::MachineAccess;
 use crate::access::control::need::Demands;
 use crate::access::control::{self, USER_CHANGES_PER_DAY};
@@ -67,8 +67,9 @@ pub(crate) fn may_name<S: State, const N: usize>(
     let may = what.map_or(Ok(true), |what| may_change(context, &rights.machine, what))?;
     // Also a naming that may stand here can wait, because it takes the machine from a group.
     if !found.is_empty() && lookup::machine(context.state, &rights.machine)?.is_some() {
-        let began = began_at(context)?;
-        let (_, kept) = rights.usage.imported_needs.get_or_insert_with(|| (began, Vec::new()));
+        let now = waiting_time(context)?;
+        let (time, kept) = rights.usage.imported_needs.get_or_insert_with(|| (now, Vec::new()));
+        *time = time.with(now);
         demands.keep(kept, found);
     }
     Ok(each.map(|own| may || own.is_empty()))

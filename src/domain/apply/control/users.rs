@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::leave::{Leave, began_at, deed_of, is_importer};
+use super::leave::{Leave, deed_of, is_importer, waiting_time};
 use super::names::new_needs;
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment};
@@ -11,7 +11,7 @@ use crate::access::control::request::UserChange;
 use crate::access::control::{self, Deed, Listed};
 use crate::access::disks::ClosedKey;
 use crate::access::rights::Rights;
-use crate::access::usage::{Usage, WaitingEnd};
+use crate::access::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::machines::changes::ChangedMachines;
 use crate::keys::KeyRecord;
@@ -20,7 +20,7 @@ use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
-use crate::values::tally::{DAY_MS, REQUEST_DAYS};
+use crate::values::tally::DAY_MS;
 
 /// What the rows of one command have done to users and their machines.
 #[derive(Default)]
@@ -88,7 +88,7 @@ impl UsersBefore {
                 system_volume,
                 ..rights.released.clone()
             };
-            rights.usage = usage;
+            rights.usage = Usage { imported_needs: rights.usage.imported_needs.take(), ..usage };
             // The row's own key is that owner's, whether or not anybody believes it.
             rights.closed_keys.extend(new.iter().map(|key| ClosedKey {
                 key_id: key.id,
@@ -99,9 +99,8 @@ impl UsersBefore {
         for user in ended {
             let earlier = rights.usage.waiting_ends.remove(&user);
             if !stands {
-                let since = earlier.map_or_else(|| began_at(context), |earlier| Ok(earlier.since))?;
-                let until = Timestamp(context.at.0.saturating_add(REQUEST_DAYS * DAY_MS));
-                rights.usage.waiting_ends.insert(user, WaitingEnd { since, until });
+                let time = waiting_time(context)?;
+                rights.usage.waiting_ends.insert(user, earlier.map_or(time, |earlier| earlier.with(time)));
             }
         }
         Ok(stands)

@@ -48,6 +48,27 @@ pub(crate) fn sealed_for<S: State>(
     if missing.is_empty() { Ok(moved) } else { Err(ApplyError::Unsealed(missing)) }
 }
 
+/// Does `step` for each of `items`, and asks for the sealings of several at once. The others are asked for when the command comes again.
+pub(crate) fn for_each<T>(
+    items: &[T],
+    mut step: impl FnMut(&T) -> Result<(), ApplyError>,
+) -> Result<(), ApplyError> {
+    let mut unsealed: Vec<SealingRequest> = Vec::new();
+    for item in items {
+        match step(item) {
+            Err(ApplyError::Unsealed(requests)) => {
+                if unsealed.iter().map(SealingRequest::bytes).sum::<usize>()
+                    < crate::apply::ESCROWS_PER_ENTRY_MAX_BYTES
+                {
+                    unsealed.extend(requests);
+                }
+            }
+            other => other?,
+        }
+    }
+    if unsealed.is_empty() { Ok(()) } else { Err(ApplyError::Unsealed(unsealed)) }
+}
+
 /// Moves a key to the place `to`, and returns the moved key. The id in `to` must be the key's own, or free.
 pub(crate) fn to_place<S: State>(
     context: &mut ApplyContext<'_, S>,

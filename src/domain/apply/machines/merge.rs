@@ -100,7 +100,7 @@ fn move_all<S: State>(
         fingerprints.extend(keys.iter().map(|key| key.fingerprint));
     }
     begin(context, from, into, is_rename)?;
-    review::join_rest(context, context.state.required(&from.row_key())?, into)?;
+    review::join_rest(context, context.state.required(&from.row_key())?, into, is_rename || keeps_name)?;
     for row in labels::serial_rows(into, from) {
         if row.is_told == keeps_name {
             context.state.delete::<MachineName>(&row.key());

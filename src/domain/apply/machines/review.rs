@@ -132,17 +132,18 @@ fn join<S: State>(
     let left_older: Vec<OlderKey> = context.state.rows(&OlderKey::prefix(&machine.id), None, 1)?;
     if left.is_empty() && left_older.is_empty() {
         let name = machine.id.clone();
-        join_rest(context, machine, into)?;
+        join_rest(context, machine, into, true)?;
         context.audit(AuditEvent::MachinesJoined { machine: into.clone(), name });
     }
     Ok(())
 }
 
-/// Moves all but the keys of a machine, and deletes it.
+/// Moves all but the keys of a machine, and deletes it. Unless it `shows_use`, a retired `into` stays retired.
 pub(crate) fn join_rest<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: MachineRecord,
     into: &MachineId,
+    shows_use: bool,
 ) -> Result<(), StateError> {
     if legacy::NO_ASSIGNMENTS.holds(context.state)? {
         return earlier::join_rest(context, from, into);
@@ -153,7 +154,7 @@ pub(crate) fn join_rest<S: State>(
     let theirs = Rights::read(context.state, &from, context.at)?;
     move_labels(context, &theirs, into)?;
     // One computer is in use if either of its records is.
-    if theirs.life.retirement().is_none() {
+    if shows_use && theirs.life.retirement().is_none() {
         super::life::bring_back(context, &mut edit, false);
     }
     edit.access.absorb(theirs);

@@ -1,24 +1,24 @@
 //! Joining the keys and the machines of an import by their [source's id](crate::access::sources). Repeating it changes nothing.
 
 use super::{imports, labels, merge};
+use crate::access::FORMER_IDS_MAX;
+use crate::access::control::need::{Joined, KeyPast};
 use crate::access::names::MachineName;
-use crate::access::sources::{LinkChange, SourceLink};
-use crate::access::{FORMER_IDS_MAX, MachineAccess};
+use crate::access::sources::{LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of};
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::control::leave::{Leave, is_importer};
-use crate::apply::{
-    ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, check_count,
-};
+use crate::apply::keys::refile;
+use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
-use crate::command::filing::{REFILED_PER_ENTRY_MAX, SealingRequest};
+use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
+use crate::keys::rotation::{first_keys_of, keys_of};
+use crate::keys::sources::KeySources;
+use crate::legacy;
 use crate::reports::lookup;
+use crate::state::growth::AddedRow as _;
 use crate::state::{Row as _, State, StateError};
-use crate::values::ids::MachineId;
+use crate::values::ids::{MachineId, RequestId};
 use crate::values::refusal::Refusal;
-use crate::values::sealed::sealed_bytes;
-
-/// Most ids of sources that one machine keeps. Entra makes a new one with each installation, and the machine's other former ids must stay.
-const SOURCE_IDS_MAX: usize = FORMER_IDS_MAX / 2;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -32,57 +32,81 @@ pub(crate) fn apply<S: State>(
     check_count("machines", links.len(), MACHINES_PER_ENTRY_MAX)?;
     links.iter().try_for_each(SourceLink::check)?;
     imports::begin(context)?;
-    let mut unsealed: Vec<SealingRequest> = Vec::new();
-    for link in links {
-        match store(context, link) {
-            Err(ApplyError::Unsealed(more)) if unsealed.is_empty() || fits_one_entry(&unsealed, &more) => {
-                unsealed.extend(more);
-            }
-            // It asks again in the next round.
-            Err(ApplyError::Unsealed(_)) => {}
-            stored => stored?,
-        }
-    }
-    if unsealed.is_empty() { Ok(Reply::AccessChanged) } else { Err(ApplyError::Unsealed(unsealed)) }
-}
-
-fn fits_one_entry(these: &[SealingRequest], more: &[SealingRequest]) -> bool {
-    let bytes = these.iter().chain(more).map(|own| sealed_bytes(&own.key.sealed, &own.key.sealed_package));
-    these.len() + more.len() <= REFILED_PER_ENTRY_MAX && bytes.sum::<usize>() <= SALVAGED_PER_ENTRY_MAX_BYTES
+    refile::for_each(links, |link| store(context, link))?;
+    Ok(Reply::AccessChanged)
 }
 
 fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Result<(), ApplyError> {
     let Some(change) = link.change(context.state)? else { return Ok(()) };
     let id = link.label.place(context.state)?.id();
-    if lookup::machine(context.state, &id)?.is_none() {
+    if lookup::machine(context.state, &id)?.is_none() && !matches!(change, LinkChange::Rename(_)) {
         labels::store(context, &link.label)?;
     }
     match change {
         LinkChange::Id(None) => {}
         LinkChange::Id(Some(before)) => drop_id(context, &before, &link.source)?,
-        LinkChange::Join(keys) => {
-            let what = format!("its keys move to {id}");
-            let Some(leave) = Leave::for_other(context, &keys, what)? else { return Ok(()) };
-            make_room(context, &id)?;
-            merge::join_keys(context, &keys, &id)?;
+        LinkChange::Join(from) => {
+            let Some(leave) = Leave::for_other(context, &from, format!("its keys move to {id}"))? else {
+                return Ok(());
+            };
+            let joined =
+                context.import.map(|import| Joined { import, source: link.source.clone(), at: context.at });
+            for key in first_keys_of(context.state, &from, REFILED_PER_ENTRY_MAX)? {
+                KeyPast { joined: joined.clone(), ..KeyPast::of(context.state, key.id)? }
+                    .put(context.state, &key.id.row_key());
+            }
+            let ids = source_ids_of(context.state, &id)?;
+            ids.iter().rev().skip(SOURCE_IDS_MAX - 1).try_for_each(|old| drop_id(context, &id, old))?;
+            merge::join_keys(context, &from, &id)?;
+            leave.use_up(context)?;
+        }
+        LinkChange::Rename(from) => {
+            let Some(leave) = Leave::for_other(context, &from, format!("it is renamed to {id}"))? else {
+                return Ok(());
+            };
+            merge::rename(context, &from, &id)?;
             leave.use_up(context)?;
         }
     }
-    Ok(add_id(context, &id, &link.source)?)
-}
-
-fn add_id<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-    source: &MachineId,
-) -> Result<(), StateError> {
-    drop_id(context, machine, source)?;
-    make_room(context, machine)?;
-    if access_of(context, machine)?.former_ids.len() < FORMER_IDS_MAX {
-        edit_id(context, machine, |access| access.former_ids.push(source.clone()))?;
-        labels::serial_rows(machine, source)
+    drop_id(context, &id, &link.source)?;
+    if access_of(context, &id)?.former_ids.len() < FORMER_IDS_MAX {
+        edit_id(context, &id, |access| access.former_ids.push(link.source.clone()))?;
+        labels::serial_rows(&id, &link.source)
             .filter(|row| !row.is_told)
             .for_each(|row| context.state.put(&row));
+    }
+    Ok(())
+}
+
+/// Takes the keys that `import` has joined to `machine` back to their source's id. The machine forgets all such ids, because any of
+/// them may come from that import. The next one brings the right ones again.
+pub(super) fn undo<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    import: RequestId,
+    machine: &MachineId,
+) -> Result<(), ApplyError> {
+    if legacy::NO_SOURCE_IDS.holds(context.state)? {
+        return Ok(());
+    }
+    source_ids_of(context.state, machine)?.iter().try_for_each(|id| drop_id(context, machine, id))?;
+    for known in keys_of(context.state, &context.state.required(&machine.row_key())?)? {
+        let key = known.key;
+        let joined = KeyPast::of(context.state, key.id)?.joined.filter(|joined| joined.import == import);
+        let Some(Joined { source, .. }) = joined else { continue };
+        let mut sources = KeySources::read(context.state, key.id)?;
+        if sources.is_vouched() || !access_of(context, machine)?.rests_on_imports(&key) {
+            continue;
+        }
+        let Some(leave) = Leave::for_other(context, machine, String::new())? else { continue };
+        refile::to_place(context, &key, KeyPlace { machine: source.clone(), ..key.place() })?;
+        leave.use_up(context)?;
+        sources
+            .claims
+            .iter_mut()
+            .filter(|claim| claim.machine == *machine)
+            .for_each(|claim| claim.machine = source.clone());
+        context.state.put(&sources);
+        KeyPast { joined: None, ..KeyPast::of(context.state, key.id)? }.put(context.state, &key.id.row_key());
     }
     Ok(())
 }
@@ -94,11 +118,4 @@ fn drop_id<S: State>(
 ) -> Result<(), StateError> {
     labels::serial_rows(machine, source).for_each(|row| context.state.delete::<MachineName>(&row.key()));
     edit_id(context, machine, |access| access.former_ids.retain(|id| !id.has_host_of(source)))
-}
-
-/// Drops the oldest id of a source, if the machine has as many as it may.
-fn make_room<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), StateError> {
-    let MachineAccess { mut former_ids, .. } = access_of(context, machine)?.released;
-    former_ids.retain(MachineId::is_source_id);
-    former_ids.iter().rev().skip(SOURCE_IDS_MAX - 1).try_for_each(|old| drop_id(context, machine, old))
 }

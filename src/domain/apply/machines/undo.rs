@@ -1,7 +1,7 @@
 //! Taking back an import. The node finds the keys and machines that it has named, and proposes some at a time: first the
 //! keys, then the machines. Repeating a step changes nothing.
 
-use super::{erase, life, machine};
+use super::{erase, life, machine, sources};
 use crate::access::disclosure;
 use crate::access::life::RetiredBy;
 use crate::apply::access::{AccessEdit, access_of};
@@ -9,17 +9,17 @@ use crate::apply::control::leave::{self, Leave};
 use crate::apply::control::users::UsersBefore;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies};
-use crate::apply::{ApplyContext, ApplyError, ESCROWS_PER_ENTRY_MAX_BYTES};
+use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
-use crate::command::filing::{KeyPlace, SealingRequest};
+use crate::command::filing::KeyPlace;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
 use crate::keys::{KeyOrigin, KeyState};
 use crate::legacy;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
-use crate::state::{State, StateError};
+use crate::state::State;
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 use crate::values::refusal::Refusal;
 
@@ -46,29 +46,9 @@ pub(crate) fn apply<S: State>(
         context.state.put(&ImportLog { undone_at: Some(context.at), ..log });
         context.audit(AuditEvent::ImportUndone { import });
     }
-    batch::run(context, |context| undo_keys(context, (import, began_at), keys))?;
-    machines.iter().try_for_each(|machine| undo_machine(context, import, machine))?;
+    batch::run(context, |context| refile::for_each(keys, |id| undo_key(context, (import, began_at), *id)))?;
+    refile::for_each(machines, |machine| undo_machine(context, import, machine))?;
     Ok(Reply::Corrected)
-}
-
-fn undo_keys<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    (import, began_at): (RequestId, Timestamp),
-    keys: &[KeyId],
-) -> Result<(), ApplyError> {
-    let mut unsealed: Vec<SealingRequest> = Vec::new();
-    for id in keys {
-        match undo_key(context, (import, began_at), *id) {
-            Err(ApplyError::Unsealed(requests)) => {
-                // The others are asked for when the command comes again.
-                if unsealed.iter().map(SealingRequest::bytes).sum::<usize>() < ESCROWS_PER_ENTRY_MAX_BYTES {
-                    unsealed.extend(requests);
-                }
-            }
-            other => other?,
-        }
-    }
-    if unsealed.is_empty() { Ok(()) } else { Err(ApplyError::Unsealed(unsealed)) }
 }
 
 /// At level 12, no key keeps its need. An undo needs no secret, so an importer could take any key out of its need for an approval: by moving it back, or by
@@ -236,19 +216,19 @@ fn undo_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     import: RequestId,
     id: &MachineId,
-) -> Result<(), StateError> {
-    let Some(machine) = lookup::machine(context.state, id)? else { return Ok(()) };
-    let mut edit = AccessEdit::without_caller(context, &machine)?;
-    if !edit.access.is_named_by(import) {
+) -> Result<(), ApplyError> {
+    if lookup::machine(context.state, id)?.is_none() || !access_of(context, id)?.is_named_by(import) {
         return Ok(());
     }
+    sources::undo(context, import, id)?;
+    let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
     let users = |edit: &AccessEdit| edit.access.users().into_iter().map(|(user, _)| user).collect::<Vec<_>>();
     life::undo_source(context, &mut edit, import)?;
     let before = users(&edit);
     edit.users_before = UsersBefore::of(context, &edit.access)?;
     edit.access.undo_import(import, context.at);
     if !edit.settle_users(context)? {
-        return edit.finish(context);
+        return Ok(edit.finish(context)?);
     }
     edit.access.recompute_closed_keys(context.state)?;
     let after = users(&edit);
@@ -268,5 +248,5 @@ fn undo_machine<S: State>(
         edit.access.claimed_names.extend(names);
         life::retire(context, &mut edit, RetiredBy::Undo, "")?;
     }
-    edit.finish(context)
+    Ok(edit.finish(context)?)
 }

@@ -34,13 +34,14 @@ impl Service {
             });
         }
         // A row that is not valid is refused when it is imported.
-        let links = Vec::from_iter(request.rows.into_iter().map(|row| link(row).ok()));
+        let links =
+            Vec::from_iter(request.rows.into_iter().map(|row| (link(&row).ok(), row.key_id.parse().ok())));
         let read = self.read_state(move |view| {
             let (mut machines, mut news) = (vec![String::new(); links.len()], Vec::new());
-            for (link, machine) in links.into_iter().zip(&mut machines) {
+            for ((link, key), machine) in links.into_iter().zip(&mut machines) {
                 let Some(SourceLink { source, label }) = link else { continue };
                 let link = SourceLink { source, label: label.with_lost_zeros(view)? };
-                *machine = link.told_machine(view)?.map(String::from).unwrap_or_default();
+                *machine = link.told_machine(view, key)?.map(String::from).unwrap_or_default();
                 if link.is_news(view)? && !news.contains(&link) {
                     news.push(link);
                 }
@@ -97,7 +98,7 @@ impl Service {
     }
 }
 
-fn link(row: proto::SourceRow) -> Result<SourceLink, Invalid> {
+fn link(row: &proto::SourceRow) -> Result<SourceLink, Invalid> {
     let label = MachineLabel::read(MachineId::called(&row.machine)?, &row.domain, "", &row.serial);
     let link = SourceLink { source: row.source_id.parse()?, label };
     link.check().map(|()| link)

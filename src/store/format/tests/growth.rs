@@ -97,7 +97,7 @@ fn two_person_control_keeps_its_bytes() {
     Control { is_on: true, since: at, by: by.clone() }.put(&mut written, &[]);
     UserChanges { slots: Slots(vec![(1, 2)]) }.put(&mut written, &[1]);
     listed.clone().put(&mut written, &[2]);
-    KeyPast { machines: vec![machine()], patterns: vec![text()], was_lost: true, user_waits_since: None }
+    KeyPast { machines: vec![machine()], patterns: vec![text()], was_lost: true, ..KeyPast::default() }
         .put(&mut written, &[3]);
     FormerLinks { patterns: vec![text()] }.put(&mut written, &[4]);
     Overruled { denial: Denial::Waits { request: id, until: at } }.put(&mut written, &[5]);

@@ -165,6 +165,9 @@ fn a_waiting_name_or_unit_guards_the_keys_of_its_import_and_leaves_the_rest_of_i
         fleet.import("WS-100", &[(1, None, None)]);
         assert_eq!([1, u128::from(FIRST_KEY) + 100].map(|key| fleet.needs_approval(key)), [true, false]);
         assert_eq!(fleet.access("WS-100").serial.is_some(), has_serial);
+        fleet.wait(8);
+        fleet.import("WS-100", &[(2, None, None)]);
+        assert_eq!([1, 2].map(|key| fleet.needs_approval(key)), [true, false], "the request has expired");
     }
 }
 

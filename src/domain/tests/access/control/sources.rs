@@ -24,14 +24,28 @@ impl Fleet {
     /// A file of keys that knows their machine only by `source`, or by `name` too.
     fn import_lone_key(&mut self, (source, name): (&str, &str), number: u128) {
         let own = link(source, name);
-        let machine = own.told_machine(&self.replica.state).unwrap().map_or(name.to_owned(), String::from);
+        let machine = own
+            .told_machine(&self.replica.state, Some(key_id(number)))
+            .unwrap()
+            .map_or(name.to_owned(), String::from);
         self.does(&importer(), joining(vec![own]));
         self.import(&machine, &[(number, None, None)]);
     }
 
-    fn import_host(&mut self, source: &str, machine: &str, owner: &str) {
-        self.import_users(machine, &[owner]);
-        self.does(&importer(), joining(vec![link(source, machine)]));
+    /// A file of machines. Returns its import.
+    fn import_host(&mut self, source: &str, machine: &str, owner: &str) -> RequestId {
+        let import = RequestId(Uuid::from_u128(u128::from(self.replica.index) << 80));
+        let row = ImportedMachine {
+            machine: id(machine),
+            description: Description::default(),
+            users: vec![user(owner)],
+        };
+        let join = joining(vec![link(source, machine)]);
+        for action in [join.clone(), Action::ImportMachines(vec![row]).into(), join] {
+            let answer = self.send_as(import, &importer(), action);
+            assert!(!matches!(answer.reply, Reply::Refused(_)), "{answer:?}");
+        }
+        import
     }
 }
 
@@ -53,15 +67,66 @@ fn the_id_of_a_source_joins_a_key_to_its_machine_in_either_order_of_the_files() 
 }
 
 #[test]
-fn another_mac_of_that_name_stays_apart() {
+fn macs_of_one_name_stay_apart() {
     let mut fleet = Fleet::staffed();
     fleet.import_lone_key(("Air-jamf-7", "Air"), 1);
     fleet.import_host("Air-jamf-7", "C02X7", KIM);
     fleet.import_lone_key(("Air-jamf-8", "Air"), 2);
-    // These two cannot be told apart any more, so neither user gets a key.
     fleet.import_lone_key(("Air-jamf-9", "Air"), 3);
     fleet.import_host("Air-jamf-9", "C02X9", THIEF);
+    fleet.import_host("Air-jamf-8", "C02X8", ADA);
+    // Nobody knows whose key was under this name first.
+    fleet.import("Pro", &[(4, None, None)]);
+    fleet.import_lone_key(("Pro-jamf-5", "Pro"), 5);
+    fleet.import_host("Pro-jamf-5", "C02X5", THIEF);
+    assert_eq!([KIM, ADA, THIEF].map(|name| fleet.gets(name)), [[1], [2], [3]]);
+}
+
+#[test]
+fn a_renamed_pc_takes_its_keys_to_its_next_user() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_host(DEVICE, "PC-OLD", THIEF);
+    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.import_host(DEVICE, "PC-NEW", KIM);
+    fleet.import_lone_key((DEVICE, DEVICE), 1);
     assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1], vec![]]);
+}
+
+#[test]
+fn an_undo_takes_back_the_keys_that_a_wrong_list_has_joined() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_users("PC-1", &[THIEF]);
+    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    let import = fleet.import_host(DEVICE, "PC-1", THIEF);
+    assert_eq!(fleet.gets(THIEF), [1]);
+    let undo = Correction::UndoImport { import, keys: Vec::new(), machines: vec![id("PC-1")] };
+    fleet.does(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
+    fleet.import_lone_key((DEVICE, DEVICE), 2);
+    fleet.import_host(DEVICE, "PC-2", KIM);
+    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![]]);
+}
+
+#[test]
+fn a_key_that_joins_a_retired_machine_does_not_bring_it_back() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_users("PC-1", &[KIM]);
+    let retire = Correction::Retire { machine: id("PC-1"), reason: String::new() };
+    fleet.does(&bob(), Action::Filing(Filing::Correct(retire), Vec::new()));
+    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.import_host(DEVICE, "PC-1", KIM);
+    assert_eq!(lookup::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("PC-1"));
+    assert!(fleet.access("PC-1").life.retirement().is_some());
+}
+
+#[test]
+fn a_key_that_joins_while_its_new_owner_waits_does_not_go_to_the_former_one() {
+    let mut fleet = migrated();
+    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.wait(2);
+    fleet.import_owners(0..100, "new");
+    fleet.import_host(DEVICE, "WS-100", KIM);
+    assert_eq!(lookup::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("WS-100"));
+    assert!(fleet.gets(r"CORP\old-100").is_empty());
 }
 
 #[test]
@@ -80,14 +145,17 @@ fn an_id_takes_no_key_from_a_machine_that_has_a_user() {
 }
 
 #[test]
-fn a_machine_keeps_the_newest_ids_of_its_installations() {
+fn the_ids_of_many_installations_are_bounded_and_no_news_every_night() {
     let mut fleet = Fleet::staffed();
-    (1..=9).for_each(|number| fleet.import_host(&format!("host-fleet-{number}"), "PC-1", KIM));
-    assert_eq!(
-        fleet.access("PC-1").former_ids,
-        [6, 7, 8, 9].map(|number| id(&format!("host-fleet-{number}")))
-    );
-    assert_eq!(resolve(&fleet.replica.state, &id("host-fleet-5"), "").unwrap().id(), id("host-fleet-5"));
+    let device = |number: u128| format!("de000000-0000-4000-8000-{number:012}");
+    for _night in 0..2 {
+        for number in 1..=9 {
+            fleet.import_lone_key((&device(number), &device(number)), number);
+            fleet.import_host(&device(number), "PC-1", KIM);
+        }
+        assert_eq!(fleet.gets(KIM), Vec::from_iter(1..=9));
+        assert_eq!(fleet.access("PC-1").former_ids, [6, 7, 8, 9].map(|number| id(&device(number))));
+    }
 }
 
 #[test]
