@@ -9,6 +9,7 @@
 mod agent;
 mod backup;
 mod checkin;
+mod directory;
 mod identity;
 mod layers;
 mod load;
@@ -31,6 +32,8 @@ use strongroom_domain::values::ids::{ClusterName, Invalid, NodeId};
 pub use self::agent::{AGENT_CONFIG_FILE, AgentSettings};
 pub use self::backup::{BackupSettings, Period};
 pub use self::checkin::{CheckinSettings, FleetKey};
+#[doc(hidden)]
+pub use self::directory::{DirectorySettings, controller_url};
 pub use self::identity::IdentityFile;
 pub use self::layers::{ENVIRONMENT_PREFIX, Overrides, ValueSource, variable_of};
 pub use self::load::{ConfigError, Loaded};

@@ -8,9 +8,9 @@ use std::path::Path;
 use strongroom_domain::values::ids::Invalid;
 use strongroom_domain::values::text::Utf8;
 
-use super::Config;
 use super::layers::{Overrides, ValueSource};
 use super::read::FieldReader;
+use super::{Config, DirectorySettings};
 
 /// The reason why a configuration cannot be used. It does not name the file, which the caller knows.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +35,7 @@ pub enum ConfigError {
 pub struct Loaded {
     /// The configuration.
     pub config: Config,
+    directory: Option<DirectorySettings>,
     pub(super) sources: BTreeMap<String, ValueSource>,
 }
 
@@ -73,13 +74,20 @@ impl Loaded {
         let table = text.parse().map_err(|error| syntax(text, &error))?;
         let mut reader = FieldReader::new(table, overrides, base_dir);
         let config = Config::read(&mut reader);
+        let directory = reader.has_section("directory").then(|| DirectorySettings::read(&mut reader));
         let (problems, sources) = reader.finish();
-        Ok((Self { config, sources }, problems))
+        Ok((Self { config, directory, sources }, problems))
     }
 
     /// The configuration, if there are no problems.
     fn if_valid((loaded, problems): (Self, Vec<Invalid>)) -> Result<Self, ConfigError> {
         if problems.is_empty() { Ok(loaded) } else { Err(ConfigError::Invalid(problems)) }
+    }
+
+    /// The section `[directory]`. It stands beside [`Config`], whose fields are fixed.
+    #[doc(hidden)]
+    pub fn directory(&self) -> Option<&DirectorySettings> {
+        self.directory.as_ref()
     }
 
     /// The source of the value of `field`.
@@ -94,7 +102,10 @@ impl Loaded {
     /// # Errors
     /// [`ConfigError::Render`] if a path in it is not UTF-8.
     pub fn fields(&self) -> Result<Vec<(String, toml::Value, ValueSource)>, ConfigError> {
-        let table = toml::Table::try_from(&self.config).map_err(ConfigError::Render)?;
+        let mut table = toml::Table::try_from(&self.config).map_err(ConfigError::Render)?;
+        if let Some(directory) = &self.directory {
+            table.insert("directory".to_owned(), toml::Value::try_from(directory).map_err(ConfigError::Render)?);
+        }
         Ok(flattened("", table)
             .into_iter()
             .map(|(field, value)| (field.clone(), value, self.source(&field)))

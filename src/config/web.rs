@@ -226,7 +226,7 @@ impl OidcSettings {
             api_audience,
             api_scope: filled(reader, "web.oidc.api_scope"),
             logout_url: checked_text(reader, "web.oidc.logout_url", provider_url),
-            roles: roles(reader),
+            roles: roles(reader, "web.oidc.roles", &Role::ALL),
         }
     }
 }
@@ -266,12 +266,13 @@ pub fn provider_url(text: &str) -> Result<Uri, Invalid> {
     text.parse().ok().filter(is_safe).ok_or_else(|| Invalid::new("url", "a URL that begins with https://"))
 }
 
-fn roles(reader: &mut FieldReader<'_>) -> BTreeMap<Role, Vec<String>> {
+/// For each of the `known` roles, the values in `section` that give it.
+pub(super) fn roles(reader: &mut FieldReader<'_>, section: &str, known: &[Role]) -> BTreeMap<Role, Vec<String>> {
     let mut roles = BTreeMap::new();
-    for role in Role::ALL.into_iter().filter(|role| *role != Role::Node) {
-        let field = format!("web.oidc.roles.{}", field_name(role));
+    for role in known.iter().copied().filter(|role| *role != Role::Node) {
+        let field = format!("{section}.{}", field_name(role));
         // People also write a role as it is written everywhere else.
-        let values = [reader.texts(&field), reader.texts(&format!("web.oidc.roles.{role}"))].concat();
+        let values = [reader.texts(&field), reader.texts(&format!("{section}.{role}"))].concat();
         if role != Role::SelfService && values.iter().any(|value| value == "*") {
             reader.refuse(&field, "names of roles or groups; only self_service can be given to everybody");
         }
@@ -287,8 +288,8 @@ fn roles(reader: &mut FieldReader<'_>) -> BTreeMap<Role, Vec<String>> {
             roles.insert(role, values);
         }
     }
-    if roles.is_empty() && reader.accepts("web.oidc.roles") {
-        reader.refuse("web.oidc.roles", r#"at least one role, such as helpdesk = ["Service desk"]"#);
+    if roles.is_empty() && reader.accepts(section) {
+        reader.refuse(section, r#"at least one role, such as helpdesk = ["Service desk"]"#);
     }
     roles
 }
@@ -298,7 +299,7 @@ fn field_name(role: Role) -> String {
     role.as_str().replace('-', "_")
 }
 
-fn by_field_name<S: Serializer>(
+pub(super) fn by_field_name<S: Serializer>(
     roles: &BTreeMap<Role, Vec<String>>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {

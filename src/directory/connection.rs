@@ -1,0 +1,232 @@
+//! One connection to one controller.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ldap3::controls::{Control, ControlType, PagedResults};
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchResult};
+use rustls::ClientConfig;
+use strongroom_util::error::chain;
+use strongroom_util::task::spawn;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{DirectoryError, Entry, escaped};
+
+/// Longest wait for a connection, a bind, or a search that a person waits for.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+/// Longest wait for a page of a large search.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Entries in a page. Windows gives at most 1,000.
+const PAGE_ENTRIES: i32 = 500;
+/// Most pages of one search, so that it ends even if the controller never says so.
+const PAGES_MAX: u32 = 20_000;
+
+// Result codes of RFC 4511.
+const INVALID_CREDENTIALS: u32 = 49;
+const BUSY: u32 = 51;
+const UNAVAILABLE: u32 = 52;
+
+/// The names of a domain.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Domain {
+    /// Such as `DC=corp,DC=example`.
+    pub base: String,
+    /// Such as `CORP`.
+    pub short_name: String,
+    /// Such as `corp.example`.
+    pub dns_name: String,
+}
+
+/// Why a controller did not accept a name and a password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe them")]
+pub enum BindRefusal {
+    #[error("the name or the password is wrong")]
+    Password,
+    #[error("the password has expired, or must be changed")]
+    PasswordExpired,
+    #[error("the account is locked")]
+    Locked,
+    #[error("the account is disabled, has expired, or may not sign in with a password here and now")]
+    Restricted,
+}
+
+/// A search of a subtree, and how far it has come.
+pub struct Search {
+    base: String,
+    filter: String,
+    attributes: Vec<String>,
+    /// The controller's mark of the next page; `None` after the last one.
+    cookie: Option<Vec<u8>>,
+    pages: u32,
+}
+
+impl Search {
+    /// Searches `base` and everything below it. Any text from outside must be [`escaped`] in `filter`.
+    pub fn new(base: &str, filter: &str, attributes: &[&str]) -> Self {
+        Self {
+            base: base.to_owned(),
+            filter: filter.to_owned(),
+            attributes: attributes.iter().map(|name| (*name).to_owned()).collect(),
+            cookie: Some(Vec::new()),
+            pages: 0,
+        }
+    }
+}
+
+/// A connection over TLS. Dropping it closes it.
+pub struct Connection {
+    /// The URL of the controller.
+    pub controller: String,
+    /// The domain that it controls.
+    pub domain: Domain,
+    ldap: Ldap,
+    _driver: AbortOnDropHandle<()>,
+}
+
+impl Connection {
+    pub(crate) async fn open(controller: &str, tls: Arc<ClientConfig>) -> Result<Self, DirectoryError> {
+        // The library ignores StartTLS for ldaps://, and fails if an ldap:// server declines it.
+        let settings = LdapConnSettings::new().set_config(tls).set_starttls(true);
+        let (driver, ldap) =
+            within(CALL_TIMEOUT, controller, LdapConnAsync::with_settings(settings, controller)).await?;
+        // If the connection breaks, the call that waits on it fails too.
+        let _driver = AbortOnDropHandle::new(spawn(async move { drop(driver.drive().await) }));
+        Ok(Self { controller: controller.to_owned(), domain: Domain::default(), ldap, _driver })
+    }
+
+    /// Acts as `name` from now on. After a refusal, the connection is anonymous.
+    pub async fn bind(
+        &mut self,
+        name: &str,
+        password: &str,
+    ) -> Result<Result<(), BindRefusal>, DirectoryError> {
+        // Windows takes an empty password for an anonymous bind, and reports success (RFC 4513 §5.1.2).
+        if name.is_empty() || password.is_empty() || password.contains('\0') {
+            return Ok(Err(BindRefusal::Password));
+        }
+        let result = within(CALL_TIMEOUT, &self.controller, self.ldap.simple_bind(name, password)).await?;
+        if result.rc != INVALID_CREDENTIALS {
+            return self.succeeded("the bind", &result).map(Ok);
+        }
+        let code = result.text.split_once(" data ").and_then(|(_, rest)| rest.split(',').next());
+        Ok(Err(match code {
+            Some("532" | "773") => BindRefusal::PasswordExpired,
+            Some("775") => BindRefusal::Locked,
+            Some("52f" | "530" | "531" | "533" | "701") => BindRefusal::Restricted,
+            _ => BindRefusal::Password,
+        }))
+    }
+
+    pub(crate) async fn read_domain(&mut self) -> Result<(), DirectoryError> {
+        let foreign = format!("{} is no controller of an Active Directory domain", self.controller);
+        let text = |entry: Option<&Entry>, name: &str| {
+            let text = entry.and_then(|entry| entry.text(name)).map(str::to_owned);
+            text.ok_or_else(|| DirectoryError::Answer(foreign.clone()))
+        };
+        let root = self.read("", &["defaultNamingContext", "configurationNamingContext"]).await?;
+        let base = text(root.as_ref(), "defaultNamingContext")?;
+        let partitions = format!("CN=Partitions,{}", text(root.as_ref(), "configurationNamingContext")?);
+        let filter = format!("(nCName={})", escaped(base.as_str()));
+        let names = self.find(Search::new(&partitions, &filter, &["nETBIOSName", "dnsRoot"])).await?;
+        self.domain = Domain {
+            base,
+            short_name: text(names.first(), "nETBIOSName")?,
+            dns_name: text(names.first(), "dnsRoot")?,
+        };
+        Ok(())
+    }
+
+    /// One entry. Only this way gives computed attributes, such as `tokenGroups`.
+    pub async fn read(&mut self, dn: &str, attributes: &[&str]) -> Result<Option<Entry>, DirectoryError> {
+        let attributes = attributes.iter().map(|name| (*name).to_owned()).collect();
+        Ok(self.search((dn, Scope::Base), "(objectClass=*)", attributes, CALL_TIMEOUT).await?.0.pop())
+    }
+
+    /// All entries of a small search that a person waits for. More than a page of them is an error.
+    pub async fn find(&mut self, mut search: Search) -> Result<Vec<Entry>, DirectoryError> {
+        let found = self.page(&mut search, CALL_TIMEOUT).await?.unwrap_or_default();
+        // A controller may know that a page was the last only when it is asked for another.
+        if self.page(&mut search, CALL_TIMEOUT).await?.is_some_and(|more| !more.is_empty()) {
+            return Err(DirectoryError::Answer(format!(
+                "more than {PAGE_ENTRIES} entries match {}",
+                search.filter
+            )));
+        }
+        Ok(found)
+    }
+
+    /// The next page of `search`, which may be empty; `None` after the last one. A search that the controller cuts
+    /// short is an error.
+    pub async fn next_page(&mut self, search: &mut Search) -> Result<Option<Vec<Entry>>, DirectoryError> {
+        self.page(search, PAGE_TIMEOUT).await
+    }
+
+    async fn page(
+        &mut self,
+        search: &mut Search,
+        limit: Duration,
+    ) -> Result<Option<Vec<Entry>>, DirectoryError> {
+        let Some(cookie) = search.cookie.clone() else { return Ok(None) };
+        search.pages += 1;
+        if search.pages > PAGES_MAX {
+            return Err(DirectoryError::Answer(format!(
+                "{} sent more than {PAGES_MAX} pages",
+                self.controller
+            )));
+        }
+        self.ldap.with_controls(PagedResults { size: PAGE_ENTRIES, cookie });
+        let (entries, result) = self
+            .search((&search.base, Scope::Subtree), &search.filter, search.attributes.clone(), limit)
+            .await?;
+        search.cookie = result.ctrls.iter().find_map(|Control(kind, raw)| {
+            let is_page = matches!(kind, Some(ControlType::PagedResults)) && raw.val.is_some();
+            is_page.then(|| raw.parse::<PagedResults>().cookie).filter(|cookie| !cookie.is_empty())
+        });
+        Ok(Some(entries))
+    }
+
+    async fn search(
+        &mut self,
+        (base, scope): (&str, Scope),
+        filter: &str,
+        attributes: Vec<String>,
+        limit: Duration,
+    ) -> Result<(Vec<Entry>, LdapResult), DirectoryError> {
+        // This call of the library leaves referrals out.
+        let call = Box::pin(self.ldap.search(base, scope, filter, attributes));
+        let SearchResult(entries, result) = within(limit, &self.controller, call).await?;
+        self.succeeded(&format!("the search of {base:?}"), &result)?;
+        let entries: Option<Vec<Entry>> = entries.into_iter().map(|entry| Entry::parse(entry.0)).collect();
+        let malformed = || DirectoryError::Answer(format!("{} sent a malformed entry", self.controller));
+        Ok((entries.ok_or_else(malformed)?, result))
+    }
+
+    fn succeeded(&self, call: &str, result: &LdapResult) -> Result<(), DirectoryError> {
+        let why = || {
+            let text = result.to_string().replace(char::is_control, " ");
+            format!("{} refused {call}: {text:.300}", self.controller)
+        };
+        match result.rc {
+            0 => Ok(()),
+            BUSY | UNAVAILABLE => Err(DirectoryError::Down(why())),
+            _ => Err(DirectoryError::Answer(why())),
+        }
+    }
+}
+
+async fn within<T>(
+    limit: Duration,
+    controller: &str,
+    call: impl Future<Output = Result<T, LdapError>>,
+) -> Result<T, DirectoryError> {
+    match tokio::time::timeout(limit, call).await {
+        Ok(Ok(answer)) => Ok(answer),
+        Ok(Err(error)) => {
+            Err(DirectoryError::Down(format!("{controller} cannot be used: {}", chain(&error))))
+        }
+        Err(_) => {
+            Err(DirectoryError::Down(format!("{controller} did not answer within {} s", limit.as_secs())))
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The connection against the mock, above all where Samba differs from Windows.
+
+use strongroom_domain::values::ids::Timestamp;
+use tokio::net::TcpListener;
+
+use super::mock::{BASE, Controller, Object, PASSWORD};
+use super::*;
+
+async fn connect(controller: &Controller) -> Connection {
+    Directory::new(&controller.settings()).unwrap().connect().await.unwrap()
+}
+
+/// A directory with both controllers, and the file of their CAs.
+fn both(first: &Controller, second: &Controller) -> Directory {
+    let (mut settings, other) = (first.settings(), second.settings());
+    let ca = settings.ca.clone().unwrap();
+    std::fs::write(&ca, [std::fs::read(&ca).unwrap(), std::fs::read(other.ca.unwrap()).unwrap()].concat())
+        .unwrap();
+    settings.controllers.extend(other.controllers);
+    Directory::new(&settings).unwrap()
+}
+
+async fn count(connection: &mut Connection) -> Result<usize, DirectoryError> {
+    let (mut search, mut count) = (Search::new(BASE, PEOPLE, &PERSON_ATTRIBUTES), 0);
+    while let Some(page) = connection.next_page(&mut search).await? {
+        count += page.len();
+    }
+    Ok(count)
+}
+
+#[tokio::test]
+async fn both_kinds_of_tls_give_the_names_of_the_domain_and_refuse_an_unknown_ca() {
+    let stranger = Controller::start(Vec::new()).await;
+    for scheme in ["ldaps", "ldap"] {
+        let controller = Controller::speaking(scheme, Vec::new()).await;
+        let settings = DirectorySettings { ca: stranger.settings().ca, ..controller.settings() };
+        let error = Directory::new(&settings).unwrap().connect().await.err().unwrap().to_string();
+        assert!(error.contains("certificate") && controller.state().binds.is_empty(), "{error}");
+        let Domain { base, short_name, dns_name } = connect(&controller).await.domain;
+        assert_eq!([base, short_name, dns_name], [BASE, "CORP", "corp.example"]);
+    }
+}
+
+#[tokio::test]
+async fn an_empty_password_never_reaches_a_controller() {
+    let ada = Object::person("ada", 1001);
+    let controller = Controller::start(vec![ada.clone()]).await;
+    let mut connection = connect(&controller).await;
+    for empty in ["", "\0"] {
+        assert_eq!(connection.bind(&ada.dn, empty).await.unwrap(), Err(BindRefusal::Password));
+    }
+    assert_eq!(controller.state().binds.len(), 1, "only our own account has bound");
+    assert_eq!(connection.bind(&ada.dn, PASSWORD).await.unwrap(), Ok(()));
+}
+
+#[tokio::test]
+async fn a_search_goes_beyond_the_page_limit_follows_no_referral_and_never_ends_early_in_silence() {
+    let controller =
+        Controller::start((0..1_201).map(|n| Object::person(&format!("u{n}"), 2_000 + n)).collect()).await;
+    let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    other.set_nonblocking(true).unwrap();
+    controller.state().referral = Some(format!("ldaps://{}", other.local_addr().unwrap()));
+    let mut connection = connect(&controller).await;
+    assert_eq!(count(&mut connection).await.unwrap(), 1_201);
+    assert!(other.accept().is_err(), "the referral was followed");
+    assert!(connection.find(Search::new(BASE, PEOPLE, &["objectSid"])).await.is_err());
+    controller.state().fails_after = Some(1_000);
+    assert!(matches!(count(&mut connection).await, Err(DirectoryError::Down(_))));
+}
+
+#[tokio::test]
+async fn a_frozen_controller_is_left_for_the_next_one_which_is_then_preferred() {
+    let (first, second) = (Controller::start(Vec::new()).await, Controller::start(Vec::new()).await);
+    let directory = both(&first, &second);
+    first.state().is_frozen = true;
+    assert_eq!(directory.connect().await.unwrap().controller, second.settings().controllers[0]);
+    first.state().is_frozen = false;
+    assert_eq!(directory.connect().await.unwrap().controller, second.settings().controllers[0]);
+    assert!(directory.check().await.is_empty());
+    assert_eq!(directory.connect().await.unwrap().controller, first.settings().controllers[0]);
+}
+
+#[tokio::test]
+async fn a_controller_that_never_begins_tls_is_down() {
+    let (controller, silent) =
+        (Controller::start(Vec::new()).await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let controllers = vec![format!("ldaps://{}", silent.local_addr().unwrap())];
+    let problems =
+        Directory::new(&DirectorySettings { controllers, ..controller.settings() }).unwrap().check().await;
+    assert!(problems[0].to_string().contains("did not answer within"));
+}
+
+#[tokio::test]
+async fn our_own_wrong_password_is_sent_once_and_a_new_one_works_at_once() {
+    let (first, second) = (Controller::start(Vec::new()).await, Controller::start(Vec::new()).await);
+    let (directory, file) = (both(&first, &second), first.settings().password_file);
+    std::fs::write(&file, "old").unwrap();
+    for _ in 0..3 {
+        assert!(matches!(directory.connect().await, Err(DirectoryError::Credentials(..))));
+        assert_eq!(directory.check().await.len(), 1);
+    }
+    assert_eq!((first.state().binds.len(), second.state().binds.len()), (1, 0));
+    std::fs::write(&file, PASSWORD).unwrap();
+    assert!(directory.check().await.is_empty());
+}
+
+#[tokio::test]
+async fn an_entry_gives_the_state_and_the_names_of_its_account() {
+    let controller = Controller::start(vec![
+        Object::person("ada", 65),
+        Object::person("gone", 1002)
+            .replacing("userAccountControl", "514")
+            .replacing("userPrincipalName", "ada@CORP"),
+        Object::person("late", 1003).replacing("accountExpires", "130000000000000000"),
+        Object::person("never", 1004).replacing("accountExpires", "0"),
+    ])
+    .await;
+    let mut connection = connect(&controller).await;
+    let found = connection.find(Search::new(BASE, PEOPLE, &PERSON_ATTRIBUTES)).await.unwrap();
+    let states: Vec<_> = found.iter().filter_map(|entry| entry.state(Timestamp(1_700_000_000_000))).collect();
+    assert_eq!(
+        states,
+        [AccountState::Enabled, AccountState::Disabled, AccountState::Expired, AccountState::Enabled]
+    );
+    let names =
+        |entry: &Entry| entry.names(&connection.domain).into_iter().map(String::from).collect::<Vec<_>>();
+    // The bytes of this SID are valid UTF-8.
+    assert_eq!(names(&found[0]), [r"CORP\ada", r"corp.example\ada", r"SID\S-1-5-21-1-2-3-65"]);
+    assert_eq!(names(&found[1]), [r"CORP\gone", r"SID\S-1-5-21-1-2-3-1002"]);
+    assert_eq!(sid_text(&mock::sid(1)[..20]), None);
+}
