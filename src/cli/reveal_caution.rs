@@ -53,6 +53,9 @@ fn cause_of(error: &ClientError) -> Option<DenialCause> {
 /// Adds the remedy to a denial for the wrong user. The text of a denial is part of the audit trail, and cannot change.
 fn explained(cause: Option<DenialCause>, failure: Failure) -> Failure {
     match (cause, Reason::in_refusal(&failure.message)) {
+        (_, Some(Reason::Disabled)) => failure.with_hint(
+            "do not give this person the key; once the account is enabled in the directory, the next import ends this",
+        ),
         (_, Some(reason)) if reason.is_decided() => {
             failure.with_hint("do not give this person the key; only an officer can change this decision")
         }
@@ -73,7 +76,9 @@ fn next_step(cause: Option<DenialCause>, message: &str, is_escalated: bool) -> O
             return Some("an officer can lift this block with `strongroom access unblock NAME`");
         }
         DenialCause::Limit(_) | DenialCause::NoUsers => true,
-        DenialCause::User => message.contains("the user who was named"),
+        DenialCause::User => {
+            message.contains("the user who was named") && Reason::in_refusal(message) != Some(Reason::Disabled)
+        }
         DenialCause::Role | DenialCause::Scope => false,
     };
     (can_be_overruled && !is_escalated)

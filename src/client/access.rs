@@ -1,5 +1,6 @@
 //! The users and devices of machines, and the names of people. Repeating any of these calls is safe.
 
+use strongroom_domain::access::leavers::ImportedAccount;
 use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::proto;
 
@@ -49,6 +50,12 @@ impl Client {
         self.call(|_| proto::ShowPersonRequest { name: name.to_owned() }).await
     }
 
+    /// As [`Client::show_person`], with the state of the account.
+    #[doc(hidden)]
+    pub async fn show_person_with_state(&self, name: &str) -> Result<proto::latest::PersonFacts, ClientError> {
+        self.call(|_| WithAdditions(proto::ShowPersonRequest { name: name.to_owned() })).await
+    }
+
     /// Frees a name for another account, and returns what is left under it.
     pub async fn release_person(
         &self,
@@ -77,5 +84,29 @@ impl Client {
             return Err(ClientError::Malformed { what: "the node answered other people than it was sent" });
         }
         Ok(answers.into_iter().map(super::machines::read).collect())
+    }
+
+    /// As [`Client::import_people`], with the state of each account. Each result also says whether the account is newly
+    /// disabled, and its person has a machine, a sign-in or a profile.
+    #[doc(hidden)]
+    pub async fn import_accounts(
+        &self,
+        accounts: &[ImportedAccount],
+        dry_run: bool,
+    ) -> Result<Vec<(MachineNoted, bool)>, ClientError> {
+        let message = |account: &ImportedAccount| proto::latest::ImportedAccount {
+            names: account.names.iter().map(ToString::to_string).collect(),
+            disabled: !account.is_enabled,
+        };
+        let request =
+            proto::latest::ImportAccountsRequest { accounts: accounts.iter().map(message).collect(), dry_run };
+        let proto::latest::ImportAccountsResponse { answers, waiting_users, ended } =
+            self.call(|_| request.clone()).await?;
+        self.note_waiting(waiting_users);
+        if answers.len() != accounts.len() {
+            return Err(ClientError::Malformed { what: "the node answered other people than it was sent" });
+        }
+        let result = |(place, answer)| (super::machines::read(answer), ended.contains(&place));
+        Ok((0_u32..).zip(answers).map(result).collect())
     }
 }

@@ -231,6 +231,7 @@ with_additions! {
     access_service_client::AccessServiceClient.change_machine(ChangeMachineRequest) -> MachineFacts;
     access_service_client::AccessServiceClient.import_people(ImportPeopleRequest) -> ImportPeopleResponse;
     access_service_client::AccessServiceClient.show_machine(ShowMachineRequest) -> MachineFacts;
+    access_service_client::AccessServiceClient.show_person(ShowPersonRequest) -> PersonFacts;
     compliance_service_client::ComplianceServiceClient.get(GetComplianceRequest) -> GetComplianceResponse;
     correction_service_client::CorrectionServiceClient.change_key(ChangeKeyRequest) -> MachineFacts;
     correction_service_client::CorrectionServiceClient.undo_import(UndoImportRequest) -> CorrectionStep;
@@ -238,6 +239,26 @@ with_additions! {
     escrow_service_client::EscrowServiceClient.import_machines(ImportMachinesRequest) -> ImportMachinesResponse;
     policy_service_client::PolicyServiceClient.list_approvals(ListApprovalsRequest) -> ListApprovalsResponse;
     recovery_service_client::RecoveryServiceClient.recover(RecoverRequest) -> RecoverResponse;
+}
+
+impl UnaryRequest for latest::ImportAccountsRequest {
+    type Response = latest::ImportAccountsResponse;
+
+    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
+        latest::access_service_client::AccessServiceClient::new(channel).import_accounts(request).await
+    }
+}
+
+/// Machines that are only compared with those of the cluster.
+pub(super) struct Compared(pub ImportMachinesRequest);
+
+impl UnaryRequest for Compared {
+    type Response = latest::ImportMachinesResponse;
+
+    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
+        let mut node = latest::access_service_client::AccessServiceClient::new(channel);
+        node.compare_machines(request.map(|request| request.0)).await
+    }
 }
 
 /// A reveal that asks a second person to overrule its denial.

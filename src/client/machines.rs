@@ -11,7 +11,7 @@ use strongroom_protocol::proto::latest::{
 use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
 use tonic::Code;
 
-use super::call::WithAdditions;
+use super::call::{Compared, WithAdditions};
 use super::{BulkRefused, Client, ClientError, Label};
 
 /// Most machines of one message: it fits a node's limit even with every field at its maximum.
@@ -89,6 +89,21 @@ impl Client {
             }
         }
         Ok(())
+    }
+
+    /// For each machine, whether the cluster knows all of it. It changes nothing.
+    #[doc(hidden)]
+    pub async fn knows_machines(&self, machines: &[(ImportedMachine, Label)]) -> Result<Vec<bool>, ClientError> {
+        let mut known = Vec::new();
+        for chunk in machines.chunks(MACHINES_PER_MESSAGE_MAX) {
+            let request = ImportMachinesRequest { machines: chunk.iter().cloned().map(message).collect() };
+            let answers = self.call(|_| Compared(request.clone())).await?.answers;
+            if answers.len() != chunk.len() {
+                return Err(ClientError::Malformed { what: "the node answered other machines than it was sent" });
+            }
+            known.extend(answers.iter().map(|answer| answer.known_before));
+        }
+        Ok(known)
     }
 
     /// Joins `rows` by their source's id. Returns the machine of each key that had none, if an import has told it.

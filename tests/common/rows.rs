@@ -8,6 +8,7 @@ use strongroom::domain::access::enrolment::{DeviceRecord, EnrolmentKeyRecord, Us
 use strongroom::domain::access::invitations::{
     InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
 };
+use strongroom::domain::access::leavers::Disabled;
 use strongroom::domain::access::names::MachineName;
 use strongroom::domain::access::people::{Person, PersonIndex};
 use strongroom::domain::access::revocation::{ListPart, ListRecord};
@@ -86,7 +87,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
         )*};
     }
     compare_added!(latest::AuditFields, latest::LevelFields, latest::RequestFields, latest::AgentRecord);
-    compare_added!(latest::Usage, latest::Namesakes);
+    compare_added!(latest::Usage, latest::Namesakes, Disabled);
     compare_added!(control::Control, control::UserChanges, control::Request, control::Listed);
     compare_added!(control::need::KeyPast, control::need::FormerLinks, Overruled);
     compare_added!(control::many::wave::Wave);

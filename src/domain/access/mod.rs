@@ -18,6 +18,7 @@
 //! | [`revocation`] | the revocation lists of other CAs |
 //! | [`names`], [`people`] | which machine a name means, and which names a person has |
 //! | `sources` | the ids that other systems have for machines |
+//! | `leavers` | people whose account is disabled |
 //!
 //! | reveals | contents |
 //! |---|---|
@@ -62,6 +63,8 @@ pub mod labels;
 mod lapse;
 #[doc(hidden)]
 pub mod latest;
+#[doc(hidden)]
+pub mod leavers;
 pub mod life;
 pub mod lookup;
 mod marks;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::assignments::Assignment;
 use super::credential::Subject;
+use super::leavers::Disabled;
 use crate::mutation::Mutation;
 use crate::policy::Domains;
 use crate::state::rows::row;
@@ -239,20 +240,31 @@ impl Person {
         names: &[UserName],
         at: Timestamp,
     ) -> Result<(Option<Self>, Option<Refusal>), StateError> {
+        Self::after_row(rows, names, false, at)
+    }
+
+    /// As [`Person::after_import`]. A disabled account gives up no name, because leavers are often renamed, and their
+    /// machines still have the old one.
+    pub(crate) fn after_row<R: Rows>(
+        rows: &R,
+        names: &[UserName],
+        is_disabled: bool,
+        at: Timestamp,
+    ) -> Result<(Option<Self>, Option<Refusal>), StateError> {
         let Some(first) = names.first().filter(|_| names.len() <= STATED_NAMES_MAX) else {
             return Ok((
                 None,
                 Some(Invalid::new("names", format!("1 to {STATED_NAMES_MAX} of them")).into()),
             ));
         };
-        // A SID outlasts a rename.
-        let by_sid = names.iter().find(|name| name.is_sid()).map(|sid| Self::named(rows, sid)).transpose()?;
-        let before = by_sid.flatten().map_or_else(|| Self::named(rows, first), |known| Ok(Some(known)))?;
+        let before = Self::described_by(rows, names)?;
         if before.as_ref().is_some_and(|known| known.has_other_sid(names)) {
             return Ok((None, Some(taken(first))));
         }
         let mut person = before.clone().unwrap_or_else(|| Self::new(first, at));
-        person.names.retain(|own| own.source != NameSource::Import || names.contains(&own.name));
+        if !is_disabled && Disabled::of(rows, &person)?.is_none() {
+            person.names.retain(|own| own.source != NameSource::Import || names.contains(&own.name));
+        }
         let mut refusal = None;
         for name in names {
             match Self::named(rows, name)? {
@@ -262,6 +274,13 @@ impl Person {
             }
         }
         Ok((Some(person).filter(|person| before.as_ref() != Some(person)), refusal))
+    }
+
+    /// The person whom a valid row of a table means: the holder of its SID, which outlasts a rename, or else of its first name.
+    pub(crate) fn described_by<R: Rows>(rows: &R, names: &[UserName]) -> Result<Option<Self>, StateError> {
+        let Some(first) = names.first().filter(|_| names.len() <= STATED_NAMES_MAX) else { return Ok(None) };
+        let by_sid = names.iter().find(|name| name.is_sid()).map(|sid| Self::named(rows, sid)).transpose()?;
+        by_sid.flatten().map_or_else(|| Self::named(rows, first), |known| Ok(Some(known)))
     }
 
     fn new(name: &UserName, at: Timestamp) -> Self {
@@ -286,7 +305,7 @@ impl Person {
     }
 
     /// Whether `names` are of another Windows account than this person, although they may share a name.
-    fn has_other_sid(&self, names: &[UserName]) -> bool {
+    pub(crate) fn has_other_sid(&self, names: &[UserName]) -> bool {
         let own = || self.names.iter().map(|own| &own.name).filter(|name| name.is_sid());
         own().next().is_some() && names.iter().any(UserName::is_sid) && !own().any(|sid| names.contains(sid))
     }

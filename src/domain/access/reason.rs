@@ -44,6 +44,8 @@ pub enum Reason {
     Ended(EndCause, Timestamp),
     /// Nothing names them for this machine.
     NoUser,
+    /// Their account is disabled or expired.
+    Disabled,
 }
 
 impl Reason {
@@ -54,7 +56,7 @@ impl Reason {
         let of_keys =
             [Withdrawn, Disputed, Removable, Locked, BeforeTheirTime, Unconfirmed, OtherInstallation];
         let ended = EndCause::ALL.map(|cause| Ended(cause, Timestamp(0)));
-        giving.into_iter().chain(of_keys).chain([NeverUser, OtherAccount, NoUser]).chain(ended)
+        giving.into_iter().chain(of_keys).chain([NeverUser, OtherAccount, NoUser]).chain(ended).chain([Disabled])
     }
 
     /// Reads a [code](Self::code).
@@ -74,7 +76,7 @@ impl Reason {
 
     /// Whether somebody has decided that the person must not get the key. Nobody should then look for another way to it.
     pub fn is_decided(self) -> bool {
-        matches!(self, Self::NeverUser | Self::Ended(EndCause::Removed | EndCause::Released, _))
+        matches!(self, Self::NeverUser | Self::Disabled | Self::Ended(EndCause::Removed | EndCause::Released, _))
     }
 
     /// Its name for programs. That of an ended assignment is the name of its cause.
@@ -95,6 +97,7 @@ impl Reason {
             Self::OtherAccount => "other-account",
             Self::Ended(cause, _) => cause.as_str(),
             Self::NoUser => "no-user",
+            Self::Disabled => "disabled",
         }
     }
 
@@ -107,7 +110,7 @@ impl Reason {
             Self::Imported => 6,
             Self::Withdrawn | Self::Disputed | Self::Removable | Self::Locked | Self::BeforeTheirTime => 5,
             Self::Unconfirmed => 4,
-            Self::OtherInstallation | Self::NeverUser => 3,
+            Self::OtherInstallation | Self::NeverUser | Self::Disabled => 3,
             Self::Ended(_, at) => return (2, at),
             Self::OtherAccount => 1,
             Self::NoUser => 0,
@@ -131,6 +134,7 @@ impl fmt::Display for Reason {
             Self::Unconfirmed => "nothing shows yet that it is of their computer",
             Self::OtherInstallation => "they have not signed in on the installation that has this key",
             Self::NeverUser => "the policy says that this account never becomes a user",
+            Self::Disabled => "their account is disabled or expired",
             Self::OtherAccount => "the user of this name has another SID",
             Self::NoUser => "no device, import or officer has named them for this computer",
             Self::Ended(EndCause::Lapsed, _) => {

@@ -9,6 +9,7 @@ use super::control::need::KeyPast;
 use super::disks::made_at;
 use super::earlier::level_11;
 use super::installations::is_data_drive;
+use super::leavers::Disabled;
 use super::people::UserNames;
 use super::reason::Reason;
 use super::usage::{Account, Installation, Usage};
@@ -99,7 +100,12 @@ impl Rights {
         key: &MachineKeyState,
     ) -> Result<Reason, StateError> {
         let reasons = self.reasons(rows, names, key)?.into_iter().map(|(_, reason)| reason);
-        Ok(reasons.max_by_key(|reason| reason.rank()).unwrap_or(Reason::NoUser))
+        Ok(match reasons.max_by_key(|reason| reason.rank()) {
+            Some(reason) => reason,
+            // A second person could overrule the other answer.
+            None if Disabled::of_names(rows, names.iter())?.is_some() => Reason::Disabled,
+            None => Reason::NoUser,
+        })
     }
 
     /// The assignments that give `key` to the person with these `names`.
@@ -127,7 +133,8 @@ impl Rights {
     pub fn holders<R: Rows>(&self, rows: &R, key: &MachineKeyState) -> Result<Vec<&Assignment>, StateError> {
         let mut holders = Vec::new();
         for own in self.current() {
-            holders.extend(self.obstacle(rows, own, key)?.is_none().then_some(own));
+            let is_enabled = Disabled::of_names(rows, [&own.user].into_iter().chain(self.sid_of(own)))?.is_none();
+            holders.extend((is_enabled && self.obstacle(rows, own, key)?.is_none()).then_some(own));
         }
         Ok(holders)
     }
@@ -139,6 +146,11 @@ impl Rights {
         key: &MachineKeyState,
     ) -> Result<Vec<(&Assignment, Reason)>, StateError> {
         let reason_of = |own: &Assignment| -> Result<Reason, StateError> {
+            // The SID finds a leaver who was renamed, unless it is that of a namesake.
+            let sid = self.sid_of(own).filter(|sid| !names.lack_sid(sid));
+            if Disabled::of_names(rows, names.iter().chain(sid))?.is_some() {
+                return Ok(Reason::Disabled);
+            }
             Ok(match (self.objection_to(names, own), &own.source) {
                 (Some(objection), _) => objection,
                 (None, source) => self.obstacle(rows, own, key)?.unwrap_or_else(|| match source {

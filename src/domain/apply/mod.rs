@@ -44,8 +44,8 @@ pub use self::machines::review::{MachineMigration, REVIEWED_PER_ENTRY_MAX, due};
 pub use self::salvage::{SALVAGED_PER_ENTRY_MAX, SALVAGED_PER_ENTRY_MAX_BYTES, missing, salvaged};
 
 use self::access::{
-    approval, denials, enrolment, invitations, machine_change, people, policy, reveal, revocation, sign_in,
-    sign_out,
+    approval, denials, enrolment, invitations, leavers, machine_change, people, policy, reveal, revocation,
+    sign_in, sign_out,
 };
 use self::audit::{audit_expiry, notify, reconcile};
 use self::cluster::{backup, feature_level, nodes, recipients};
@@ -56,6 +56,7 @@ use self::machines::{correction, inventory, labels, review};
 use crate::access::changes::AccessAction;
 use crate::access::control::second;
 use crate::access::credential::SUBJECT_MAX_BYTES;
+use crate::access::leavers::{Disabled, stops_caller};
 use crate::audit::Heads;
 use crate::cluster::ClusterRecord;
 use crate::command::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
@@ -152,6 +153,11 @@ impl<'a, S: State> ApplyContext<'a, S> {
         }
         if let Some(profile) = command.source.profile() {
             invitations::check_profile(state, profile, &command.by)?;
+        }
+        // A node retries these two until they are committed, and they give nobody anything.
+        let is_about_session = matches!(command.action.released(), Some(Action::SignOut(_) | Action::NoteSignIn(_)));
+        if !is_about_session && stops_caller(state, &command.by, &command.source.credential)? {
+            return Err(Disabled::refusal().into());
         }
         let heads: Heads = state.row(ONLY_ROW)?.unwrap_or_default();
         let at = command.at.max(heads.last_stamp);
@@ -254,6 +260,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
                 self.sealings = sealings;
                 machines::sources::apply(self, links)
             }
+            AddedAction::ImportAccounts(ref accounts) => leavers::import(self, accounts),
             #[cfg(test)]
             AddedAction::Example(ref machine) => {
                 if let Some(reply) = requests::answered(self)? {

@@ -59,6 +59,7 @@ impl Unapplied {
                 AddedAction::AskMany(_) | AddedAction::RevealMany(_) | AddedAction::JoinSources { .. } => {
                     return;
                 }
+                AddedAction::ImportAccounts(_) => return,
                 #[cfg(test)]
                 crate::latest::AddedAction::Example(_) => return,
             },
@@ -103,6 +104,7 @@ impl Unapplied {
                 AddedAction::AskMany(_) | AddedAction::RevealMany(_) | AddedAction::JoinSources { .. } => {
                     return;
                 }
+                AddedAction::ImportAccounts(_) => return,
                 #[cfg(test)]
                 crate::latest::AddedAction::Example(_) => return,
             },

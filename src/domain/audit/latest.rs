@@ -129,6 +129,13 @@ pub enum AddedEvent {
         /// That person.
         name: String,
     },
+    /// An import has called the account of a person disabled or expired, or enabled again.
+    AccountSwitched {
+        /// Its first name in that import.
+        name: crate::values::ids::UserName,
+        /// Its new state.
+        is_enabled: bool,
+    },
     /// Shows that every reader of the trail takes an added event.
     #[cfg(test)]
     ExampleNoted {
@@ -185,6 +192,7 @@ impl Event {
                 ),
                 AddedEvent::UnusualRecovery { ref machine, .. }
                 | AddedEvent::DriveChanged { ref machine, .. } => Facts::about(Some(machine), None, None),
+                AddedEvent::AccountSwitched { ref name, .. } => Facts::about(None, None, Some(name)),
                 AddedEvent::ChangeSalvaged { ref machine, .. } => Facts::about(machine.as_ref(), None, None),
                 #[cfg(test)]
                 AddedEvent::ExampleNoted { ref machine } => Facts::about(Some(machine), None, None),
@@ -205,6 +213,7 @@ impl Event {
                 AddedEvent::RequestMade { .. } | AddedEvent::RequestDecided { .. } => EventKind::Approvals,
                 // As changes of access, the records of one import would fill that list of the evidence.
                 AddedEvent::UsersImported { .. }
+                | AddedEvent::AccountSwitched { .. }
                 | AddedEvent::UnusualRecovery { .. }
                 | AddedEvent::DriveChanged { .. } => EventKind::Machines,
                 #[cfg(test)]

@@ -11,6 +11,7 @@ use crate::access::credential;
 use crate::access::disclosure::denial::Denial;
 use crate::access::latest::{Credential, Source};
 use crate::access::sources::SourceLink;
+use crate::access::leavers::ImportedAccount;
 use crate::compliance::latest::AgentReport;
 use crate::legacy;
 use crate::machines::reported::MachineReport;
@@ -77,6 +78,8 @@ pub enum AddedAction {
         /// The keys that move, sealed for their next machines.
         sealings: Vec<SealedCopy>,
     },
+    /// Link the names of people, and note whose accounts are disabled.
+    ImportAccounts(Vec<ImportedAccount>),
     /// Audits an example of an added event.
     #[cfg(test)]
     Example(crate::values::ids::MachineId),
@@ -162,6 +165,7 @@ impl Command {
                     action: Grown::Added(AddedAction::JoinSources { links: links.clone(), sealings }),
                     ..self
                 },
+                AddedAction::ImportAccounts(_) => self,
                 #[cfg(test)]
                 AddedAction::Example(_) => self,
             },
@@ -204,7 +208,7 @@ impl AnyAction {
             Self::Released(action) => action.is_routine(),
             Self::Added(added) => match *added {
                 AddedAction::MoveNode(_) => false,
-                AddedAction::ReportAgent { .. } => true,
+                AddedAction::ReportAgent { .. } | AddedAction::ImportAccounts(_) => true,
                 AddedAction::HandedOverKeys(_) | AddedAction::SalvageChanges { .. } => false,
                 AddedAction::RequireApproval(_) | AddedAction::Escalate(_) | AddedAction::LiftBlock(_) => {
                     false
@@ -232,6 +236,7 @@ impl AnyAction {
                 AddedAction::AskMany(_) => "ask-many",
                 AddedAction::RevealMany(_) => "reveal-many",
                 AddedAction::JoinSources { .. } => "join-sources",
+                AddedAction::ImportAccounts(_) => "import-accounts",
                 #[cfg(test)]
                 AddedAction::Example(_) => "example",
             },

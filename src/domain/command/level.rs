@@ -84,6 +84,7 @@ impl Command {
                 | latest::AddedAction::AskMany(_)
                 | latest::AddedAction::RevealMany(_)
                 | latest::AddedAction::JoinSources { .. }
+                | latest::AddedAction::ImportAccounts(_)
                 | latest::AddedAction::LiftBlock(_) => return FeatureLevel::VERSION_0_3,
                 #[cfg(test)]
                 latest::AddedAction::Example(_) => return FeatureLevel::VERSION_0_3,

@@ -99,6 +99,8 @@ pub(crate) enum Subject<'a> {
     Users(&'a MachineId),
     /// The person was erased.
     Person(&'a UserName),
+    /// The account was enabled again.
+    Account(&'a UserName),
 }
 
 impl HandedOver {
@@ -125,6 +127,9 @@ impl<'a> Subject<'a> {
     /// The subjects that `event` decides about, if a caller in `role` causes it.
     pub(crate) fn decided_by(event: &'a Event, role: Role) -> Vec<Self> {
         use AuditEvent::*;
+        if let Event::Added(AddedEvent::AccountSwitched { name, is_enabled: true }) = event {
+            return vec![Self::Account(name)];
+        }
         match event.released() {
             Some(DeviceRevoked { machine } | MachineReleased { machine } | MachinePurged { machine, .. }) => {
                 vec![Self::Enrolment(machine)]
@@ -167,6 +172,7 @@ impl<'a> Subject<'a> {
             Self::Assignment(machine, user) => of(7, machine).text(&user.folded()),
             Self::Users(machine) => of(8, machine),
             Self::Person(user) => start(9).text(&user.folded()),
+            Self::Account(user) => start(10).text(&user.folded()),
         };
         canonical.sha256()
     }
@@ -201,6 +207,6 @@ pub fn is_ending(event: &Event) -> bool {
         )
     ) || matches!(
         event,
-        Event::Added(AddedEvent::ChangeSalvaged { .. } | AddedEvent::ControlSwitched { is_on: true })
+        Event::Added(AddedEvent::ChangeSalvaged { .. } | AddedEvent::ControlSwitched { is_on: true } | AddedEvent::AccountSwitched { is_enabled: false, .. })
     )
 }

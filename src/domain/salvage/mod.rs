@@ -139,6 +139,8 @@ pub enum Change {
     SignedOut { cluster: ClusterId, person: String, generation: u64 },
     /// A key that the cluster lacks has needed an approval, or has belonged to other machines.
     KeyGuarded { key_id: KeyId, fingerprint: Fingerprint, past: KeyPast },
+    /// An import called an account disabled.
+    AccountDisabled { name: UserName },
 }
 
 impl LostChange {
@@ -224,6 +226,7 @@ impl Change {
             Self::ControlSwitchedOn => "control-switched-on",
             Self::SignedOut { .. } => "signed-out",
             Self::KeyGuarded { .. } => "key-guarded",
+            Self::AccountDisabled { .. } => "account-disabled",
         }
     }
 
@@ -298,7 +301,7 @@ impl fmt::Display for Change {
             Self::NodeRemoved { id } | Self::NodeRevoked { id } => write!(f, "node {id}"),
             Self::ListStored { heading, .. } => heading.name.fmt(f),
             Self::AssignmentEnded { machine, assignment } => write!(f, "{} on {machine}", assignment.user),
-            Self::PersonReleased { name, .. } | Self::PersonForgotten { name } => name.fmt(f),
+            Self::PersonReleased { name, .. } | Self::PersonForgotten { name } | Self::AccountDisabled { name } => name.fmt(f),
             Self::KeyWithdrawn { key_id, .. }
             | Self::KeyUnimported { key_id, .. }
             | Self::KeyGuarded { key_id, .. }

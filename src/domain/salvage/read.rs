@@ -14,6 +14,7 @@ use crate::access::credential::SessionGeneration;
 use crate::access::devices::TrustLevel;
 use crate::access::enrolment::DeviceRecord;
 use crate::access::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
+use crate::access::leavers::Disabled;
 use crate::access::names::resolve;
 use crate::access::people::Person;
 use crate::access::revocation::{DELTA_MARK, ListRecord};
@@ -201,9 +202,15 @@ fn of_records<R: Rows>(rows: &R, records: Vec<AuditRecord>) -> Result<Vec<LostCh
                 journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
             }
             Some(event) => of_event(rows, &profiles, event, record.at)?,
-            None => (record.event == Grown::Added(AddedEvent::ControlSwitched { is_on: true })
-                && control::is_on(rows)?)
-            .then_some(Change::ControlSwitchedOn),
+            None => match &record.event {
+                Grown::Added(AddedEvent::ControlSwitched { is_on: true }) => {
+                    control::is_on(rows)?.then_some(Change::ControlSwitchedOn)
+                }
+                Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => {
+                    Disabled::of_names(rows, [name])?.map(|_| Change::AccountDisabled { name: name.clone() })
+                }
+                _ => None,
+            },
         };
         let Some(change) = change else { continue };
         changes.push(LostChange { origin: Some(record.head()), at: record.at, by: Some(record.by), change });

@@ -52,6 +52,8 @@ adapter! {
         show_person(ShowPersonRequest) -> PersonFacts, ReadAssignments;
         release_person(ReleasePersonRequest) -> PersonFacts, ChangeAssignments;
         import_people(ImportPeopleRequest) -> ImportPeopleResponse, EscrowMany;
+        import_accounts(ImportAccountsRequest) -> ImportAccountsResponse, EscrowMany;
+        compare_machines(ImportMachinesRequest) -> ImportMachinesResponse, EscrowMany;
     }
 }
 

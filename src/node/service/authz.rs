@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use strongroom_domain::access::disclosure::DenialCause;
+use strongroom_domain::access::leavers::{Disabled, stops_caller};
 use strongroom_domain::access::scope::{Members, SCOPED_ROLES};
 use strongroom_domain::apply::too_new;
 use strongroom_domain::command::Action;
@@ -165,12 +166,23 @@ impl Service {
             return Ok(Some(denied.with_cause(DenialCause::Role)));
         }
         // These two do not read the state, and help an operator to see and repair the fault.
-        if !matches!(operation, Operation::ChangeMembership | Operation::Status) {
+        let reads_state = !matches!(operation, Operation::ChangeMembership | Operation::Status);
+        if reads_state {
             self.refuse_in_quarantine()?;
             // At once: a node that waits to be added knows no leader, and the caller would wait for one.
             self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         }
-        Ok(None)
+        match self.is_disabled(caller) {
+            Ok(true) => Err(Disabled::refusal().into()),
+            Err(error) if reads_state => Err(error.into()),
+            _ => Ok(None),
+        }
+    }
+
+    fn is_disabled(&self, caller: &Caller) -> Result<bool, NodeError> {
+        // Devices make most requests, and need no view of the state here.
+        Ok(caller.identity.role != Role::Agent
+            && stops_caller(&self.node.view()?, &caller.identity, &caller.source.credential)?)
     }
 
     /// The operation to authorise for something that a second person does. Root on this node is one too. It gets an operation

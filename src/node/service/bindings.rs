@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use serde::{Deserialize, Serialize};
 use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::credential::Subject;
+use strongroom_domain::access::leavers::{Disabled, stops_sign_in};
 use strongroom_domain::access::people::{Person, taken};
 use strongroom_domain::access::scope::Scope;
 use strongroom_domain::command::{Action, Reply};
@@ -47,7 +48,7 @@ impl Service {
     /// Binds the account of `sign_in`, and returns the name under which it acts.
     ///
     /// # Errors
-    /// The inner one if the name belongs to another account.
+    /// The inner one if the name belongs to another account, or the account is disabled.
     pub async fn bind(
         &self,
         caller: Caller,
@@ -58,7 +59,7 @@ impl Service {
             // A member of an older release would take the session for one without a limit.
             self.require_level(FeatureLevel::VERSION_0_2)?;
         }
-        if self.has_assignments() {
+        if self.has_assignments() && !self.is_of_leaver(sign_in)? {
             let changes = Person::after_sign_in(&self.node.view()?, (subject, name, claimed), now())?;
             if !changes.as_ref().is_ok_and(Vec::is_empty) {
                 match (self.commit_binding(&caller, sign_in).await?, changes) {
@@ -73,7 +74,7 @@ impl Service {
     /// The name under which the account of `sign_in` acts. One that is not bound waits for that from now on.
     ///
     /// # Errors
-    /// The inner one if the name belongs to another account.
+    /// The inner one if the name belongs to another account, or the account is disabled.
     pub fn acting_name(
         &self,
         caller: Caller,
@@ -82,6 +83,9 @@ impl Service {
         let SignIn { subject, name, claimed, .. } = sign_in;
         if !self.has_assignments() {
             return Ok(Ok(name.clone()));
+        }
+        if self.is_of_leaver(sign_in)? {
+            return Ok(Err(Disabled::refusal()));
         }
         // Locked first: a sign-in leaves the list only after the replica has it.
         let (mut waiting, view) = (lock(&self.sessions.bindings.0), self.node.view()?);
@@ -99,6 +103,11 @@ impl Service {
             self.sessions.queued.send_replace(());
         }
         Ok(Ok(waiting.get(&subject.to_string()).map_or(name, |(_, first)| &first.name).clone()))
+    }
+
+    fn is_of_leaver(&self, sign_in: &SignIn) -> Result<bool, NodeError> {
+        let names = Vec::from_iter(sign_in.claimed.iter().chain([&sign_in.name]).cloned());
+        Ok(stops_sign_in(&self.node.view()?, &sign_in.subject, &names)?)
     }
 
     /// Commits the sign-ins that wait, as long as a quorum answers.

@@ -1,23 +1,26 @@
 //! Import of machines: one message becomes one log entry, and each machine is answered by itself.
 
 use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::access::life::RetiredBy;
+use strongroom_domain::access::names::{NamedMachine, resolve};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, ImportOutcome, Reply};
-use strongroom_domain::latest::Denial;
+use strongroom_domain::latest::{Denial, Rights};
 use strongroom_domain::machines::inventory::{Description, ImportedMachine};
 use strongroom_domain::machines::reported::facts::USERS_MAX;
 use strongroom_domain::machines::reported::words::MachineType;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_protocol::proto::latest::{ImportMachinesResponse, WaitingUsers};
 use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
 
 use super::authz::Caller;
 use super::error::{self, unexpected};
-use super::{Service, ServiceError, wire};
+use super::{Service, ServiceError, now, wire};
 use crate::raft::{Committed, NodeError};
 
 impl Service {
@@ -90,6 +93,25 @@ impl Service {
         Ok(ImportMachinesResponse { answers: answers.collect(), index: position.index, waiting_users })
     }
 
+    /// Says for each machine whether the cluster knows its description, its unit, and whether its source has retired it. A
+    /// row with users never counts as known, because repeating those has an effect.
+    pub async fn compare_machines(
+        &self,
+        caller: &Caller,
+        request: ImportMachinesRequest,
+    ) -> Result<ImportMachinesResponse, ServiceError> {
+        self.authorize_change(caller, Operation::EscrowMany).await?;
+        wire::check_count("machines", request.machines.len(), MACHINES_PER_ENTRY_MAX)?;
+        let read = self.read_state(move |view| {
+            let mut answers = Vec::new();
+            for message in request.machines {
+                answers.push(MachineAnswer { known_before: is_known(view, message)?, refused: None });
+            }
+            Ok(answers)
+        });
+        Ok(ImportMachinesResponse { answers: read.await?, ..Default::default() })
+    }
+
     fn read_machine(&self, message: proto::ImportedMachine) -> Result<ImportedMachine, NodeError> {
         let mut machine = machine(message)?;
         // Only checked here: apply finds out which machine the name means.
@@ -97,6 +119,25 @@ impl Service {
         machine.users = self.storable_users(machine.users)?;
         Ok(machine)
     }
+}
+
+fn is_known<R: Rows>(rows: &R, message: proto::ImportedMachine) -> Result<bool, StateError> {
+    let (serial, unit, notes) = (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes));
+    let Ok(ImportedMachine { machine: name, description, users }) = machine(message) else { return Ok(false) };
+    let NamedMachine::Known(id) = resolve(rows, &name, &description.domain)? else { return Ok(false) };
+    let Some(known) = lookup::machine(rows, &id)? else { return Ok(false) };
+    let access = Rights::read(rows, &known, now())?;
+    let stored = lookup::inventory(rows, &id)?.map(|row| row.description).unwrap_or_default();
+    let label = MachineLabel::read(name, &description.domain, "", &serial).in_unit(&unit);
+    let comes_back = access.life.retirement().is_some_and(|retirement| {
+        retirement.cause == RetiredBy::Undo
+            || (retirement.cause == RetiredBy::Import && notes.is_retired == Some(false))
+    });
+    Ok(users.is_empty()
+        && !comes_back
+        && !access.is_new_label(None, &label)
+        && notes.is_retired.is_none_or(|is_retired| is_retired == access.life.is_retired_in_source)
+        && description.or(&stored) == stored)
 }
 
 pub(super) fn machine(message: proto::ImportedMachine) -> Result<ImportedMachine, Invalid> {

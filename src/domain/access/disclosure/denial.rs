@@ -99,7 +99,10 @@ impl Denial {
 
     /// Whether a desk may ask a second person for the key all the same.
     pub fn can_be_overruled(self) -> bool {
-        matches!(self, Self::WrongUser(_) | Self::NotTheirs(..) | Self::NoUsers | Self::Limit { .. })
+        match self {
+            Self::NotTheirs(_, reason) => reason != Reason::Disabled,
+            other => matches!(other, Self::WrongUser(_) | Self::NoUsers | Self::Limit { .. }),
+        }
     }
 
     /// Whether a second person who overrules this denial overrules `other` too.

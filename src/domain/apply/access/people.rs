@@ -61,22 +61,31 @@ pub(crate) fn import<S: State>(
     check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
     let (mut outcomes, mut changed) = (Vec::new(), Vec::new());
     for names in people {
-        let (person, refusal) = Person::after_import(context.state, names, context.at)?;
-        if let Some(person) = &person {
-            if !names::may_link(context, context.state.row(&person.key())?.as_ref(), person)? {
-                outcomes.push(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
-                continue;
-            }
-            save(context, person)?;
-            changed.push(person.names.iter().map(|own| own.name.clone()).collect());
-        }
-        let stored = if person.is_some() { ImportOutcome::Noted } else { ImportOutcome::KnownBefore };
-        outcomes.push(refusal.map_or(stored, ImportOutcome::Refused));
+        outcomes.push(link(context, names, false, &mut changed)?);
     }
     if !changed.is_empty() {
         context.audit(AuditEvent::PeopleImported { people: changed });
     }
     Ok(Reply::PeopleImported(outcomes))
+}
+
+/// Stores one row. If it changes its person, their names are added to `changed`.
+pub(super) fn link<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    names: &[UserName],
+    is_disabled: bool,
+    changed: &mut Vec<Vec<UserName>>,
+) -> Result<ImportOutcome, StateError> {
+    let (person, refusal) = Person::after_row(context.state, names, is_disabled, context.at)?;
+    if let Some(person) = &person {
+        if !names::may_link(context, context.state.row(&person.key())?.as_ref(), person)? {
+            return Ok(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
+        }
+        save(context, person)?;
+        changed.push(person.names.iter().map(|own| own.name.clone()).collect());
+    }
+    let stored = if person.is_some() { ImportOutcome::Noted } else { ImportOutcome::KnownBefore };
+    Ok(refusal.map_or(stored, ImportOutcome::Refused))
 }
 
 /// Frees a name. If its holder signs in with it, or has no account, all names of that person are freed.

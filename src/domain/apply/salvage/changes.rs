@@ -4,7 +4,7 @@ use super::{devices, machines, people, policy};
 use crate::access::assignments::EndCause;
 use crate::access::control::Control;
 use crate::access::revocation::ListRecord;
-use crate::apply::access::approval;
+use crate::apply::access::{approval, leavers};
 use crate::apply::audit::reconcile;
 use crate::apply::machines::undo;
 use crate::apply::{ApplyContext, ApplyError, check_count, control};
@@ -146,6 +146,7 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
             subjects.into_iter().chain(is_retired.then_some(Subject::Loss(id))).collect()
         }
         (Change::PersonForgotten { name }, _) => vec![Subject::Person(name)],
+        (Change::AccountDisabled { name }, _) => vec![Subject::Account(name)],
         _ => Vec::new(),
     };
     for subject in subjects {
@@ -164,6 +165,7 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
         Change::PersonRevoked { .. } | Change::NodeRevoked { .. } | Change::AuthorityChanged { .. } => {
             Cost::Person
         }
+        Change::AccountDisabled { .. } => Cost::Person,
         Change::ProfileReplaced(new) if people::reduced(context, new)?.is_some() => Cost::Person,
         Change::PersonForgotten { name } => people::cost_of_erasure(context, name)?,
         Change::RotationDue { keys, .. } => Cost::Records(keys.len() as u64),
@@ -195,6 +197,7 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         }
         Change::PersonReleased { name, names } => people::release(context, name, names, at)?,
         Change::PersonForgotten { name } => people::forget(context, name, at)?,
+        Change::AccountDisabled { name } => leavers::disable(context, name)?,
         Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
         Change::MachineRetired { machine, cause, reason } => {
             machines::retire(context, machine, *cause, reason, at)?

@@ -13,13 +13,14 @@ use crate::values::ids::MachineId;
 /// The lowest number of a table that [`Table`] does not have.
 pub const NEW_TABLES_FROM: u8 = 128;
 /// The released tables whose rows have added fields.
-const GROWN_TABLES: [u8; 7] = [
+const GROWN_TABLES: [u8; 8] = [
     Table::Access as u8,
     Table::Approval as u8,
     Table::Audit as u8,
     Table::Device as u8,
     Table::FeatureLevel as u8,
     Table::Key as u8,
+    Table::Person as u8,
     Table::Request as u8,
 ];
 

@@ -8,6 +8,7 @@ use strongroom_domain::access::assignments::{AssignedBy, Assignment, EndCause};
 use strongroom_domain::access::control;
 use strongroom_domain::access::control::request::purge_asked_by;
 use strongroom_domain::access::enrolment::devices_of;
+use strongroom_domain::access::leavers::Disabled;
 use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
@@ -185,6 +186,7 @@ pub(super) fn person<R: Rows>(rows: &R, name: &UserName, at: Timestamp) -> Resul
         names: names.iter().map(name_facts).collect(),
         assignments,
         truncated: machines.len() > LISTED_MAX,
+        disabled_at_ms: Disabled::of_names(rows, names.iter())?.map(|mark| mark.since.0),
     })
 }
 
@@ -223,7 +225,7 @@ fn lacks_key(answers: &[(&MachineKeyState, Reason)]) -> bool {
     let has_own = answers.iter().any(|(_, reason)| reason.gives_key());
     answers.iter().any(|(_, reason)| match reason {
         Reason::OtherInstallation => !has_own,
-        Reason::NeverUser | Reason::Removable => false,
+        Reason::NeverUser | Reason::Disabled | Reason::Removable => false,
         other => !other.gives_key(),
     })
 }

@@ -1,5 +1,6 @@
 //! The users and devices of machines, and the names of people: showing them, and an officer's changes.
 
+mod accounts;
 pub(super) mod facts;
 mod reasons;
 

@@ -6,6 +6,7 @@ use strongroom_protocol::proto::METHODS;
 
 /// They change nothing, and return no secret that the caller could open.
 const READ_ONLY: &[&str] = &[
+    "AccessService/CompareMachines",
     "AccessService/ListLapsed",
     "AccessService/ShowMachine",
     "AccessService/ShowPerson",
@@ -85,6 +86,7 @@ const GUARDED: &[(&str, &str)] = &[
     ("EscrowService/Escrow", "an importer's changes of the users of many machines"),
     ("EscrowService/EscrowMany", "the users, keys and groups of many machines"),
     ("EscrowService/ImportMachines", "the users and groups of many machines"),
+    ("AccessService/ImportAccounts", "the links and accounts of many users"),
     ("AccessService/ImportPeople", "the links of many users"),
     ("EscrowService/SalvageChanges", "a recipient and the policy; all else restricts, or needs a signature"),
     ("InvitationService/ApproveInvitation", "the caller is the second person"),

@@ -98,6 +98,8 @@ pub fn event(event: &Event, is_denied: bool) -> &'static str {
             AddedEvent::RequestDecided { .. } => return "Approval denied",
             AddedEvent::UsersImported { .. } => return "Users changed by an import",
             AddedEvent::BlockLifted { .. } => return "Block lifted",
+            AddedEvent::AccountSwitched { is_enabled: true, .. } => return "Account enabled",
+            AddedEvent::AccountSwitched { .. } => return "Account disabled",
         },
     };
     match event {

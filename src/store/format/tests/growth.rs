@@ -300,6 +300,22 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
     check("namesakes", &written.0);
 }
 
+#[test]
+fn the_accounts_of_a_directory_keep_their_bytes() {
+    use strongroom_domain::access::leavers::{Disabled, ImportedAccount};
+    use strongroom_domain::values::ids::UserName;
+
+    let name: UserName = r"CORP\ada".parse().unwrap();
+    let accounts = vec![ImportedAccount { names: vec![name.clone()], is_enabled: false }];
+    let action: latest::AnyAction = Grown::Added(latest::AddedAction::ImportAccounts(accounts));
+    let event: latest::Event =
+        Grown::Added(latest::AddedEvent::AccountSwitched { name: name.clone(), is_enabled: false });
+    let lost = Grown::<Action, _>::Added(strongroom_domain::salvage::Change::AccountDisabled { name });
+    let mut written = Written(Vec::new());
+    Disabled { since: Timestamp(3) }.put(&mut written, &[1]);
+    check("accounts of a directory", &(action, event, lost, written.0));
+}
+
 /// The table, key and value of each row that was put.
 struct Written(Vec<(u8, Vec<u8>, Vec<u8>)>);
 

@@ -2,6 +2,7 @@
 
 mod desk;
 mod imports;
+mod leavers;
 mod many;
 mod need;
 mod not_drawn;

@@ -1,0 +1,162 @@
+//! People whose account an import has called disabled or expired. They get no key, and cannot act in any role.
+//!
+//! That is only a mark on the person. Nothing is deleted and no name is freed, so enabling the account undoes it all.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::credential::Subject;
+use super::invitations::{PROFILES_MAX, ProfileRecord};
+use super::latest::Credential;
+use super::people::{Person, UserNames};
+use crate::machines::UserMachine;
+use crate::policy;
+use crate::state::growth::AddedRow;
+use crate::state::{Row as _, Rows, StateError, Table};
+use crate::values::ids::{Identity, MachineId, Role, Timestamp, UserName, person_of};
+use crate::values::refusal::Refusal;
+
+/// One account of a directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ImportedAccount {
+    /// Its names, as in a row of a table of people.
+    pub names: Vec<UserName>,
+    /// It is neither disabled nor expired.
+    pub is_enabled: bool,
+}
+
+/// Added to a [`Person`] whose account is disabled.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Disabled {
+    /// When the cluster learnt of it.
+    pub since: Timestamp,
+}
+
+impl AddedRow for Disabled {
+    const TABLE: u8 = Table::Person as u8;
+}
+
+impl Disabled {
+    /// The mark of `person`.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails; the same holds for all functions below.
+    pub fn of<R: Rows>(rows: &R, person: &Person) -> Result<Option<Self>, StateError> {
+        Self::read(rows, &person.key())
+    }
+
+    /// The mark of a holder of any of `names`.
+    pub fn of_names<'a, R: Rows>(
+        rows: &R,
+        names: impl IntoIterator<Item = &'a UserName>,
+    ) -> Result<Option<Self>, StateError> {
+        let mut checked: Vec<UserName> = Vec::new();
+        for name in names {
+            if checked.contains(name) {
+                continue;
+            }
+            let Some(person) = Person::named(rows, name)? else { continue };
+            if let Some(mark) = Self::of(rows, &person)? {
+                return Ok(Some(mark));
+            }
+            checked.extend(person.names.into_iter().map(|own| own.name));
+        }
+        Ok(None)
+    }
+
+    /// The refusal of a disabled caller.
+    pub fn refusal() -> Refusal {
+        Refusal::Denied(
+            "your account is disabled or expired in the directory: once it is enabled there, the next import ends this"
+                .to_owned(),
+        )
+    }
+}
+
+/// Whether the caller `by` is a disabled person.
+///
+/// The profiles and certificates of staff have no domain, so they stop if any account of their name is disabled.
+pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -> Result<bool, StateError> {
+    match credential {
+        Credential::Account { subject, .. } => return stops_sign_in(rows, subject, &[]),
+        Credential::Device(_) | Credential::ServiceToken => return Ok(false),
+        Credential::Profile(_) => {}
+        Credential::IssuedByHand | Credential::Unstated => {
+            if matches!(by.role, Role::Agent | Role::Importer | Role::Node) {
+                return Ok(false);
+            }
+        }
+    }
+    let names = by.user().map_or_else(|| Person::names_like(rows, &by.person()), |user| Ok(vec![user]))?;
+    for name in names {
+        if let Some(person) = Person::named(rows, &name)?
+            && person.names.iter().any(|own| own.name == name && own.until.is_none())
+            && Disabled::of(rows, &person)?.is_some()
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the account `subject`, which signs in with these `names`, is that of a disabled person. A first sign-in could
+/// otherwise take the names away from the person who has the mark.
+pub fn stops_sign_in<R: Rows>(rows: &R, subject: &Subject, names: &[UserName]) -> Result<bool, StateError> {
+    let mut people = Vec::from_iter(Person::of_subject(rows, subject)?);
+    for name in names {
+        let holder = Person::named(rows, name)?;
+        people.extend(holder.filter(|holder| holder.binding.is_none() && !holder.has_other_sid(names)));
+    }
+    for person in &people {
+        if Disabled::of(rows, person)?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Finds out who has something to lose. Most disabled accounts of a directory are of people whom the cluster has never met.
+#[derive(Debug, Default)]
+pub struct Stakes {
+    /// The account names of all profiles. They are read when they are first needed.
+    staff: Option<BTreeSet<String>>,
+}
+
+impl Stakes {
+    /// Whether importing `account` would end somebody who has a machine, a sign-in or a profile.
+    pub fn are_ended_by<R: Rows>(&mut self, rows: &R, account: &ImportedAccount) -> Result<bool, StateError> {
+        if account.is_enabled {
+            return Ok(false);
+        }
+        if let Some(person) = Person::described_by(rows, &account.names)?
+            && (person.has_other_sid(&account.names) || Disabled::of(rows, &person)?.is_some())
+        {
+            return Ok(false);
+        }
+        Ok(self.of(rows, &account.names)?.is_some())
+    }
+
+    /// A machine of the person with these `names`, or [`MachineId::none`] if they have only a sign-in or a profile.
+    pub(crate) fn of<R: Rows>(&mut self, rows: &R, names: &[UserName]) -> Result<Option<MachineId>, StateError> {
+        let (domains, mut all) = (policy::lookup::policy(rows)?.domains, BTreeSet::new());
+        for name in names {
+            all.extend(UserNames::of(rows, &domains, name)?.iter().cloned());
+        }
+        for name in &all {
+            if let Some(row) = rows.rows::<UserMachine>(&UserMachine::prefix(name), None, 1)?.pop() {
+                return Ok(Some(row.machine));
+            }
+        }
+        if self.staff.is_none() {
+            let profiles: Vec<ProfileRecord> = rows.rows(&[], None, PROFILES_MAX)?;
+            self.staff = Some(profiles.iter().map(|profile| person_of(&profile.name)).collect());
+        }
+        let has_profile =
+            self.staff.iter().any(|staff| all.iter().any(|name| staff.contains(&person_of(name.name()))));
+        let has_signed_in = Person::described_by(rows, names)?.is_some_and(|person| person.binding.is_some());
+        Ok((has_profile || has_signed_in).then(MachineId::none))
+    }
+}

@@ -1,0 +1,145 @@
+//! Accounts that an import calls disabled.
+
+use super::*;
+use crate::access::disclosure::reason_for;
+use crate::access::leavers::{Disabled, ImportedAccount, Stakes, stops_caller, stops_sign_in};
+use crate::latest::Reason;
+
+const UPN: &str = "ada@corp.example";
+const SID: &str = "S-1-5-21-1-2-3-1001";
+
+fn account(names: &[&str], is_enabled: bool) -> ImportedAccount {
+    ImportedAccount { names: names.iter().copied().map(user).collect(), is_enabled }
+}
+
+fn import_of(accounts: Vec<ImportedAccount>) -> AnyAction {
+    Grown::Added(AddedAction::ImportAccounts(accounts))
+}
+
+fn directory() -> Staff {
+    staff(Role::Importer, "directory")
+}
+
+impl Fleet {
+    fn import_account(&mut self, names: &[&str], is_enabled: bool) {
+        self.does(&directory(), import_of(vec![account(names, is_enabled)]));
+    }
+
+    fn reason_of_first_key(&self, name: &str) -> Reason {
+        let state = &self.replica.state;
+        let key = lookup::key(state, key_id(1)).unwrap().unwrap();
+        reason_for(state, &lookup::policy(state).unwrap(), &key, &user(name), self.now).unwrap()
+    }
+
+    fn is_disabled(&self, name: &str) -> bool {
+        Disabled::of_names(&self.replica.state, [&user(name)]).unwrap().is_some()
+    }
+}
+
+fn with_ada() -> Fleet {
+    let mut fleet = Fleet::staffed();
+    fleet.escrow(&named("PC-1"), 1, Some(ADA));
+    fleet.import_account(&[UPN, ADA, SID], true);
+    fleet
+}
+
+#[test]
+fn a_disabled_account_gets_no_key_until_it_is_enabled_again() {
+    let mut fleet = with_ada();
+    fleet.import_account(&[UPN, ADA, SID], false);
+    assert_eq!([UPN, ADA, SID].map(|name| fleet.reason_of_first_key(name)), [Reason::Disabled; 3]);
+    let asked = Reveal { key_id: key_id(1), user: Some(user(ADA)), reason: "x".to_owned() };
+    let desk = staff(Role::Helpdesk, "hanna");
+    fleet.is_refused(&desk, Action::Reveal(asked.clone()), "disabled or expired");
+    let escalated: AnyAction = Grown::Added(AddedAction::Escalate(asked));
+    fleet.is_refused(&desk, escalated, "disabled or expired");
+    fleet.is_refused(&staff(Role::SelfService, "corp/ada"), reveal(1), "disabled or expired");
+    fleet.import_account(&[UPN, ADA, SID], true);
+    assert_eq!(fleet.gets(UPN), [1]);
+}
+
+#[test]
+fn neither_absence_nor_a_row_without_a_state_changes_the_mark() {
+    let mut fleet = with_ada();
+    fleet.import_account(&[BEN], false);
+    fleet.does(&directory(), Action::Access(AccessAction::ImportPeople(vec![vec![user(BEN)]])));
+    assert_eq!([ADA, BEN].map(|name| fleet.is_disabled(name)), [false, true]);
+}
+
+#[test]
+fn a_repeated_import_writes_no_record() {
+    let mut fleet = with_ada();
+    fleet.import_account(&[UPN, ADA, SID], false);
+    let head = lookup::heads(&fleet.replica.state).unwrap().audit;
+    fleet.import_account(&[UPN, ADA, SID], false);
+    assert_eq!(lookup::heads(&fleet.replica.state).unwrap().audit, head);
+}
+
+#[test]
+fn a_renamed_leaver_keeps_the_name_and_a_namesake_does_not_enable_her() {
+    let mut fleet = with_ada();
+    fleet.import_account(&["gone@corp.example", r"CORP\gone", SID], false);
+    let namesake = [UPN, ADA, "S-1-5-21-1-2-3-2002"];
+    fleet.import_account(&namesake, true);
+    assert_eq!(fleet.reason_of_first_key(ADA), Reason::Disabled);
+    fleet.release(ADA, false);
+    fleet.import_account(&namesake, true);
+    assert!(!fleet.is_disabled(ADA) && fleet.gets(ADA).is_empty());
+}
+
+#[test]
+fn the_profiles_certificates_and_sign_ins_of_a_disabled_account_stop() {
+    let mut fleet = Fleet::staffed();
+    let (subject, names) = (Subject::new("https://login.corp.example", "a").unwrap(), [user(r"CORP\ann")]);
+    let profile = Staff(ann().0, Credential::Profile(DeviceId::of(&[101; 32])));
+    for is_enabled in [false, true] {
+        fleet.import_account(&[r"CORP\ann"], is_enabled);
+        let state = &fleet.replica.state;
+        assert_eq!(stops_sign_in(state, &subject, &names).unwrap(), !is_enabled);
+        for Staff(by, credential) in [profile.clone(), ann()] {
+            assert_eq!(stops_caller(state, &by, &credential).unwrap(), !is_enabled);
+        }
+        assert!(!stops_caller(state, &identity(Role::Agent, "ann"), &Credential::IssuedByHand).unwrap());
+    }
+    assert!(fleet.signs_in("a", &[r"CORP\ann"]));
+    fleet.import_account(&[r"CORP\ann"], false);
+    let session = Staff(ann().0, Credential::Account { subject, scope: Scope::ALL });
+    fleet.is_refused(&session, require(true), "disabled or expired");
+    fleet.does(&session, Action::SignOut(0));
+}
+
+#[test]
+fn only_people_who_lose_something_count_as_ended() {
+    let fleet = with_ada();
+    let ends = |name| Stakes::default().are_ended_by(&fleet.replica.state, &account(&[name], false)).unwrap();
+    assert_eq!([UPN, r"CORP\bob", r"CORP\guest"].map(ends), [true, true, false]);
+}
+
+#[test]
+fn with_the_control_on_many_users_end_only_with_a_second_person() {
+    let mut fleet = Fleet::staffed();
+    let names = Vec::from_iter((0..110).map(|number| format!(r"CORP\user{number}")));
+    let all =
+        |is_enabled| import_of(names.iter().map(|name| account(&[name.as_str()], is_enabled)).collect());
+    for (number, name) in names.iter().enumerate() {
+        fleet.import_users(&format!("PC-{number}"), &[name.as_str()]);
+    }
+    fleet.does(&directory(), all(true));
+    fleet.does(&ann(), require(true));
+    let ended = |fleet: &Fleet| names.iter().filter(|name| fleet.is_disabled(name)).count();
+    let request = fleet.waits(&directory(), all(false));
+    assert_eq!(ended(&fleet), 100);
+    fleet.does(&bob(), grant(request));
+    fleet.does(&directory(), all(false));
+    assert_eq!(ended(&fleet), 110);
+}
+
+#[test]
+fn a_lost_mark_comes_back_unless_the_account_was_enabled_since() {
+    let mut fleet = with_ada();
+    let lost = fleet.losing(|fleet| fleet.import_account(&[UPN, ADA, SID], false));
+    assert_eq!(fleet.merge(&lost), ["account-disabled"]);
+    assert!(fleet.is_disabled(ADA));
+    fleet.import_account(&[UPN, ADA, SID], true);
+    assert!(fleet.merge(&lost).is_empty() && !fleet.is_disabled(ADA));
+}

@@ -1,0 +1,82 @@
+//! Imports the accounts of a directory. A timer repeats all of them, so each message is tried on the replica first, and
+//! committed only if it changes something.
+
+use strongroom_domain::access::leavers::{ImportedAccount, Stakes};
+use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
+use strongroom_domain::command::Reply;
+use strongroom_domain::latest::{AddedAction, Answer, AnyAction, Command};
+use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::LogPosition;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::values::ids::{Invalid, UserName};
+use strongroom_protocol::proto::latest::{self, ImportAccountsRequest, ImportAccountsResponse};
+use strongroom_store::view::Transaction;
+
+use crate::raft::{Committed, NodeError, on_own_thread};
+use crate::service::authz::Caller;
+use crate::service::error::unexpected;
+use crate::service::{Service, ServiceError, machines, wire};
+
+/// What a command would do.
+struct Trial {
+    answer: Answer,
+    has_effect: bool,
+    /// The places of the accounts whose people would lose something.
+    ended: Vec<u32>,
+}
+
+impl Service {
+    /// Stores which names belong to one person, and whose accounts are disabled. Each account is answered separately.
+    pub async fn import_accounts(
+        &self,
+        caller: &Caller,
+        request: ImportAccountsRequest,
+    ) -> Result<ImportAccountsResponse, ServiceError> {
+        self.authorize_change(caller, Operation::EscrowMany).await?;
+        self.require_level(FeatureLevel::VERSION_0_3)?;
+        let ImportAccountsRequest { accounts, dry_run } = request;
+        wire::check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
+        let accounts = accounts.iter().map(account).collect::<Result<Vec<_>, _>>()?;
+        let command = caller.bulk_command(AnyAction::Added(AddedAction::ImportAccounts(accounts.clone())));
+        let Trial { answer, has_effect, ended } = self.try_accounts(command.clone(), accounts).await?;
+        let (reply, denial) = if has_effect && !dry_run {
+            let Committed { reply, denial, .. } = self.commit_and_wait(&command).await?;
+            (reply, denial)
+        } else {
+            // A request for a second person exists only in the trial.
+            (answer.reply, None)
+        };
+        match reply {
+            Reply::PeopleImported(outcomes) => Ok(ImportAccountsResponse {
+                answers: outcomes.into_iter().map(machines::answer).collect(),
+                waiting_users: denial.map(machines::waiting_users),
+                ended,
+            }),
+            Reply::Refused(refusal) => Err(refusal.into()),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn try_accounts(&self, command: Command, accounts: Vec<ImportedAccount>) -> Result<Trial, NodeError> {
+        let node = self.node.clone();
+        let trial = on_own_thread(move || {
+            let (view, mut stakes, mut ended) = (node.view()?, Stakes::default(), Vec::new());
+            for (place, account) in (0_u32..).zip(&accounts) {
+                ended.extend(stakes.are_ended_by(&view, account)?.then_some(place));
+            }
+            let (last, head) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
+            let mut state = Transaction::over(view);
+            let answer = state.apply(&command, LogPosition { index: last.index + 1, ..last })?;
+            // Every change of a person is audited.
+            let has_effect = answer.denial.is_some() || lookup::heads(&state)?.audit != head;
+            Ok::<_, NodeError>(Trial { answer, has_effect, ended })
+        });
+        trial.await
+    }
+}
+
+fn account(message: &latest::ImportedAccount) -> Result<ImportedAccount, Invalid> {
+    let names = message.names.iter().map(|name| name.parse::<UserName>()).collect::<Result<_, _>>()?;
+    Ok(ImportedAccount { names, is_enabled: !message.disabled })
+}
