@@ -1,14 +1,17 @@
 //! `strongroom person`: the names and the account of a person.
 
 use clap::Subcommand;
-use strongroom_protocol::proto::{NameFacts, PersonFacts};
+use strongroom_protocol::proto::latest::{NameFacts, PersonFacts};
 
+use super::host::HostPersonCommand;
 use super::machine::text::{assignments, day};
 use super::output::{cell, facts, table};
 use super::{Failure, Global, Printer, steps};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PersonCommand {
+    #[command(flatten)]
+    Host(HostPersonCommand),
     /// Erase a person.
     ///
     /// It removes all their names from assignments and reports, and forgets their account. The audit trail keeps
@@ -60,7 +63,7 @@ impl PersonCommand {
                 })
             }
             Self::Show { name } => {
-                let person = client.show_person(&name).await?;
+                let person = client.show_person_with_state(&name).await?;
                 printer.result(&person, || text(&person))
             }
         }
@@ -76,6 +79,9 @@ fn text(person: &PersonFacts) -> String {
         ]),
         None => format!("{} has not signed in at the identity provider", person.name),
     };
+    let disabled = person.disabled_at_ms.map_or_else(String::new, |at| {
+        format!("an import on {} called this account disabled or expired: it gets no key\n\n", day(at))
+    });
     let row = |name: &NameFacts| {
         vec![
             name.name.clone(),
@@ -86,7 +92,7 @@ fn text(person: &PersonFacts) -> String {
     let names = table(&["NAME", "SOURCE", "REPLACED"], &[], person.names.iter().map(row).collect());
     let more = if person.truncated { "\nthere are more machines" } else { "" };
     format!(
-        "{account}\n\n{names}\n\n{}{more}",
+        "{disabled}{account}\n\n{names}\n\n{}{more}",
         assignments(&person.assignments, "MACHINE", |own| &own.machine)
     )
 }

@@ -45,6 +45,7 @@ pub use json::JsonRows;
 pub(crate) use json::ObjectReader;
 pub use ldif::LdifRows;
 pub use lines::LINE_MAX_BYTES;
+pub(crate) use people::AccountRow;
 pub use people::PeopleRows;
 use strongroom_client::{ImportedDeposit, Label};
 use strongroom_domain::machines::inventory::ImportedMachine;

@@ -1,17 +1,19 @@
 //! A table of people: each row has the names of one person, as `Get-ADUser` and Entra export them. Other columns are
-//! skipped. A mail address is not read as a name: in most directories it is no way to sign in.
+//! skipped, except those that say whether the account is disabled or expired. A mail address is not read as a name: in most directories it is no way to sign in.
 
 use std::collections::{HashMap, HashSet};
 use std::io::Read;
 
 use strongroom_domain::access::people::STATED_NAMES_MAX;
-use strongroom_domain::values::ids::{Invalid, UserName};
+use strongroom_domain::values::ids::{Invalid, Timestamp, UserName};
+use strongroom_domain::values::tally::DAY_MS;
+use strongroom_domain::values::times::DateOrder;
 use strongroom_domain::values::typed::{letters, lower};
 
-use super::ImportError;
 use super::csv::{RecordReader, find_header, names};
 use super::dropped::DroppedFields;
 use super::table::{FIELD, RowValues, text};
+use super::{ImportError, SourceNotes};
 
 /// The columns with names, without case and punctuation. The first name of a row says who is meant.
 #[rustfmt::skip]
@@ -24,11 +26,20 @@ const NAME_COLUMNS: [&str; 17] = [
 const DOMAIN_COLUMNS: [&str; 3] = ["domain", "netbiosname", "netbiosdomain"];
 /// The column in which Entra has the DNS name of a synchronised user's domain.
 const SYNCED_DOMAIN_COLUMN: &str = "onpremisesdomainname";
+/// The columns that say whether the account is disabled.
+const STATE_COLUMNS: [&str; 7] =
+    ["enabled", "isenabled", "accountenabled", "disabled", "isdisabled", "accountdisabled", "useraccountcontrol"];
+/// The columns with the time at which the account expires.
+const EXPIRY_COLUMNS: [&str; 2] = ["accountexpires", "accountexpirationdate"];
+/// How those say that it never does.
+const NEVER: [&str; 4] = ["", "0", "9223372036854775807", "never"];
 /// Most rows that are compared with each other.
 const COMPARED_MAX: usize = 500_000;
 
 /// A row with its line.
-type PersonRow = (u64, Result<Vec<UserName>, Invalid>);
+pub(crate) type PersonRow = (u64, Result<Vec<UserName>, Invalid>);
+/// A row, and whether its account is enabled, if it says so.
+pub(crate) type AccountRow = (PersonRow, Option<bool>);
 
 /// The rows of a table of people, each with its line.
 pub struct PeopleRows<R> {
@@ -37,6 +48,8 @@ pub struct PeopleRows<R> {
     values: RowValues,
     /// The places of the columns with names, and what they are called.
     columns: Vec<(usize, &'static str)>,
+    /// The same for the columns with the state of the account.
+    states: Vec<(usize, &'static str)>,
     domain_column: Option<usize>,
     synced_domain_column: Option<usize>,
     default_domain: Option<String>,
@@ -62,20 +75,23 @@ impl<R: Read> PeopleRows<R> {
                 ));
             }
             let domains = [DOMAIN_COLUMNS.into_iter().find_map(place), place(SYNCED_DOMAIN_COLUMN)];
+            let states = STATE_COLUMNS.into_iter().chain(EXPIRY_COLUMNS);
+            let states: Vec<_> = states.filter_map(|known| Some((place(known)?, known))).collect();
             let mut ignored = DroppedFields::default();
             for (place, name) in names(values)?.into_iter().enumerate() {
-                if !domains.contains(&Some(place)) && columns.iter().all(|(read, _)| *read != place) {
+                if !domains.contains(&Some(place)) && columns.iter().chain(&states).all(|(read, _)| *read != place) {
                     ignored.add(name);
                 }
             }
-            Ok((columns, domains, ignored))
+            Ok((columns, states, domains, ignored))
         })?;
-        let (columns, [domain_column, synced_domain_column], ignored) = header;
+        let (columns, states, [domain_column, synced_domain_column], ignored) = header;
         Ok(Self {
             records,
             delimiter,
             values,
             columns,
+            states,
             domain_column,
             synced_domain_column,
             default_domain,
@@ -90,7 +106,8 @@ impl<R: Read> PeopleRows<R> {
 
     /// The next rows, compared with each other; none at the end of the file. If two people claim one name, neither row is
     /// linked. If the rows come from several domains, the default domain stands for none of them.
-    pub(crate) fn next_compared(&mut self) -> Result<Vec<PersonRow>, ImportError> {
+    pub(crate) fn next_compared(&mut self, now: Timestamp) -> Result<Vec<AccountRow>, ImportError> {
+        let (mut states, mut dates) = (Vec::new(), DateOrder::default());
         let (mut read, mut domains) = (Vec::new(), HashSet::new());
         while read.len() < COMPARED_MAX {
             let Some(row) = self.next().transpose()? else { break };
@@ -99,6 +116,8 @@ impl<R: Read> PeopleRows<R> {
             let synced = synced
                 .filter(|domain| !domain.is_empty() && !matches!(&row.1, Err(why) if why.field == FIELD));
             domains.extend(synced.map(lower));
+            let is_split = !matches!(&row.1, Err(why) if why.field == FIELD);
+            states.push(if is_split { self.is_enabled(now, &mut dates) } else { Ok(None) });
             read.push((row, synced.map(|domain| self.row(Some(domain)))));
         }
         let uses_synced = domains.len() > 1 || self.default_domain.is_none();
@@ -122,7 +141,34 @@ impl<R: Read> PeopleRows<R> {
                 *row = Err(Invalid::new(FIELD, expected));
             }
         }
-        Ok(rows)
+        let with_state = |((line, names), state): (PersonRow, Result<Option<bool>, Invalid>)| match state {
+            Ok(is_enabled) => ((line, names), is_enabled),
+            Err(invalid) => ((line, Err(invalid)), None),
+        };
+        Ok(rows.into_iter().zip(states).map(with_state).collect())
+    }
+
+    /// Whether the account in the current row is enabled at the time `now`; `None` if the row does not say.
+    fn is_enabled(&self, now: Timestamp, dates: &mut DateOrder) -> Result<Option<bool>, Invalid> {
+        let mut has_ended: Option<bool> = None;
+        for &(place, column) in &self.states {
+            let value = self.text(place, column)?;
+            if EXPIRY_COLUMNS.contains(&column) {
+                if NEVER.contains(&letters(value).as_str()) {
+                    continue;
+                }
+                // Within a year of today, the order of day and month may decide.
+                let end = dates.read(value).filter(|end| !end.is_guessed || end.at.0.abs_diff(now.0) > 366 * DAY_MS);
+                let end = end.ok_or_else(|| Invalid::new(column, "a date such as 2026-03-12"))?;
+                has_ended = has_ended.max((end.at <= now).then_some(true));
+            } else if !value.trim().is_empty() {
+                let mut notes = SourceNotes::default();
+                notes.add(column, value);
+                let expected = if column == "useraccountcontrol" { "a number" } else { "true or false" };
+                has_ended = has_ended.max(Some(notes.is_retired.ok_or_else(|| Invalid::new(column, expected))?));
+            }
+        }
+        Ok(has_ended.map(|has_ended| !has_ended))
     }
 
     /// The names in the current row. Those without a domain get `default_domain`, unless a column states one.
@@ -213,8 +259,8 @@ mod tests {
             let table = format!("upn,onPremisesSamAccountName,onPremisesDomainName,Room\n{rows}");
             let mut rows = PeopleRows::new(table.as_bytes(), Some("CORP".to_owned())).unwrap();
             assert_eq!(rows.ignored_columns(), ["Room"]);
-            let second = |(_, names): PersonRow| names.map_or("-".to_owned(), |names| names[1].to_string());
-            rows.next_compared().unwrap().into_iter().map(second).collect::<Vec<_>>()
+            let second = |((_, names), _): AccountRow| names.map_or("-".to_owned(), |names| names[1].to_string());
+            rows.next_compared(Timestamp(0)).unwrap().into_iter().map(second).collect::<Vec<_>>()
         };
         assert_eq!(
             compared("a@x.example,js,,\nb@x.example,js,,\nc@x.example,cy,,\n"),
@@ -225,6 +271,17 @@ mod tests {
             compared("a@x.example,js,lab.example,\nb@x.example,js,corp.example,\n"),
             [r"lab.example\js", r"corp.example\js"]
         );
+    }
+
+    #[test]
+    fn a_row_may_say_that_its_account_is_disabled_or_expired() {
+        let table = "upn,Enabled,AccountExpirationDate\na@x.example,True,\nb@x.example,False,2030-01-01\n\
+                     c@x.example,True,2026-01-31\nd@x.example,,0\ne@x.example,perhaps,\nf@x.example,True,03/12/2026\n";
+        let mut rows = PeopleRows::new(table.as_bytes(), None).unwrap();
+        assert!(rows.ignored_columns().is_empty());
+        let rows = rows.next_compared("2026-06-01T00:00:00Z".parse().unwrap()).unwrap();
+        let states = Vec::from_iter(rows.into_iter().map(|((_, names), state)| names.ok().map(|_| state)));
+        assert_eq!(states, [Some(Some(true)), Some(Some(false)), Some(Some(false)), Some(None), None, None]);
     }
 
     #[test]

@@ -10,12 +10,15 @@ use std::path::Path;
 use super::{account, files, is_live, tool, under};
 
 const SERVICES: [&str; 2] = ["strongroom.service", "strongroom-agent.service"];
+const TIMER: &str = "strongroom-import.timer";
 const LOCAL_UNITS: &str = "/etc/systemd/system";
 
 /// A service that is running or enabled.
 pub(super) fn in_use(root: &Path) -> Option<&'static str> {
     let enabled = under(root, LOCAL_UNITS).join("multi-user.target.wants");
-    SERVICES.into_iter().find(|unit| enabled.join(unit).is_symlink() || is_running(root, unit))
+    let has_timer = under(root, LOCAL_UNITS).join("timers.target.wants").join(TIMER).is_symlink();
+    let service = SERVICES.into_iter().find(|unit| enabled.join(unit).is_symlink() || is_running(root, unit));
+    service.or(has_timer.then_some(TIMER))
 }
 
 /// Has systemd read the units again. A failure is only a note, because the next boot reads them too.

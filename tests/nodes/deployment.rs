@@ -284,7 +284,7 @@ fn velero_saves_the_backups_of_a_pod_and_not_its_identity() {
 }
 
 /// The units with the tested binary in place of the installed one, for tools that look whether it exists.
-fn units(dir: &Path) -> [PathBuf; 2] {
+fn units(dir: &Path) -> [PathBuf; 4] {
     let place = |name: &str, placed: &str| {
         let unit = read(&format!("systemd/{name}"));
         let path = dir.join(placed);
@@ -298,6 +298,8 @@ fn units(dir: &Path) -> [PathBuf; 2] {
     [
         place("strongroom.service", "strongroom.service"),
         place("strongroom-init@.service", "strongroom-init@age1x.service"),
+        place("strongroom-import.service", "strongroom-import.service"),
+        place("strongroom-import.timer", "strongroom-import.timer"),
     ]
 }
 
@@ -338,7 +340,7 @@ fn the_service_is_sandboxed() {
     /// Tenths of the exposure level, of 100: below 2 is what a service with a network of its own can reach.
     const EXPOSURE_MAX: &str = "--threshold=15";
     let dir = tempfile::tempdir().unwrap();
-    let [service, _] = units(dir.path());
+    let [service, ..] = units(dir.path());
     let output = Command::new("systemd-analyze")
         .args(["security", "--offline=yes", "--no-pager", EXPOSURE_MAX])
         .arg(service)

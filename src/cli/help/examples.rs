@@ -177,6 +177,8 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
             "import csv keys.csv --dry-run",
             "import csv keys.csv --rejected-out rejected.jsonl",
             "import json keys.json",
+            "import ldap --dry-run",
+            "import ldap --max-leavers 200",
             "import ldif bitlocker.ldif",
             "import people people.csv --default-domain CORP",
             "import verify keys.csv",
@@ -247,6 +249,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
         Other("the node's user on its host. Root can use --dry-run"),
         &["server --dry-run", "server --config node-1/node.toml"],
     ),
+    (Other("root or the node's user on its host"), &[r"person check 'CORP\ada'"]),
     (Other("the node's user on its host"), &["init --config node.toml --offline-recipient RECIPIENT"]),
     // Benchmarks name other machines and no user, so they need more than the operation does.
     (Other("the role importer"), &["bench escrow --clients 64 --seconds 30"]),

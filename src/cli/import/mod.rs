@@ -5,6 +5,9 @@ mod changes;
 mod counts;
 mod held;
 mod history;
+mod known;
+#[cfg(unix)]
+mod ldap;
 mod people;
 mod preview;
 mod rejected;
@@ -44,6 +47,12 @@ pub(super) enum ImportCommand {
     /// It reads the exports of Microsoft Graph, Fleet, Jamf and Crypt-Server, and objects with the column names of
     /// `import csv`.
     Json(ImportArgs),
+    /// Import people, computers and BitLocker keys from Active Directory.
+    ///
+    /// It reads the domain that the section `directory` of a node's configuration names, and sends only what has
+    /// changed. A disabled or expired account then gets no key. Nothing ends because the directory no longer has it.
+    #[cfg(unix)]
+    Ldap(ldap::LdapArgs),
     /// Import BitLocker keys and machines from an LDIF export of Active Directory.
     ///
     /// The export may have msFVE-RecoveryInformation objects, computer objects, or both.
@@ -53,7 +62,8 @@ pub(super) enum ImportCommand {
     /// Import the names of people from a CSV file.
     ///
     /// Each line has the names of one person, in columns such as UserPrincipalName, SamAccountName, SID,
-    /// AzureAD_name and other_names (separated by ;).
+    /// AzureAD_name and other_names (separated by ;). The columns Enabled and AccountExpirationDate say whether the
+    /// account still gets keys.
     People(people::PeopleArgs),
     /// Undo an import.
     ///
@@ -144,6 +154,8 @@ impl ImportCommand {
                 });
                 (format, Purpose::Verify, file)
             }
+            #[cfg(unix)]
+            Self::Ldap(ldap) => return Box::pin(ldap.run(global, printer)).await,
             Self::List => return history::list(&global.client()?, printer).await,
             Self::People(people) => return people.run(global, printer).await,
             Self::Undo { import, dry_run } => {

@@ -52,6 +52,8 @@ pub(super) struct ImportRun {
     pub(super) purpose: Purpose,
     /// The file comes from a directory, whatever its rows say.
     is_of_directory: bool,
+    /// See [`SourceFile::is_live`].
+    pub(super) is_live: bool,
     from_line: u64,
     printer: Printer,
     progress: ProgressBar,
@@ -84,6 +86,7 @@ impl ImportRun {
             client.map(|client| client.importing(source.id.clone())),
             RequestId::of_import(source.id.as_str()),
         );
+        let is_live = source.is_live;
         let template = match source.length {
             Some(_) => "{bar:20} {bytes} of {total_bytes}, {msg} records, {eta} left",
             None => "{spinner} {bytes}, {msg} records",
@@ -108,6 +111,7 @@ impl ImportRun {
         let import = Arc::new(Self {
             purpose,
             is_of_directory: format == ImportFormat::Ldif,
+            is_live,
             from_line,
             printer,
             progress,
@@ -285,7 +289,7 @@ impl ImportRun {
             // Only the first failure is reported.
             let _ = file.flush();
         }
-        if matches!(self.purpose, Purpose::Compare | Purpose::Verify) {
+        if self.is_live || matches!(self.purpose, Purpose::Compare | Purpose::Verify) {
             return failure;
         }
         let RecordCounts { kept, already_escrowed, machines_noted, machines_known, settled_line, .. } =
@@ -314,7 +318,8 @@ impl ImportRun {
         }
         let per_second = counts.records as f64 / seconds.max(f64::EPSILON);
         let is_sent = matches!(self.purpose, Purpose::Import { .. });
-        let import = (is_sent && counts.settled_line > 0).then_some(id);
+        let has_id = if self.is_live { counts.kept + counts.machines_noted > 0 } else { counts.settled_line > 0 };
+        let import = (is_sent && has_id).then_some(id);
         let has_examples = matches!(self.purpose, Purpose::Check | Purpose::Compare);
         let understood = state.preview.understood(self.surprises().assignments(), has_examples);
         if state.under_source_id > 0 {

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tonic::Code;
 
 use super::held::HeldRecords;
+use super::known;
 use super::run::{ImportItem, ImportRun, Purpose};
 use super::state::RecordLabel;
 use crate::cli::Failure;
@@ -39,7 +40,7 @@ impl ImportRun {
         let reader = std::thread::spawn(move || import.read(rows, |item| sender.blocking_send(item).is_ok()));
         // After Ctrl-C, too, the failure says where to go on.
         let kept = tokio::select! {
-            kept = Box::pin(self.send_items(client, items)) => kept,
+            kept = Box::pin(self.send_news(client, items)) => kept,
             _ = tokio::signal::ctrl_c() => return Err(Failure::failed("it was interrupted")),
         };
         kept?;
@@ -57,6 +58,22 @@ impl ImportRun {
 
     fn is_import(&self) -> bool {
         matches!(self.purpose, Purpose::Import { .. })
+    }
+
+    /// As [`Self::send_items`]. Of a live source, it sends only what the cluster lacks.
+    async fn send_news(&self, client: &Client, items: mpsc::Receiver<ImportItem>) -> Result<(), ClientError> {
+        if !self.is_live || self.purpose != (Purpose::Import { overrules: false }) {
+            return Box::pin(self.send_items(client, items)).await;
+        }
+        let (sender, news) = mpsc::channel(UNANSWERED_MAX);
+        let sorted = known::sort_out(client, items, sender, |item| match item {
+            ImportItem::Machine(label, _) => self.noted(label, MachineNoted::KnownBefore),
+            ImportItem::Key(label, _) | ImportItem::Contested(label, _) => {
+                self.state().counts.already_escrowed += 1;
+                self.state().settle(label.line);
+            }
+        });
+        tokio::try_join!(Box::pin(sorted), Box::pin(self.send_items(client, news))).map(drop)
     }
 
     /// Sends the keys as they come, and the other records at the end, or whenever too many wait.

@@ -27,22 +27,28 @@ pub(super) struct SourceFile {
     /// The id of its import. An unchanged file has the same one again, so that `--from-line` continues its import.
     pub id: TraceId,
     pub bytes_read: Arc<AtomicU64>,
+    /// It is read from a directory. Most of it is known from the last run, and its lines cannot be found again.
+    pub is_live: bool,
 }
 
 impl SourceFile {
     /// The same file with other `options` is another import.
     pub fn open(path: &Path, options: &str) -> Result<Self, Failure> {
-        let bytes_read = Arc::default();
         if path == Path::new(STANDARD_INPUT) {
             let source = crate::cli::input::stdin_unbuffered().map_err(|error| unreadable(error.into()))?;
-            return Ok(Self { source: Box::new(source), length: None, id: TraceId::draw(), bytes_read });
+            return Ok(Self::stream(source, false));
         }
         let file = File::open(path).map_err(|error| unreadable(error.into()))?;
         let metadata = file.metadata().map_err(|error| unreadable(error.into()))?;
         let length = metadata.is_file().then_some(metadata.len());
         let version = system::file_version(path, &metadata, options);
         let id = length.and_then(|_| RequestId::derived(&[version.as_bytes()]).to_string().parse().ok());
-        Ok(Self { source: Box::new(file), length, id: id.unwrap_or_else(TraceId::draw), bytes_read })
+        Ok(Self { length, id: id.unwrap_or_else(TraceId::draw), ..Self::stream(file, false) })
+    }
+
+    /// A source that can be read only once. Each one is a new import.
+    pub fn stream(source: impl Read + Send + 'static, is_live: bool) -> Self {
+        Self { source: Box::new(source), length: None, id: TraceId::draw(), bytes_read: Arc::default(), is_live }
     }
 
     /// The format of the file, by its first line that is no comment.

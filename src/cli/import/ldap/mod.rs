@@ -1,0 +1,139 @@
+//! `strongroom import ldap`: an import of people, and then one of computers and keys, both straight from the directory.
+
+mod export;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use strongroom_config::{DirectorySettings, Loaded, Overrides};
+use strongroom_directory::{AccountState, Directory, DirectoryError, PEOPLE, PERSON_ATTRIBUTES, Search};
+use strongroom_domain::values::ids::{Invalid, Timestamp};
+use strongroom_protocol::clock::now;
+
+use self::export::Export;
+use super::FileArgs;
+use super::people::{LeaverLimit, PeopleImport};
+use super::run::{ImportRun, Purpose};
+use super::source::SourceFile;
+use crate::cli::host::INSTALLED_CONFIG;
+use crate::cli::{Exit, Failure, Global, Printer};
+use crate::import::{AccountRow, ImportFormat};
+
+/// Most people of a domain. They are all read before the first one is sent.
+const PEOPLE_MAX: usize = 1_000_000;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct LdapArgs {
+    /// The configuration of a node, or a file with only its section `directory`.
+    #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
+    config: PathBuf,
+    /// Read and check the directory only; contact no node. With --correct, list the keys that the cluster has otherwise.
+    #[arg(long)]
+    dry_run: bool,
+    /// Let the directory overrule earlier imports: their secrets and machines. It overrules no device.
+    #[arg(long)]
+    correct: bool,
+    /// Check that the cluster has every key of the directory, and can open it. Nothing is changed.
+    #[arg(long, conflicts_with_all = ["dry_run", "correct"])]
+    verify: bool,
+    /// Write rejected computers and keys to this new file, as JSON lines; never a secret.
+    #[arg(long, value_name = "FILE")]
+    rejected_out: Option<PathBuf>,
+    #[command(flatten)]
+    limit: LeaverLimit,
+}
+
+impl LdapArgs {
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let purpose = match (self.dry_run, self.correct) {
+            _ if self.verify => Purpose::Verify,
+            (false, overrules) => Purpose::Import { overrules },
+            (true, false) => Purpose::Check,
+            (true, true) => Purpose::Compare,
+        };
+        let directory = Arc::new(Directory::new(&settings(&self.config)?)?);
+        let client = (purpose != Purpose::Check).then(|| global.client()).transpose()?;
+        // Leavers come first, because they must not wait for the computers. A rejected person holds up no key.
+        let mut people = Ok(());
+        if !self.verify {
+            let rows = Box::pin(read_people(&directory, now())).await.map_err(failure)?;
+            let mut import = PeopleImport::new(client.clone().filter(|_| !self.dry_run), self.limit, printer);
+            let stored = Box::pin(import.store(rows)).await;
+            people = stored.and_then(|()| import.finish());
+        }
+        let (export, outcome) = Export::start(directory, self.verify);
+        let args = FileArgs {
+            file: PathBuf::new(),
+            from_line: 1,
+            rejected_out: self.rejected_out,
+            map: Vec::new(),
+            kind: None,
+            volume: None,
+            default_domain: None,
+        };
+        let source = SourceFile::stream(export, true);
+        let run = ImportRun::run(client, source, (Some(ImportFormat::Ldif), purpose), args, printer);
+        let mut machines = Box::pin(run).await;
+        match outcome.try_recv() {
+            Ok(Err(error)) => machines = Err(failure(error)),
+            Ok(Ok(true)) => printer.note("no BitLocker password was read: there is none, or directory.user may not read them"),
+            Ok(Ok(false)) | Err(_) => {}
+        }
+        if let (Err(_), Err(second)) = (&people, &machines) {
+            printer.note(&second.message);
+        }
+        people.and(machines)
+    }
+}
+
+/// The section `[directory]` of a file. The other sections may be missing.
+fn settings(path: &Path) -> Result<DirectorySettings, Failure> {
+    let wrong = |why: String| Failure::new(Exit::Invalid, format!("{}: {why}", path.display()));
+    let (loaded, problems) = Loaded::load_with_problems(path, Overrides::new(std::env::vars_os(), &[]))
+        .map_err(|error| wrong(strongroom_util::error::chain(&error)))?;
+    if let Some(problem) = problems.iter().find(|problem| problem.field.starts_with("directory")) {
+        return Err(wrong(problem.to_string()));
+    }
+    loaded.directory().cloned().ok_or_else(|| wrong("it has no section [directory]".to_owned()))
+}
+
+/// All people of the domain, or an error if the answer is not whole.
+async fn read_people(directory: &Directory, now: Timestamp) -> Result<Vec<AccountRow>, DirectoryError> {
+    let mut connection = directory.connect().await?;
+    let mut search = Search::new(&connection.domain.base, PEOPLE, &PERSON_ATTRIBUTES);
+    let mut rows: Vec<AccountRow> = Vec::new();
+    while let Some(page) = connection.next_page(&mut search).await? {
+        for entry in page {
+            let (names, state) = (entry.names(&connection.domain), entry.state(now));
+            let lacks = |what: &str| Invalid::new("account", format!("{what} for {:?}", entry.dn));
+            let names = match state {
+                // Windows makes accounts for its own services that no device can name as a user.
+                _ if entry.text("sAMAccountName").is_some_and(|name| name.ends_with('$')) => continue,
+                _ if names.is_empty() => Err(lacks("a usable sAMAccountName")),
+                None => Err(lacks("the right to read userAccountControl")),
+                Some(_) => Ok(names),
+            };
+            rows.push(((0, names), state.map(|state| state == AccountState::Enabled)));
+        }
+        if rows.len() > PEOPLE_MAX {
+            return Err(DirectoryError::Answer(format!("the domain has more than {PEOPLE_MAX} people")));
+        }
+    }
+    if rows.is_empty() {
+        return Err(DirectoryError::Answer("the directory shows no person to directory.user".to_owned()));
+    }
+    Ok(rows)
+}
+
+fn failure(error: DirectoryError) -> Failure {
+    let exit = match error {
+        DirectoryError::File(error) => return error.into(),
+        DirectoryError::Down(_) => Exit::Unavailable,
+        DirectoryError::Credentials(..) => Exit::Denied,
+        DirectoryError::Answer(_) => Exit::Failed,
+    };
+    Failure::new(exit, error.to_string()).with_hint("doing the same again is safe")
+}
