@@ -140,7 +140,7 @@ enum RootCommand {
     /// Test the receivers of notifications, or forget one.
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
-    /// Show or erase a person, or free the name of a leaver.
+    /// Show, check or erase a person, or free a leaver's name.
     #[command(subcommand)]
     Person(person::PersonCommand),
     /// Show or replace the policy for revealing keys.

@@ -40,10 +40,10 @@ pub(super) enum PersonCommand {
 
 impl PersonCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let client = global.client()?;
         match self {
+            Self::Host(host) => host.run(global, printer).await,
             Self::Forget { name, dry_run } => {
-                let (client, name) = (&client, &name);
+                let (client, name) = (&global.client()?, &name);
                 steps::run(
                     |after| async move { client.forget_person(name, &after, dry_run).await },
                     dry_run,
@@ -52,7 +52,7 @@ impl PersonCommand {
                 .await
             }
             Self::Release { name, keep_machines } => {
-                let left = client.release_person(&name, keep_machines).await?;
+                let left = global.client()?.release_person(&name, keep_machines).await?;
                 let machines = if keep_machines {
                     "keeps its machines"
                 } else {
@@ -63,7 +63,7 @@ impl PersonCommand {
                 })
             }
             Self::Show { name } => {
-                let person = client.show_person_with_state(&name).await?;
+                let person = global.client()?.show_person_with_state(&name).await?;
                 printer.result(&person, || text(&person))
             }
         }

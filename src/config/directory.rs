@@ -83,7 +83,7 @@ mod tests {
 
     fn read(section: &str) -> Result<DirectorySettings, String> {
         let text = format!(
-            "{}\n[directory]\nuser = 'svc@corp.example'\npassword_file = 'password'\n{section}",
+            "{}\n[web]\n[directory]\nuser = 'svc@corp.example'\npassword_file = 'password'\n{section}",
             include_str!("../../cluster/local/node1.toml")
         );
         let loaded =

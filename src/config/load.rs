@@ -35,7 +35,7 @@ pub enum ConfigError {
 pub struct Loaded {
     /// The configuration.
     pub config: Config,
-    directory: Option<DirectorySettings>,
+    pub(super) directory: Option<DirectorySettings>,
     pub(super) sources: BTreeMap<String, ValueSource>,
 }
 
@@ -75,6 +75,9 @@ impl Loaded {
         let mut reader = FieldReader::new(table, overrides, base_dir);
         let config = Config::read(&mut reader);
         let directory = reader.has_section("directory").then(|| DirectorySettings::read(&mut reader));
+        if config.web.is_none() && directory.as_ref().is_some_and(|directory| !directory.roles.is_empty()) {
+            reader.refuse("directory.roles", "only with the section [web], which turns the portal on");
+        }
         let (problems, sources) = reader.finish();
         Ok((Self { config, directory, sources }, problems))
     }

@@ -177,7 +177,7 @@ impl Connection {
         }
         self.ldap.with_controls(PagedResults { size: PAGE_ENTRIES, cookie });
         let (entries, result) = self
-            .search((&search.base, Scope::Subtree), &search.filter, search.attributes.clone(), limit)
+            .search((search.base.as_str(), Scope::Subtree), &search.filter, search.attributes.clone(), limit)
             .await?;
         search.cookie = result.ctrls.iter().find_map(|Control(kind, raw)| {
             let is_page = matches!(kind, Some(ControlType::PagedResults)) && raw.val.is_some();

@@ -17,6 +17,8 @@ const DISABLED: i64 = 2;
 /// From 1601, where the times of Windows begin, to 1970.
 const UNIX_EPOCH_MS: i64 = 11_644_473_600_000;
 const TICKS_PER_MS: i64 = 10_000;
+/// The attempts before a lockout that we leave to the owner, and to other nodes that try at the same moment.
+const LOCKOUT_MARGIN: i64 = 3;
 
 /// Whether an account may be used. A locked account is enabled: its owner has not left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +69,10 @@ impl Entry {
         str::from_utf8(self.bytes(name)?).ok()
     }
 
+    fn number(&self, name: &str) -> Option<i64> {
+        self.text(name)?.parse().ok()
+    }
+
     /// The SID of the account or group.
     pub fn sid(&self) -> Option<String> {
         sid_text(self.bytes("objectSid")?)
@@ -74,16 +80,29 @@ impl Entry {
 
     /// The state of the account at `now`; `None` if our account may not read it.
     pub fn state(&self, now: Timestamp) -> Option<AccountState> {
-        let number = |name: &str| self.text(name)?.parse::<i64>().ok();
-        if number("userAccountControl")? & DISABLED != 0 {
+        if self.number("userAccountControl")? & DISABLED != 0 {
             return Some(AccountState::Disabled);
         }
         // Zero means never, and so does the largest number.
-        let end = number("accountExpires")
+        let end = self
+            .number("accountExpires")
             .filter(|ticks| *ticks > 0)
             .map(|ticks| ticks / TICKS_PER_MS - UNIX_EPOCH_MS);
         let has_expired = end.is_some_and(|end| u64::try_from(end).unwrap_or(0) <= now.0);
         Some(if has_expired { AccountState::Expired } else { AccountState::Enabled })
+    }
+
+    /// Whether this account has had so many wrong passwords, by the `rules` of its domain, that we send no further one.
+    pub(crate) fn is_near_lockout(&self, rules: &Self, now: Timestamp) -> bool {
+        let threshold = rules.number("lockoutThreshold").unwrap_or(0).clamp(0, i32::MAX.into());
+        // A low threshold must still forgive a typing error.
+        let allowed = (threshold - LOCKOUT_MARGIN).max((threshold + 1) / 2);
+        // Windows writes a duration as a negative number, and keeps a count that no longer matters.
+        let window_ms = (rules.number("lockOutObservationWindow").unwrap_or(0) / TICKS_PER_MS).abs();
+        let end = self.number("badPasswordTime").unwrap_or(0) / TICKS_PER_MS - UNIX_EPOCH_MS + window_ms;
+        threshold > 0
+            && self.number("badPwdCount").unwrap_or(0) >= allowed
+            && u64::try_from(end).is_ok_and(|end| now.0 < end)
     }
 
     /// The names of a person: `DOMAIN\name` first, then the user principal name and the SID. Empty if the first

@@ -7,10 +7,12 @@
 //! |---|---|
 //! | `connection` | binds and searches at one controller |
 //! | `entry` | attributes, SIDs and the state of an account |
+//! | `member` | finds a person by a typed name, with the roles that their groups give |
 //! | `mock` | a controller for tests, which behaves as Windows is documented to |
 
 mod connection;
 mod entry;
+mod member;
 #[cfg(any(test, feature = "testing"))]
 pub mod mock;
 #[cfg(test)]
@@ -31,6 +33,7 @@ use zeroize::Zeroizing;
 
 pub use self::connection::{BindRefusal, Connection, Domain, Search};
 pub use self::entry::{AccountState, Entry, PEOPLE, PERSON_ATTRIBUTES, sid_text};
+pub use self::member::Member;
 
 /// A wrong password of our own account is not sent again for this long, so that we do not lock that account.
 const WRONG_PASSWORD_PAUSE: Duration = Duration::from_secs(35 * 60);

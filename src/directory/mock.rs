@@ -14,6 +14,7 @@ use ldap3::controls::{ControlParser as _, PagedResults, RawControl};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use strongroom_config::DirectorySettings;
+use strongroom_protocol::clock::now;
 use strongroom_util::mutex::lock;
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -221,6 +222,18 @@ impl State {
         let account = self.objects.iter().find(|object| object.dn == name);
         let is_disabled = account.is_some_and(|account| account.get("userAccountControl") == [b"514"]);
         let is_right = password == PASSWORD && (name == READER || account.is_some());
+        if let Some(account) = self.objects.iter_mut().find(|object| object.dn == name) {
+            let before = account
+                .get("badPwdCount")
+                .first()
+                .and_then(|count| str::from_utf8(count).ok()?.parse::<u32>().ok());
+            let count = if is_right { 0 } else { before.unwrap_or(0) + 1 };
+            let ticks = (now().0 + 11_644_473_600_000) * 10_000;
+            *account = account
+                .clone()
+                .replacing("badPwdCount", count.to_string())
+                .replacing("badPasswordTime", ticks.to_string());
+        }
         self.binds.push((name, is_right));
         *is_bound = is_right && !is_disabled;
         if *is_bound || password.is_empty() {
@@ -255,7 +268,7 @@ impl State {
 
         let paging =
             controls.map(|list| PagedResults::parse(bytes(children(&children(list)[0]).last().unwrap())));
-        let begin =
+        let begin: usize =
             paging.as_ref().map_or(0, |page| String::from_utf8_lossy(&page.cookie).parse().unwrap_or(0));
         if self.fails_after.is_some_and(|most| begin > 0 && begin >= most) {
             return vec![vec![result(5, 51, "busy")]];

@@ -1,6 +1,8 @@
 //! The connection against the mock, above all where Samba differs from Windows.
 
-use strongroom_domain::values::ids::Timestamp;
+use std::collections::BTreeMap;
+
+use strongroom_domain::values::ids::{Role, Timestamp};
 use tokio::net::TcpListener;
 
 use super::mock::{BASE, Controller, Object, PASSWORD};
@@ -128,4 +130,84 @@ async fn an_entry_gives_the_state_and_the_names_of_its_account() {
     assert_eq!(names(&found[0]), [r"CORP\ada", r"corp.example\ada", r"SID\S-1-5-21-1-2-3-65"]);
     assert_eq!(names(&found[1]), [r"CORP\gone", r"SID\S-1-5-21-1-2-3-1002"]);
     assert_eq!(sid_text(&mock::sid(1)[..20]), None);
+}
+
+#[tokio::test]
+async fn a_name_is_found_in_each_spelling_and_typed_text_stays_text() {
+    let controller = Controller::start(vec![
+        Object::person("ada", 1001).replacing("userPrincipalName", "ada.lovelace@mail.example"),
+        Object::person("jürgen", 1002),
+        Object::person("PC-1$", 1003).replacing("sAMAccountType", "805306369"),
+    ])
+    .await;
+    let (mut connection, groups) = (connect(&controller).await, BTreeMap::new());
+    for (typed, rid) in [
+        ("ada", "1001"),
+        (r" corp\ADA ", "1001"),
+        (r"corp.example\ada", "1001"),
+        ("ada@corp.example", "1001"),
+        ("Ada.Lovelace@mail.example", "1001"),
+        ("ju\u{308}rgen", "1002"),
+    ] {
+        assert!(connection.member(typed, &groups).await.unwrap().unwrap().sid.ends_with(rid), "{typed}");
+    }
+    for typed in [
+        "",
+        "*",
+        "a*",
+        "ada)(objectClass=*",
+        r"CORP\\61da",
+        "ada\0",
+        r"LAB\ada",
+        "ada@mail.example",
+        r"CORP\",
+        "PC-1$",
+    ] {
+        assert!(connection.member(typed, &groups).await.unwrap().is_none(), "{typed}");
+    }
+}
+
+#[tokio::test]
+async fn groups_give_roles_by_name_or_sid_and_limit_a_desk() {
+    let member_of = |name, rid, groups: &[u32]| {
+        groups
+            .iter()
+            .fold(Object::person(name, rid), |person, group| person.with("tokenGroups", mock::sid(*group)))
+    };
+    let controller = Controller::start(vec![
+        Object::group("Domain Users", 513),
+        Object::group("Desk (all)", 1100),
+        Object::group("Desk-Berlin", 1101),
+        Object::group("Desk-Paris", 1102),
+        Object::group("Desk-a b", 1103),
+        member_of("ada", 1001, &[1101, 1103]),
+        member_of("bo", 1002, &[1100, 1102, 1200]),
+        member_of("cy", 1003, &[1103]),
+    ])
+    .await;
+    let groups = [
+        (Role::Helpdesk, vec!["desk (ALL)", "Desk-{group}"]),
+        (Role::Auditor, vec!["S-1-5-21-1-2-3-1200", "Desk*"]),
+        (Role::SelfService, vec![r"CORP\Domain Users"]),
+    ];
+    let groups = groups
+        .into_iter()
+        .map(|(role, names)| (role, names.into_iter().map(str::to_owned).collect()))
+        .collect();
+    let mut connection = connect(&controller).await;
+    for (name, expected) in [
+        ("ada", "helpdesk:berlin self-service:"),
+        ("bo", "auditor: helpdesk: self-service:"),
+        ("cy", "self-service:"),
+    ] {
+        let member = connection.member(name, &groups).await.unwrap().unwrap();
+        let mut roles: Vec<String> = member
+            .roles
+            .iter()
+            .map(|(role, scope)| format!("{role}:{}", scope.groups().collect::<String>()))
+            .collect();
+        roles.sort();
+        assert_eq!(roles.join(" "), expected);
+        assert_eq!(Vec::from_iter(member.unknown_groups), ["Desk*"]);
+    }
 }

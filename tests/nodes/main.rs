@@ -24,6 +24,7 @@ mod dev;
 mod disks;
 mod distance;
 mod documented;
+mod domain_accounts;
 mod drain;
 mod duties;
 mod gate;

@@ -5,6 +5,7 @@ import fs from "node:fs";
 import http from "node:http";
 import net from "node:net";
 import { after, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { inspect, open, press, says } from "./browser.js";
 import { BROKEN, Cluster, eventually, key, listen, run } from "./cluster.js";
 import { AUDIENCE, CLIENT_SECRET, IdentityProvider } from "./provider.js";
@@ -276,10 +277,27 @@ test("a provider whose clock is a little wrong is believed, and one that is far 
   }
 });
 
+test("a client secret that the provider refuses is named as the cause, and a new one works at once", async () => {
+  fs.writeFileSync(`${cluster.dir}/secret`, "has-expired");
+  await says(await signIn(DESK), "Trying again will not help");
+  const log = fs.readFileSync(cluster.nodes[0].log, "utf8");
+  assert.match(log, /refuses the portal's client id or secret.*client authentication failed/);
+  // A duty is reported once it has failed for a minute.
+  if (process.env.STRONGROOM_LONG) {
+    await sleep(60_000);
+    const status = () => cluster.cli("operator", "status").catch((error) => error.stdout);
+    await eventually(async () => assert.match(await status(), /duty identity-provider .* refuses the portal/));
+  }
+  fs.writeFileSync(`${cluster.dir}/secret`, CLIENT_SECRET);
+  await says(await signIn(DESK), "Sign out");
+});
+
 test("while the provider is gone, sessions, tokens and certificates work", async () => {
   const [signedIn, token] = [await signIn(DESK), await provider.bearer("tickets")];
+  // Opened first, because the node's own check of the provider changes this page.
+  const page = await open(cluster.url());
   provider.stop();
-  const page = await signIn(DESK);
+  await press(page, SSO);
   await says(page, "Single sign-on has not answered since");
   await inspect(page, "sign-in-down");
   await press(page, "Use a certificate");

@@ -16,6 +16,7 @@ pub(super) enum HostCommand {}
 
 pub(super) type HostKeyCommand = HostCommand;
 pub(super) type HostKeyringCommand = HostCommand;
+pub(super) type HostPersonCommand = HostCommand;
 
 impl HostCommand {
     pub(super) fn run(self, _global: &Global, _printer: Printer) -> LocalBoxFuture<'_, Result<(), Failure>> {

@@ -7,10 +7,12 @@ use clap::Args;
 use serde_json::json;
 use strongroom_client::Client;
 use strongroom_config::{Config, ConfigError, Loaded, Overrides};
+use strongroom_directory::Directory;
 use strongroom_domain::values::ids::Invalid;
 use strongroom_node::seal::SealError;
 use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
 use strongroom_node::server::{identity, load_tls};
+use strongroom_protocol::tls::TlsError;
 
 use super::handover::Handover;
 use super::service_user;
@@ -63,12 +65,12 @@ pub(super) struct NodeConfig {
 impl NodeConfig {
     /// Loads the configuration if a node can run with it. Otherwise reports all problems at once: those of
     /// the configuration, of the files it names, and of the data directory. Passes warnings to `warn`.
-    pub(super) fn load_checked(&self, mut warn: impl FnMut(&str)) -> Result<Config, Failure> {
+    pub(super) fn load_checked(&self, mut warn: impl FnMut(&str)) -> Result<Loaded, Failure> {
         let (loaded, findings) = self.load()?;
         for warning in &findings.warnings {
             warn(&sourced(&loaded, warning).to_string());
         }
-        Ok(loaded.config)
+        Ok(loaded)
     }
 
     /// As [`Self::load_checked`], for a command that root may run on the data of the node's user.
@@ -93,8 +95,13 @@ impl NodeConfig {
 
     /// Loads the configuration, without a look at the files that it names.
     pub(super) fn load_unchecked(&self) -> Result<Config, Failure> {
+        Ok(self.load_with_directory()?.config)
+    }
+
+    /// As [`Self::load_unchecked`], with the section `[directory]`.
+    pub(super) fn load_with_directory(&self) -> Result<Loaded, Failure> {
         let loaded = Loaded::load(&self.config, Overrides::new(std::env::vars_os(), &self.set));
-        Ok(loaded.map_err(|error| refused(&self.config, error))?.config)
+        loaded.map_err(|error| refused(&self.config, error))
     }
 
     /// Prints the configuration with the source of each value, if a node can run with it.
@@ -105,7 +112,7 @@ impl NodeConfig {
             return Err(refused(&self.config, ConfigError::Invalid(vec![sourced(&loaded, &problem)])));
         }
         findings.warnings.extend(ports_in_use(&loaded.config));
-        service_user::check(&loaded.config, &mut findings.warnings);
+        service_user::check(&loaded, &mut findings.warnings);
         let fields = loaded.fields().map_err(|error| refused(&self.config, error))?;
         let warnings: Vec<String> =
             findings.warnings.iter().map(|warning| sourced(&loaded, warning).to_string()).collect();
@@ -133,7 +140,8 @@ impl NodeConfig {
         let (loaded, mut problems) = Loaded::load_with_problems(&self.config, overrides)
             .map_err(|error| refused(&self.config, error))?;
         let is_known = |field: &str| problems.iter().all(|problem| problem.field != field);
-        let findings = preflight(&loaded.config, &is_known);
+        let mut findings = preflight(&loaded.config, &is_known);
+        findings.problems.extend(directory_problem(&loaded).filter(|problem| is_known(&problem.field)));
         problems.extend(findings.problems.iter().map(|problem| sourced(&loaded, problem)));
         if problems.is_empty() {
             return Ok((loaded, findings));
@@ -141,6 +149,14 @@ impl NodeConfig {
         problems.sort_by(|one, other| one.field.cmp(&other.field));
         Err(refused(&self.config, ConfigError::Invalid(problems)))
     }
+}
+
+/// A file of the section `[directory]` that the node needs and cannot use.
+fn directory_problem(loaded: &Loaded) -> Option<Invalid> {
+    let settings = loaded.directory().filter(|settings| !settings.roles.is_empty())?;
+    let error = Directory::new(settings).err()?;
+    let is_ca = matches!(&error, TlsError::File { path, .. } | TlsError::Unusable { path, .. } if Some(path) == settings.ca.as_ref());
+    Some(Invalid::new(if is_ca { "directory.ca" } else { "directory.password_file" }, error.to_string()))
 }
 
 /// The installed node must run as its own user, so systemd starts it.

@@ -46,7 +46,8 @@ impl ServerCommand {
             return self.node.check(printer);
         }
         let mut warnings = Vec::new();
-        let config = self.node.load_checked(|warning| warnings.push(warning.to_owned()))?;
+        let loaded = self.node.load_checked(|warning| warnings.push(warning.to_owned()))?;
+        let config = &loaded.config;
         let _handover = Handover::prepare(&config.data_dir, printer);
         telemetry::init(LevelFilter::INFO)
             .map_err(|error| Failure::new(Exit::Invalid, strongroom_util::error::chain(&error)))?;
@@ -62,8 +63,8 @@ impl ServerCommand {
             stop_without_parent(parent, stop.gently.clone());
         }
         loop {
-            let server = Server::start(&config).await?;
-            let _joining = auto_join::begin(&config, &server);
+            let server = Server::start_with(config, loaded.directory()).await?;
+            let _joining = auto_join::begin(config, &server);
             match server.run(stop.clone()).await {
                 Err(ServerError::Node(error @ NodeError::Stopped(StopReason::Forked)))
                     if !stop.gently.is_cancelled() =>

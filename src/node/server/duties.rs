@@ -39,6 +39,7 @@ pub(super) fn start_for_web(service: &Service, setup: &WebSetup) {
     if let Some(certificate) = setup.certificate.clone() {
         duties.start("web-certificate-files", certificate.watch_and_report(CERTIFICATE_POLL, report_files));
     }
+    setup.watch_other_servers(&duties);
     duties.start("sign-outs", service.clone().retry_sign_outs());
     duties.start("sign-ins", service.clone().audit_sign_ins());
     duties.start("audit-chain", service.clone().keep_checking_chain());

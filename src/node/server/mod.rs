@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
-use strongroom_config::{Config, NodeLimits, TrustedProxies};
+use strongroom_config::{Config, DirectorySettings, NodeLimits, TrustedProxies};
 use strongroom_domain::access::credential::Source;
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Initialize, Reply};
@@ -294,10 +294,19 @@ pub struct Server {
 impl Server {
     /// Starts the node and binds its ports; serves nothing yet.
     pub fn start(config: &Config) -> BoxFuture<'_, Result<Self, ServerError>> {
-        Box::pin(Self::bind(config))
+        Self::start_with(config, None)
     }
 
-    async fn bind(config: &Config) -> Result<Self, ServerError> {
+    /// As [`Server::start`], with the domain whose accounts may sign in.
+    #[doc(hidden)]
+    pub fn start_with<'a>(
+        config: &'a Config,
+        directory: Option<&'a DirectorySettings>,
+    ) -> BoxFuture<'a, Result<Self, ServerError>> {
+        Box::pin(Self::bind(config, directory))
+    }
+
+    async fn bind(config: &Config, directory: Option<&DirectorySettings>) -> Result<Self, ServerError> {
         credential::check_can_serve(config)?;
         // Ports first, so that a port in use is found before the data directory is touched.
         let api = listen("api", config.listen.api)?;
@@ -306,7 +315,7 @@ impl Server {
         let web = match &config.web {
             Some(web) => Some((
                 listen("web", web.listen)?,
-                WebSetup::load(web).map_err(|mut faults| faults.remove(0).1)?,
+                WebSetup::load(web).map_err(|mut faults| faults.remove(0).1)?.with_directory(directory)?,
             )),
             None => None,
         };
@@ -329,7 +338,8 @@ impl Server {
             draining: CancellationToken::new(),
             guesses: Guesses::default(),
             streams: NodeStreams::default(),
-            sessions: Sessions::new(links.map(|web| web.advertise.as_str())),
+            sessions: Sessions::new(links.map(|web| web.advertise.as_str()))
+                .needing_other_servers(web.as_ref().is_some_and(|(_, setup)| setup.needs_other_servers())),
             devices: Arc::default(),
             own: Arc::new(own),
             refusals: Default::default(),

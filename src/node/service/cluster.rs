@@ -55,7 +55,8 @@ impl Service {
                 steps.into_iter().map(step)
             });
             let steps = steps.collect();
-            let (advice, wave) = (self.control_advice(caller).await, self.wave(caller).await);
+            let (mut advice, wave) = (self.control_advice(caller).await, self.wave(caller).await);
+            advice.extend(self.emergency_advice(caller).await);
             let additions = StatusAdditions { steps, advice, wave, ..additions };
             return Ok(latest::StatusResponse::joined(&status, additions));
         }

@@ -5,11 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::access::invitations::{PROFILES_MAX, ProfileRecord};
+use strongroom_domain::access::scope::SCOPED_ROLES;
 use strongroom_domain::command::Action;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{DeviceId, Identity, Timestamp};
+use strongroom_domain::values::ids::{DeviceId, Identity, Role, Timestamp};
 use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
 use strongroom_util::mutex::lock;
 use tokio::sync::watch;
@@ -31,11 +34,16 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// After this long without a quorum, a node shows keys only to sessions that began without one.
 const SIGN_OUTS_UNSEEN_MAX: Duration = Duration::from_secs(120);
 
+const NO_EMERGENCY_PROFILE: &str = "no help desk has a profile, so none can sign in while the directory or the identity \
+    provider is down: invite somebody with `strongroom access invite NAME --role helpdesk-advanced`";
+
 /// What a node keeps for sessions. Clones share it.
 #[derive(Clone, Default)]
 pub struct Sessions {
     /// Host and port of the portal, if this node gives out sign-in links.
     link_address: Option<Arc<str>>,
+    /// Whether people sign in through an identity provider or a directory.
+    needs_other_servers: bool,
     /// Sign-outs that are not committed yet, by person, with the generation that each ends.
     waiting: Arc<Mutex<BTreeMap<String, (Caller, u64)>>>,
     /// Signals a new entry in `waiting` or `bindings`.
@@ -48,6 +56,10 @@ impl Sessions {
     /// For a node that gives out sign-in links to the portal at `link_address`, or none.
     pub fn new(link_address: Option<&str>) -> Self {
         Self { link_address: link_address.map(Arc::from), ..Self::default() }
+    }
+
+    pub(crate) fn needing_other_servers(self, needs_other_servers: bool) -> Self {
+        Self { needs_other_servers, ..self }
     }
 }
 
@@ -105,6 +117,18 @@ impl Service {
         // In this order: a sign-out leaves the list only after the replica has it.
         let waiting = lock(&self.sessions.waiting).get(&person).map_or(0, |(_, ended)| ended + 1);
         Ok(lookup::session_generation(&self.node.view()?, &person)?.max(waiting))
+    }
+
+    /// The advice to give a desk a profile for emergencies, if all desks depend on another server.
+    pub(super) async fn emergency_advice(&self, caller: &Caller) -> Option<String> {
+        if !self.sessions.needs_other_servers || matches!(caller.identity.role, Role::Agent | Role::SelfService) {
+            return None;
+        }
+        let profiles = self.read_state(|view| Ok(view.rows::<ProfileRecord>(&[], None, PROFILES_MAX)?)).await.ok()?;
+        // The cluster does not know what another CA has issued.
+        let issues_profiles = self.own.file.is_some() || !profiles.is_empty();
+        let has_desk = profiles.iter().flat_map(|profile| &profile.roles).any(|role| SCOPED_ROLES.contains(role));
+        (issues_profiles && !has_desk).then(|| NO_EMERGENCY_PROFILE.to_owned())
     }
 
     /// Whether this node has been without a quorum for so long that other nodes may have seen sign-outs.

@@ -8,6 +8,7 @@
 //! | `http_request` | reads a request, within bounds |
 //! | `account` | the roles of a caller |
 //! | `oidc` | signing in and bearer tokens, with an OpenID provider |
+//! | `password` | signing in with a domain account, and its limits |
 //! | `oversight` | the fleet, the audit trail, the rules and the cluster, for pages and API alike |
 //! | `pages` | the portal, made from `templates/` and `texts`; sessions |
 //! | `api` | the JSON API and its OpenAPI document; the check-in of Crypt's clients |
@@ -24,9 +25,10 @@ mod logo;
 mod oidc;
 mod oversight;
 mod pages;
+mod password;
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -34,7 +36,7 @@ use axum::http::HeaderValue;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::get;
-use strongroom_config::WebSettings;
+use strongroom_config::{DirectorySettings, WebSettings};
 use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
 use strongroom_protocol::tls::{ForeignAuthority, TlsError, WebCertificate, https_connector};
 use tracing::Instrument as _;
@@ -43,10 +45,15 @@ pub(crate) use self::http_request::StaffMark;
 pub use self::http_request::{LongAnswer, WebConnection};
 use self::logo::Logo;
 use self::oidc::Provider;
+use self::password::Passwords;
+use crate::duties::{Duties, Schedule};
 pub use crate::https;
 use crate::seal::envelope::EnvelopeKey;
 use crate::service::checkin::Checkins;
 use crate::service::{ErrorKind, Service};
+
+/// Between two checks of the identity provider, and of the controllers.
+const CHECK_EVERY: Duration = Duration::from_secs(30);
 
 /// The headers of every answer, unless it has its own.
 const HEADERS: [(&str, &str); 6] = [
@@ -71,7 +78,8 @@ pub struct WebSetup {
     envelope_keys: Vec<EnvelopeKey>,
     logo: Option<Logo>,
     settings: WebSettings,
-    provider: Option<Provider>,
+    provider: Option<Arc<Provider>>,
+    passwords: Option<Arc<Passwords>>,
 }
 
 impl WebSetup {
@@ -93,7 +101,7 @@ impl WebSetup {
             }
             let tls =
                 https_connector(oidc.ca.as_deref()).map_err(|error| faults.push(("web.oidc.ca", error)));
-            Some(Provider::new(oidc.clone(), tls.ok()?))
+            Some(Arc::new(Provider::new(oidc.clone(), tls.ok()?)))
         });
         let device_ca = settings.checkin.device_ca.as_ref().and_then(|ca| {
             let loaded = ForeignAuthority::load(ca, settings.checkin.device_crl.as_deref());
@@ -122,7 +130,30 @@ impl WebSetup {
             logo,
             settings: settings.clone(),
             provider,
+            passwords: None,
         })
+    }
+
+    /// Adds the form for domain accounts, if `directory` gives roles. It calls no controller.
+    pub(crate) fn with_directory(self, directory: Option<&DirectorySettings>) -> Result<Self, TlsError> {
+        let passwords = directory.filter(|directory| !directory.roles.is_empty()).map(Passwords::new).transpose()?;
+        Ok(Self { passwords: passwords.map(Arc::new), ..self })
+    }
+
+    /// Whether people sign in through another server, which may be down on the day when keys are needed.
+    pub(crate) fn needs_other_servers(&self) -> bool {
+        self.provider.is_some() || self.passwords.is_some()
+    }
+
+    /// Starts the duties that fail while such a server is down or refuses us. The status then warns of it.
+    pub(crate) fn watch_other_servers(&self, duties: &Duties) {
+        if let Some(provider) = self.provider.clone() {
+            let schedule = Schedule::every(CHECK_EVERY).first_after(CHECK_EVERY);
+            duties.start("identity-provider", async move { schedule.repeat(|| provider.check()).await });
+        }
+        if let Some(passwords) = self.passwords.clone() {
+            duties.start("directory", async move { Schedule::every(CHECK_EVERY).repeat(|| passwords.check()).await });
+        }
     }
 }
 
@@ -132,7 +163,8 @@ struct Web {
     checkins: Checkins,
     logo: Option<Logo>,
     settings: WebSettings,
-    provider: Option<Provider>,
+    provider: Option<Arc<Provider>>,
+    passwords: Option<Arc<Passwords>>,
 }
 
 /// The routes of the web port. Each request must carry a [`WebConnection`].
@@ -144,6 +176,7 @@ pub fn router(service: Service, setup: WebSetup) -> Router {
         logo: setup.logo,
         settings: setup.settings,
         provider: setup.provider,
+        passwords: setup.passwords,
     });
     let routes =
         pages::router().route("/logo", get(logo::serve)).merge(api::router()).merge(api::checkin::router());

@@ -18,7 +18,7 @@ const SUBJECTS_MAX: usize = 100_000;
 const HOUR: Duration = Duration::from_millis(HOUR_MS);
 
 /// One limit, with a count for each subject.
-pub(in crate::service) struct HourlyLimit {
+pub(crate) struct HourlyLimit {
     max: u64,
     /// The counted events, as an error names them.
     events: &'static str,

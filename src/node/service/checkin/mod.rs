@@ -3,7 +3,7 @@
 //! It is made of an ordinary escrow and an ordinary confirmation. Each step is decided from the stored keys, so
 //! a retry at any node completes an interrupted check-in.
 
-pub(super) mod limit;
+pub(crate) mod limit;
 mod rules;
 pub mod serial;
 

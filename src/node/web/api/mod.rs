@@ -162,7 +162,7 @@ async fn authenticate(http: &HttpRequest) -> Result<Account, ServiceError> {
     let account =
         provider.bearer(token.trim(), &service.tls.identity().cluster).await.map_err(
             |error| match error {
-                OidcError::Down(_) => ServiceError::unavailable(error.to_string()),
+                OidcError::Down(_) | OidcError::Client(_) => ServiceError::unavailable(error.to_string()),
                 OidcError::Clock | OidcError::Refused(_) => ServiceError::unauthenticated(error.to_string()),
                 OidcError::Name(_)
                 | OidcError::NoRole(_)

@@ -24,6 +24,8 @@ use crate::service::now;
 const REFRESH_EVERY: Duration = Duration::from_secs(5 * 60);
 /// Shortest time between two fetches. Strangers can cause one, by a token with an unknown key.
 const FETCH_PAUSE: Duration = Duration::from_secs(1);
+/// Longest description of an error that is repeated.
+const DESCRIPTION_MAX_CHARS: usize = 300;
 
 /// What the provider publishes.
 pub(super) struct Published {
@@ -167,7 +169,14 @@ impl Discovery {
         *lock(&self.down_since) = None;
         let why = match serde_json::from_slice::<Value>(answer.body()) {
             Ok(json) if status.is_success() => return Ok(json),
-            Ok(json) => format!("error {}", json["error"]),
+            Ok(json) => {
+                let description = json["error_description"].as_str().map(|text| format!(" ({text:.DESCRIPTION_MAX_CHARS$})"));
+                let why = format!("error {}{}", json["error"], description.unwrap_or_default());
+                if matches!(json["error"].as_str(), Some("invalid_client" | "unauthorized_client")) {
+                    return Err(OidcError::Client(why));
+                }
+                why
+            }
             Err(_) => "but the answer is not JSON: a web filter may have replaced it".to_owned(),
         };
         Err(OidcError::Refused(format!("{url}: {status}, {why}")))

@@ -6,6 +6,8 @@ mod access_token;
 mod claims;
 mod discovery;
 
+use std::sync::Mutex;
+
 use aws_lc_rs::digest::{SHA256, digest};
 use axum::http::Request;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -16,13 +18,17 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use strongroom_config::OidcSettings;
 use strongroom_domain::values::ids::{ClusterName, Timestamp};
+use strongroom_protocol::clock::calendar;
+use strongroom_util::mutex::lock;
 use tokio_rustls::TlsConnector;
 use uuid::Uuid;
+use zeroize::Zeroizing;
 
 use self::access_token::AccessTokens;
 use self::discovery::Discovery;
 use super::account::Account;
 use super::form_encoded;
+use crate::duties::Failure;
 use crate::https::read_secret;
 use crate::seal::Token;
 use crate::service::now;
@@ -41,6 +47,8 @@ pub(super) enum OidcError {
     Clock,
     #[error("{0}")]
     Refused(String),
+    #[error("the identity provider refuses the portal's client id or secret, which may have expired: {0}")]
+    Client(String),
     #[error("the name in the token cannot be used: {0}")]
     Name(String),
     #[error("{0} has no role: see web.oidc.roles and web.oidc.staff_domains")]
@@ -95,11 +103,22 @@ impl PendingSignIn {
 pub(super) struct Provider {
     settings: OidcSettings,
     discovery: Discovery,
+    /// The secret that the provider refused at the last sign-in, with the refusal.
+    refused: Mutex<Option<(Option<Zeroizing<String>>, OidcError)>>,
 }
 
 impl Provider {
     pub fn new(settings: OidcSettings, tls: TlsConnector) -> Self {
-        Self { discovery: Discovery::new(&settings, tls), settings }
+        Self { discovery: Discovery::new(&settings, tls), settings, refused: Mutex::default() }
+    }
+
+    /// Whether the provider answers, and has not refused the present secret. Only a sign-in can try that.
+    pub async fn check(&self) -> Result<(), Failure> {
+        self.discovery.refresh().await.map_err(|error| Failure::new(error.to_string()))?;
+        let secret = read_secret(self.settings.client_secret_file.as_deref())
+            .map_err(|error| Failure::new(error.to_string()))?;
+        let refusal = lock(&self.refused).clone().filter(|(refused, _)| *refused == secret);
+        refusal.map_or(Ok(()), |(_, why)| Err(Failure::new(why.to_string())))
     }
 
     /// Since when the provider has not answered this node.
@@ -151,10 +170,13 @@ impl Provider {
         }
         let earliest =
             (pending.began.0 / 1_000).saturating_sub(pending.max_age_seconds + CLOCK_LEEWAY_SECONDS);
-        if claims["auth_time"].as_u64().is_some_and(|at| at < earliest) {
-            return Err(OidcError::Refused(
-                "the provider did not ask for credentials again, or its clock is behind".to_owned(),
-            ));
+        if let Some(at) = claims["auth_time"].as_u64().filter(|at| *at < earliest) {
+            return Err(OidcError::Refused(format!(
+                "the provider did not ask for credentials again, or its clock is behind: auth_time is {}, and must \
+                 be {} or later",
+                calendar(at),
+                calendar(earliest)
+            )));
         }
         if pending.max_age_seconds == 0
             && claims["auth_time"].is_null()
@@ -210,7 +232,17 @@ impl Provider {
             Some(secret) => fields.extend([("client_id", client), ("client_secret", secret)]),
             None => fields.push(("client_id", client)),
         }
-        self.discovery.call(request, form_encoded(&fields)).await
+        let mut outcome = self.discovery.call(request, form_encoded(&fields)).await;
+        // The provider's description may repeat what it was sent.
+        if let (Err(OidcError::Client(why) | OidcError::Refused(why)), Some(secret)) = (&mut outcome, &secret) {
+            *why = why.replace(secret.as_str(), "…");
+        }
+        match &outcome {
+            Ok(_) => *lock(&self.refused) = None,
+            Err(why @ OidcError::Client(_)) => *lock(&self.refused) = Some((secret.clone(), why.clone())),
+            Err(_) => {}
+        }
+        outcome
     }
 
     /// Adds the claims that the provider keeps out of its ID tokens, as OpenID Connect Core §5.4 has it.

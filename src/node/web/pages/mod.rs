@@ -111,6 +111,8 @@ const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
     GET "/signin/link", ANYONE, sign_in::by_link;
     GET "/signin/oidc", ANYONE, sign_in::to_provider;
     GET "/signin/callback", ANYONE, sign_in::from_provider;
+    GET "/signin/password", ANYONE, sign_in::by_password;
+    POST "/signin/password", ANYONE, sign_in::by_password;
     POST "/signout", ANYONE, sign_in::sign_out;
 };
 

@@ -4,6 +4,7 @@ use axum::http::{Method, header};
 use axum::response::Response;
 use strongroom_config::WebSettings;
 use strongroom_domain::values::ids::{Identity, RequestId, Role};
+use zeroize::{Zeroize as _, Zeroizing};
 
 use super::language::LANGUAGE_COOKIE;
 use super::session::{NoSession, SESSION_COOKIE, Session, sealed, with_cookie};
@@ -20,6 +21,8 @@ pub(super) struct PageRequest {
     pub language: Language,
     /// The fields of the form, or of the query.
     pub fields: Vec<(String, String)>,
+    /// The field `password`, as it was typed. It is not among the others, which some pages repeat.
+    pub password: Zeroizing<String>,
     pub session: Result<Session, NoSession>,
     /// Whether this replica has everything that was acknowledged before the request.
     pub is_current: bool,
@@ -29,13 +32,23 @@ pub(super) struct PageRequest {
 
 impl PageRequest {
     /// Answers with `handler` if the visitor has one of `roles`, or if the page needs none.
-    pub async fn serve(http: HttpRequest, roles: &[Role], handler: PageHandler) -> Response {
+    pub async fn serve(mut http: HttpRequest, roles: &[Role], handler: PageHandler) -> Response {
         let fields = match &http.body {
             Ok(body) if http.head.method == Method::POST => form_urlencoded::parse(body),
             _ => http.query(),
         };
+        let mut fields: Vec<(String, String)> = fields.into_owned().take(FIELDS_MAX).collect();
+        let mut password = Zeroizing::default();
+        for (_, typed) in fields.extract_if(.., |(name, _)| name == "password") {
+            password = Zeroizing::new(typed);
+            // This works unless the body is still a part of the connection's buffer.
+            if let Ok(Ok(mut body)) = http.body.as_mut().map(|body| std::mem::take(body).try_into_mut()) {
+                body[..].zeroize();
+            }
+        }
         let mut page = Self {
-            fields: fields.into_owned().take(FIELDS_MAX).collect(),
+            fields,
+            password,
             language: http
                 .cookie(LANGUAGE_COOKIE)
                 .and_then(Language::named)

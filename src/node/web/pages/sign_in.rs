@@ -1,22 +1,30 @@
-//! The three ways in: the identity provider, a certificate, and a link. And the way out.
+//! The four ways in: the identity provider, a domain account, a certificate, and a link. And the way out.
 
 use askama::Template;
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_directory::Member;
+use strongroom_domain::access::credential::Subject;
+use strongroom_domain::access::leavers::Disabled;
+use strongroom_domain::access::people::Person;
+use strongroom_domain::values::ids::{Role, Timestamp};
 
 use super::frame::render;
 use super::page_request::PageRequest;
 use super::session::{NoSession, SESSION_COOKIE, SIGNED_OUT, Session, sealed, with_cookie};
 use super::texts::Text;
 use super::{PageResult, redirect};
+use crate::service::bindings::SignIn;
 use crate::service::sessions::{LINK_LIFETIME_MS, ProfileTicket, SignInTicket};
 use crate::service::{ServiceError, now};
-use crate::web::account::Account;
+use crate::web::account::{Account, PERSONAL_ROLES};
 use crate::web::failure::failed;
 use crate::web::form_encoded;
 use crate::web::oidc::{OidcError, PendingSignIn, Provider, SIGN_IN_MAX_SECONDS};
+use crate::web::password::PasswordError;
 
 /// Longest address to return to after signing in. It must fit in a cookie.
 const NEXT_MAX_BYTES: usize = 1_024;
+/// The issuer of domain accounts. It names no domain: a SID is unique, and outlasts a rename of its domain.
+const DIRECTORY_ISSUER: &str = "active-directory";
 
 #[derive(Template)]
 #[template(path = "sign_in.html", config = "web/askama.toml")]
@@ -28,6 +36,8 @@ struct SignInPage<'a> {
     down_since: Option<Timestamp>,
     /// The query that leads back to the page that was wanted.
     next: String,
+    /// That page, if there is a form for domain accounts.
+    next_of_form: Option<&'a str>,
     logout_url: Option<&'a str>,
 }
 
@@ -39,6 +49,7 @@ fn page(v: &PageRequest, note: Option<Text>, is_problem: bool, next: &str) -> Pa
         is_problem,
         down_since: provider(v).ok().and_then(Provider::down_since),
         next: form_encoded(&[("next", own_page(next))]),
+        next_of_form: v.http.web.passwords.is_some().then(|| own_page(next)),
         logout_url: oidc.and_then(|oidc| oidc.logout_url.as_deref()),
     })
 }
@@ -112,17 +123,68 @@ pub(super) async fn from_provider(v: &PageRequest) -> PageResult {
         code => provider(v)?.sign_in(&pending, code, &v.service().tls.identity().cluster).await,
     };
     let response = match account {
-        Ok(account) if account.is_person() => match account.bound(&v.http).await? {
-            Ok(account) => enter(v, &Session::begin(v.service(), account, false)?, &pending.next),
-            Err(refusal) => {
-                tracing::warn!(error = refusal.to_string(), "single sign-on failed");
-                refuse(v, Some(v.t("signin.name_taken")), &pending.next)
-            }
-        },
+        Ok(account) if account.is_person() => bind_and_enter(v, account, &pending.next).await,
         Ok(device) => explain(v, &OidcError::NoRole(device.first.name), &pending.next),
         Err(error) => explain(v, &error, &pending.next),
     };
     Ok(with_cookie(response?, &pending_cookie(pending.state), "; Max-Age=0"))
+}
+
+pub(super) async fn by_password(v: &PageRequest) -> PageResult {
+    let Some(passwords) = &v.http.web.passwords else {
+        return Err(ServiceError::not_found("this node has no directory"));
+    };
+    let (next, address) = (v.field("next"), v.http.connection.address);
+    if !v.is_post() {
+        return page(v, None, false, next);
+    }
+    let error = match passwords.verify(v.field("user"), &v.password, address.ip()).await {
+        Ok(member) => return as_member(v, member, next).await,
+        Err(error) => error,
+    };
+    tracing::warn!(error = error.to_string(), %address, "a sign-in with a password failed");
+    let problem = match error {
+        PasswordError::Refused(_) => v.t("signin.password_refused"),
+        PasswordError::Expired(_) => v.t("signin.password_expired"),
+        PasswordError::TooMany(_) => v.t("signin.too_many_attempts"),
+        PasswordError::Down(_) => v.t("signin.directory_down"),
+        PasswordError::Setup(_) => v.t("signin.setup"),
+    };
+    refuse(v, Some(problem), next)
+}
+
+async fn as_member(v: &PageRequest, member: Member, next: &str) -> PageResult {
+    let Member { sid, name, other_names: claimed, roles: mut scopes, .. } = member;
+    let subject = Subject::new(DIRECTORY_ISSUER, &sid)?;
+    // Somebody who is known by single sign-on would otherwise be two people, and could approve their own request.
+    for other in claimed.iter().filter(|_| v.http.web.provider.is_some()) {
+        let binding = Person::named(&v.service().node.view()?, other)?.and_then(|person| person.binding);
+        if binding.is_some_and(|binding| binding.subject != subject) {
+            tracing::warn!(%name, %other, "a sign-in with a password failed: another account has one of its names");
+            return refuse(v, Some(v.t("signin.name_taken")), next);
+        }
+    }
+    let roles: Vec<Role> = PERSONAL_ROLES.into_iter().filter(|role| scopes.contains_key(role)).collect();
+    scopes.retain(|_, scope| scope.is_limited());
+    let sign_in = SignIn { subject, name: name.clone(), claimed, scopes };
+    match Account::of_person(&v.service().tls.identity().cluster, &name, &roles, sign_in) {
+        Ok(account) => bind_and_enter(v, account, next).await,
+        Err(why) => {
+            tracing::warn!(%name, error = why.to_string(), "a sign-in with a password failed");
+            refuse(v, Some(v.t("signin.name")), next)
+        }
+    }
+}
+
+async fn bind_and_enter(v: &PageRequest, account: Account, next: &str) -> PageResult {
+    match account.bound(&v.http).await? {
+        Ok(account) => enter(v, &Session::begin(v.service(), account, false)?, next),
+        Err(refusal) if refusal == Disabled::refusal() => refuse(v, Some(v.t("signin.disabled")), next),
+        Err(refusal) => {
+            tracing::warn!(error = refusal.to_string(), way = v.path(), "single sign-on failed");
+            refuse(v, Some(v.t("signin.name_taken")), next)
+        }
+    }
 }
 
 /// A session that has expired may sign out too: its person's other sessions may not have.
@@ -150,6 +212,7 @@ fn explain(v: &PageRequest, error: &OidcError, next: &str) -> PageResult {
         OidcError::Down(_) => None,
         OidcError::Clock => Some(v.t("signin.clock")),
         OidcError::Refused(_) => Some(v.t("signin.failed")),
+        OidcError::Client(_) => Some(v.t("signin.setup")),
         OidcError::Name(_) => Some(v.t("signin.name")),
         OidcError::NoRole(user) | OidcError::NoServiceRole(user) => {
             Some(v.t("signin.no_role").with("user", user))
@@ -164,7 +227,7 @@ fn refuse(v: &PageRequest, problem: Option<Text>, next: &str) -> PageResult {
 }
 
 fn provider(v: &PageRequest) -> Result<&Provider, ServiceError> {
-    v.http.web.provider.as_ref().ok_or_else(|| ServiceError::not_found("this node has no identity provider"))
+    v.http.web.provider.as_deref().ok_or_else(|| ServiceError::not_found("this node has no identity provider"))
 }
 
 /// Whether this browser had a session.

@@ -117,6 +117,7 @@ pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
 /// Whether no officer could sign in without `person`. A visitor who has come without a profile remains one.
 async fn is_last_officer(v: &PageRequest, person: &str) -> Result<bool, ServiceError> {
     let groups = v.settings().oidc.as_ref().and_then(|oidc| oidc.roles.get(&Role::Officer));
+    let groups = groups.or_else(|| v.http.web.passwords.as_ref()?.roles.get(&Role::Officer));
     if groups.is_some_and(|groups| !groups.is_empty()) || v.signed_in()?.account.profile.is_none() {
         return Ok(false);
     }

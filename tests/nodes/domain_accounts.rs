@@ -1,0 +1,138 @@
+//! Signing in with a domain account, at real nodes and against the mock controller. `tests/long directory` has a browser
+//! and Samba.
+
+use std::process::{Command, Output};
+
+use serde_json::{Value, json};
+use strongroom::domain::state::features::FeatureLevel;
+use strongroom::proto::StatusResponse;
+use strongroom_directory::mock::{Controller, Object, PASSWORD, sid};
+
+use crate::common::*;
+
+/// The end user `user1`, and `hanna` at the desk.
+async fn domain() -> (Controller, String) {
+    let controller = Controller::start(vec![
+        Object::group("Desk", 1100),
+        Object::person("user1", 1001),
+        Object::person("hanna", 1002).with("tokenGroups", sid(1100)),
+        Object::person("gone", 1003).replacing("userAccountControl", "514"),
+    ])
+    .await;
+    let settings = controller.settings();
+    let section = format!(
+        "[directory]\ncontrollers = {:?}\nuser = {:?}\npassword_file = {:?}\nca = {:?}\n\
+         roles = {{ helpdesk = ['Desk', 'Typo'], self_service = '*' }}\n",
+        settings.controllers,
+        settings.user,
+        settings.password_file,
+        settings.ca.expect("a CA"),
+    );
+    (controller, section)
+}
+
+async fn cluster(section: &str) -> TestCluster {
+    let test = three_nodes_with(section).await;
+    let raised = |status: &StatusResponse| status.feature_level == FeatureLevel::SUPPORTED.0;
+    test.cluster.wait_for("the feature level", SOON, &[1], raised).await.expect("raised");
+    test.client("importer", &ALL).escrow(&deposit(1)).await.expect("kept");
+    test.cluster.wait_settled(&ALL).await.expect("all have it");
+    test
+}
+
+/// The page at `path` of node 1, in the browser of `who`, which has no certificate. With `fields`, it sends a form.
+fn visit(test: &TestCluster, who: &str, path: &str, fields: &[(&str, &str)]) -> String {
+    let layout = test.cluster.layout();
+    let address = layout.node(1).expect("a node").web_address().expect("a web port");
+    let mut curl = Command::new("curl");
+    curl.current_dir(layout.profile("auditor")).args([
+        "--silent",
+        "--show-error",
+        "--location",
+        "--max-time",
+        "120",
+    ]);
+    curl.args(["--cacert", "ca.crt", "--cookie", who, "--cookie-jar", who]);
+    for (name, value) in fields {
+        curl.arg("--data-urlencode").arg(format!("{name}={value}"));
+    }
+    curl.arg(format!("https://{address}{path}"));
+    let output = run(curl, "");
+    assert!(output.status.success(), "{path}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("text")
+}
+
+fn sign_in(test: &TestCluster, who: &str, user: &str, password: &str) -> String {
+    visit(test, who, "/signin/password", &[("user", user), ("password", password), ("next", "/self")])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_signs_in_without_a_quorum_and_gets_her_key_while_the_directory_is_frozen() {
+    let (controller, section) = domain().await;
+    let mut test = cluster(&section).await;
+    for node in [2, 3] {
+        test.cluster.kill(node).await.expect("killed");
+    }
+    let refused = sign_in(&test, "user", "user1", "Wrong-pass-2");
+    assert!(
+        refused.contains("The name or the password is wrong") && !refused.contains("Wrong-pass-2"),
+        "{refused}"
+    );
+    let page = sign_in(&test, "user", r"corp\USER1", PASSWORD);
+    assert!(page.contains("PC-00001"), "{page}");
+
+    controller.state().is_frozen = true;
+    let hidden = |name: &str| {
+        let (_, rest) = page.split_once(&format!("name=\"{name}\" value=\"")).expect("a field");
+        rest.split('"').next().expect("a value").to_owned()
+    };
+    let (session, form, id) = (hidden("session"), hidden("form"), key(1).to_string());
+    let fields = [
+        ("session", session.as_str()),
+        ("form", form.as_str()),
+        ("key", id.as_str()),
+        ("words", "locked out"),
+        ("notice", "on"),
+    ];
+    let shown = visit(&test, "user", "/self", &fields);
+    assert!(shown.contains("Type this key into PC-00001"), "{shown}");
+    assert!(sign_in(&test, "desk", "hanna", PASSWORD).contains("the domain does not answer"));
+    let log = test.log(1);
+    assert!(!log.contains("Wrong-pass-2") && !log.contains(PASSWORD.trim()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_account_with_a_known_name_is_refused() {
+    let (controller, section) = domain().await;
+    let test = cluster(&section).await;
+    assert!(sign_in(&test, "old", "user1@corp.example", PASSWORD).contains("PC-00001"));
+    controller.state().objects[1] = Object::person("user1", 2001);
+    let page = sign_in(&test, "new", "user1", PASSWORD);
+    assert!(page.contains("Your name belongs to another account") && !page.contains("PC-00001"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_command_says_what_an_account_gets_or_what_is_wrong() {
+    let (controller, section) = domain().await;
+    let test = laid_out(&plan(&section));
+    let check = |name: &str| -> Output {
+        let mut command = without_settings(program());
+        command.args(["person", "check", name, "--output", "json", "--config"]);
+        command.arg(test.cluster.layout().node(1).expect("a node").config_path());
+        run(command, "")
+    };
+    let report: Value = serde_json::from_slice(&check("hanna").stdout).expect("JSON");
+    assert_eq!(report["roles"], json!({"helpdesk": [], "self-service": []}));
+    assert_eq!(report["warnings"], json!(["directory.roles: the domain has no group Typo"]));
+    let fails = |name: &str, code: i32, words: &str| {
+        let (exit, error) = failure(&check(name));
+        assert!(exit == code && error.to_string().contains(words), "{exit}: {error}");
+    };
+    fails("nobody", 3, "no single account");
+    fails("gone", 4, "is disabled");
+    controller.state().is_frozen = true;
+    fails("hanna", 75, "did not answer");
+    controller.state().is_frozen = false;
+    std::fs::write(controller.settings().password_file, "old").expect("written");
+    fails("hanna", 1, "refuses the account");
+}
