@@ -77,7 +77,8 @@ fn next_step(cause: Option<DenialCause>, message: &str, is_escalated: bool) -> O
         }
         DenialCause::Limit(_) | DenialCause::NoUsers => true,
         DenialCause::User => {
-            message.contains("the user who was named") && Reason::in_refusal(message) != Some(Reason::Disabled)
+            message.contains("the user who was named")
+                && Reason::in_refusal(message) != Some(Reason::Disabled)
         }
         DenialCause::Role | DenialCause::Scope => false,
     };

@@ -52,7 +52,10 @@ impl Client {
 
     /// As [`Client::show_person`], with the state of the account.
     #[doc(hidden)]
-    pub async fn show_person_with_state(&self, name: &str) -> Result<proto::latest::PersonFacts, ClientError> {
+    pub async fn show_person_with_state(
+        &self,
+        name: &str,
+    ) -> Result<proto::latest::PersonFacts, ClientError> {
         self.call(|_| WithAdditions(proto::ShowPersonRequest { name: name.to_owned() })).await
     }
 
@@ -98,8 +101,10 @@ impl Client {
             names: account.names.iter().map(ToString::to_string).collect(),
             disabled: !account.is_enabled,
         };
-        let request =
-            proto::latest::ImportAccountsRequest { accounts: accounts.iter().map(message).collect(), dry_run };
+        let request = proto::latest::ImportAccountsRequest {
+            accounts: accounts.iter().map(message).collect(),
+            dry_run,
+        };
         let proto::latest::ImportAccountsResponse { answers, waiting_users, ended } =
             self.call(|_| request.clone()).await?;
         self.note_waiting(waiting_users);

@@ -93,13 +93,18 @@ impl Client {
 
     /// For each machine, whether the cluster knows all of it. It changes nothing.
     #[doc(hidden)]
-    pub async fn knows_machines(&self, machines: &[(ImportedMachine, Label)]) -> Result<Vec<bool>, ClientError> {
+    pub async fn knows_machines(
+        &self,
+        machines: &[(ImportedMachine, Label)],
+    ) -> Result<Vec<bool>, ClientError> {
         let mut known = Vec::new();
         for chunk in machines.chunks(MACHINES_PER_MESSAGE_MAX) {
             let request = ImportMachinesRequest { machines: chunk.iter().cloned().map(message).collect() };
             let answers = self.call(|_| Compared(request.clone())).await?.answers;
             if answers.len() != chunk.len() {
-                return Err(ClientError::Malformed { what: "the node answered other machines than it was sent" });
+                return Err(ClientError::Malformed {
+                    what: "the node answered other machines than it was sent",
+                });
             }
             known.extend(answers.iter().map(|answer| answer.known_before));
         }

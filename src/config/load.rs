@@ -107,7 +107,10 @@ impl Loaded {
     pub fn fields(&self) -> Result<Vec<(String, toml::Value, ValueSource)>, ConfigError> {
         let mut table = toml::Table::try_from(&self.config).map_err(ConfigError::Render)?;
         if let Some(directory) = &self.directory {
-            table.insert("directory".to_owned(), toml::Value::try_from(directory).map_err(ConfigError::Render)?);
+            table.insert(
+                "directory".to_owned(),
+                toml::Value::try_from(directory).map_err(ConfigError::Render)?,
+            );
         }
         Ok(flattened("", table)
             .into_iter()

@@ -267,7 +267,11 @@ pub fn provider_url(text: &str) -> Result<Uri, Invalid> {
 }
 
 /// For each of the `known` roles, the values in `section` that give it.
-pub(super) fn roles(reader: &mut FieldReader<'_>, section: &str, known: &[Role]) -> BTreeMap<Role, Vec<String>> {
+pub(super) fn roles(
+    reader: &mut FieldReader<'_>,
+    section: &str,
+    known: &[Role],
+) -> BTreeMap<Role, Vec<String>> {
     let mut roles = BTreeMap::new();
     for role in known.iter().copied().filter(|role| *role != Role::Node) {
         let field = format!("{section}.{}", field_name(role));

@@ -27,8 +27,15 @@ const DOMAIN_COLUMNS: [&str; 3] = ["domain", "netbiosname", "netbiosdomain"];
 /// The column in which Entra has the DNS name of a synchronised user's domain.
 const SYNCED_DOMAIN_COLUMN: &str = "onpremisesdomainname";
 /// The columns that say whether the account is disabled.
-const STATE_COLUMNS: [&str; 7] =
-    ["enabled", "isenabled", "accountenabled", "disabled", "isdisabled", "accountdisabled", "useraccountcontrol"];
+const STATE_COLUMNS: [&str; 7] = [
+    "enabled",
+    "isenabled",
+    "accountenabled",
+    "disabled",
+    "isdisabled",
+    "accountdisabled",
+    "useraccountcontrol",
+];
 /// The columns with the time at which the account expires.
 const EXPIRY_COLUMNS: [&str; 2] = ["accountexpires", "accountexpirationdate"];
 /// How those say that it never does.
@@ -79,7 +86,9 @@ impl<R: Read> PeopleRows<R> {
             let states: Vec<_> = states.filter_map(|known| Some((place(known)?, known))).collect();
             let mut ignored = DroppedFields::default();
             for (place, name) in names(values)?.into_iter().enumerate() {
-                if !domains.contains(&Some(place)) && columns.iter().chain(&states).all(|(read, _)| *read != place) {
+                if !domains.contains(&Some(place))
+                    && columns.iter().chain(&states).all(|(read, _)| *read != place)
+                {
                     ignored.add(name);
                 }
             }
@@ -158,14 +167,17 @@ impl<R: Read> PeopleRows<R> {
                     continue;
                 }
                 // Within a year of today, the order of day and month may decide.
-                let end = dates.read(value).filter(|end| !end.is_guessed || end.at.0.abs_diff(now.0) > 366 * DAY_MS);
+                let end = dates
+                    .read(value)
+                    .filter(|end| !end.is_guessed || end.at.0.abs_diff(now.0) > 366 * DAY_MS);
                 let end = end.ok_or_else(|| Invalid::new(column, "a date such as 2026-03-12"))?;
                 has_ended = has_ended.max((end.at <= now).then_some(true));
             } else if !value.trim().is_empty() {
                 let mut notes = SourceNotes::default();
                 notes.add(column, value);
                 let expected = if column == "useraccountcontrol" { "a number" } else { "true or false" };
-                has_ended = has_ended.max(Some(notes.is_retired.ok_or_else(|| Invalid::new(column, expected))?));
+                has_ended =
+                    has_ended.max(Some(notes.is_retired.ok_or_else(|| Invalid::new(column, expected))?));
             }
         }
         Ok(has_ended.map(|has_ended| !has_ended))
@@ -259,7 +271,8 @@ mod tests {
             let table = format!("upn,onPremisesSamAccountName,onPremisesDomainName,Room\n{rows}");
             let mut rows = PeopleRows::new(table.as_bytes(), Some("CORP".to_owned())).unwrap();
             assert_eq!(rows.ignored_columns(), ["Room"]);
-            let second = |((_, names), _): AccountRow| names.map_or("-".to_owned(), |names| names[1].to_string());
+            let second =
+                |((_, names), _): AccountRow| names.map_or("-".to_owned(), |names| names[1].to_string());
             rows.next_compared(Timestamp(0)).unwrap().into_iter().map(second).collect::<Vec<_>>()
         };
         assert_eq!(

@@ -33,7 +33,11 @@ const LICENCES: &str = concat!(
 const FILES: &[(&str, u32, FileSource)] = &[
     ("/usr/lib/systemd/system/strongroom.service", 0o644, cluster!("systemd/strongroom.service")),
     ("/usr/lib/systemd/system/strongroom-init@.service", 0o644, cluster!("systemd/strongroom-init@.service")),
-    ("/usr/lib/systemd/system/strongroom-import.service", 0o644, cluster!("systemd/strongroom-import.service")),
+    (
+        "/usr/lib/systemd/system/strongroom-import.service",
+        0o644,
+        cluster!("systemd/strongroom-import.service"),
+    ),
     ("/usr/lib/systemd/system/strongroom-import.timer", 0o644, cluster!("systemd/strongroom-import.timer")),
     ("/usr/lib/systemd/system/strongroom-agent.service", 0o644, cluster!("agent/strongroom-agent.service")),
     ("/usr/lib/sysusers.d/strongroom.conf", 0o644, cluster!("systemd/strongroom.sysusers")),

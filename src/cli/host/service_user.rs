@@ -11,7 +11,8 @@ use crate::install::{account, tool};
 
 /// Makes `warnings` those for the user of the service, if root checks the configuration of that service.
 pub(super) fn check(loaded: &Loaded, warnings: &mut Vec<Invalid>) {
-    let is_for_service = rustix::process::geteuid().is_root() && loaded.config.data_dir == Path::new(DATA_DIR);
+    let is_for_service =
+        rustix::process::geteuid().is_root() && loaded.config.data_dir == Path::new(DATA_DIR);
     let Some((user, group)) = is_for_service.then(|| account::user(Path::new("/")).ok()?).flatten() else {
         return;
     };
@@ -36,7 +37,8 @@ pub(super) fn is_about_root(warning: &Invalid) -> bool {
 
 /// The files that the service opens itself. systemd passes it `tls.cert` and `tls.key`.
 fn files(loaded: &Loaded) -> impl Iterator<Item = (&'static str, &Path)> {
-    let (config, directory) = (&loaded.config, loaded.directory().filter(|directory| !directory.roles.is_empty()));
+    let (config, directory) =
+        (&loaded.config, loaded.directory().filter(|directory| !directory.roles.is_empty()));
     let web = config.web.as_ref();
     let oidc = web.and_then(|web| web.oidc.as_ref());
     let named = [

@@ -32,7 +32,8 @@ pub(super) async fn sort_out(
         let mut keys = verified.into_iter().map(|key| key.is_there && key.remark.is_empty());
         let mut machines = client.knows_machines(&machines).await?.into_iter();
         for item in chunk {
-            let is_known = if matches!(item, ImportItem::Machine(..)) { machines.next() } else { keys.next() };
+            let is_known =
+                if matches!(item, ImportItem::Machine(..)) { machines.next() } else { keys.next() };
             if is_known == Some(true) {
                 known(&item);
             } else if news.send(item).await.is_err() {

@@ -121,8 +121,11 @@ impl PeopleImport {
         self.hold_back_many(&client, &mut accounts).await?;
         for chunk in accounts.chunks(PEOPLE_PER_ENTRY_MAX) {
             let sent = Vec::from_iter(chunk.iter().map(|(_, account)| account.clone()));
-            for ((line, account), (answer, ends)) in chunk.iter().zip(client.import_accounts(&sent, false).await?) {
-                let waits = matches!(&answer, MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS));
+            for ((line, account), (answer, ends)) in
+                chunk.iter().zip(client.import_accounts(&sent, false).await?)
+            {
+                let waits =
+                    matches!(&answer, MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS));
                 self.counts.ended += u64::from(ends && !waits);
                 self.count(*line, account.names.first(), answer);
             }
@@ -172,7 +175,9 @@ impl PeopleImport {
         match answer {
             MachineNoted::New => self.counts.changed += 1,
             MachineNoted::KnownBefore => self.counts.known_before += 1,
-            MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS) => self.counts.waiting += 1,
+            MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS) => {
+                self.counts.waiting += 1
+            }
             MachineNoted::Refused(refused) => self.reject(line, name, &refused.message),
         }
     }
@@ -194,15 +199,20 @@ impl PeopleCounts {
         match *self {
             Self { records: 0, .. } => Err(Failure::failed("there is no record in the file")),
             Self { held_back: 0, rejected: 0, .. } => Ok(()),
-            Self { held_back: 0, records, rejected, .. } => {
-                Err(Failure::failed(format!("{rejected} of {records} records were rejected"))
-                    .with_hint("if this file moves a name from one of its rows to another, import it once more"))
-            }
+            Self { held_back: 0, records, rejected, .. } => Err(Failure::failed(format!(
+                "{rejected} of {records} records were rejected"
+            ))
+            .with_hint("if this file moves a name from one of its rows to another, import it once more")),
             Self { held_back, ended, .. } => Err(Failure::new(
                 Exit::Conflict,
-                format!("{held_back} people would lose their keys or their access, so none of them was ended"),
+                format!(
+                    "{held_back} people would lose their keys or their access, so none of them was ended"
+                ),
             )
-            .with_hint(format!("if they have all left, repeat this with --max-leavers {}", held_back + ended))),
+            .with_hint(format!(
+                "if they have all left, repeat this with --max-leavers {}",
+                held_back + ended
+            ))),
         }
     }
 

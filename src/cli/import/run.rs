@@ -318,7 +318,8 @@ impl ImportRun {
         }
         let per_second = counts.records as f64 / seconds.max(f64::EPSILON);
         let is_sent = matches!(self.purpose, Purpose::Import { .. });
-        let has_id = if self.is_live { counts.kept + counts.machines_noted > 0 } else { counts.settled_line > 0 };
+        let has_id =
+            if self.is_live { counts.kept + counts.machines_noted > 0 } else { counts.settled_line > 0 };
         let import = (is_sent && has_id).then_some(id);
         let has_examples = matches!(self.purpose, Purpose::Check | Purpose::Compare);
         let understood = state.preview.understood(self.surprises().assignments(), has_examples);

@@ -48,7 +48,13 @@ impl SourceFile {
 
     /// A source that can be read only once. Each one is a new import.
     pub fn stream(source: impl Read + Send + 'static, is_live: bool) -> Self {
-        Self { source: Box::new(source), length: None, id: TraceId::draw(), bytes_read: Arc::default(), is_live }
+        Self {
+            source: Box::new(source),
+            length: None,
+            id: TraceId::draw(),
+            bytes_read: Arc::default(),
+            is_live,
+        }
     }
 
     /// The format of the file, by its first line that is no comment.

@@ -140,7 +140,11 @@ impl Stakes {
     }
 
     /// A machine of the person with these `names`, or [`MachineId::none`] if they have only a sign-in or a profile.
-    pub(crate) fn of<R: Rows>(&mut self, rows: &R, names: &[UserName]) -> Result<Option<MachineId>, StateError> {
+    pub(crate) fn of<R: Rows>(
+        &mut self,
+        rows: &R,
+        names: &[UserName],
+    ) -> Result<Option<MachineId>, StateError> {
         let (domains, mut all) = (policy::lookup::policy(rows)?.domains, BTreeSet::new());
         for name in names {
             all.extend(UserNames::of(rows, &domains, name)?.iter().cloned());

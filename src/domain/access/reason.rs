@@ -56,7 +56,12 @@ impl Reason {
         let of_keys =
             [Withdrawn, Disputed, Removable, Locked, BeforeTheirTime, Unconfirmed, OtherInstallation];
         let ended = EndCause::ALL.map(|cause| Ended(cause, Timestamp(0)));
-        giving.into_iter().chain(of_keys).chain([NeverUser, OtherAccount, NoUser]).chain(ended).chain([Disabled])
+        giving
+            .into_iter()
+            .chain(of_keys)
+            .chain([NeverUser, OtherAccount, NoUser])
+            .chain(ended)
+            .chain([Disabled])
     }
 
     /// Reads a [code](Self::code).
@@ -76,7 +81,10 @@ impl Reason {
 
     /// Whether somebody has decided that the person must not get the key. Nobody should then look for another way to it.
     pub fn is_decided(self) -> bool {
-        matches!(self, Self::NeverUser | Self::Disabled | Self::Ended(EndCause::Removed | EndCause::Released, _))
+        matches!(
+            self,
+            Self::NeverUser | Self::Disabled | Self::Ended(EndCause::Removed | EndCause::Released, _)
+        )
     }
 
     /// Its name for programs. That of an ended assignment is the name of its cause.

@@ -133,7 +133,8 @@ impl Rights {
     pub fn holders<R: Rows>(&self, rows: &R, key: &MachineKeyState) -> Result<Vec<&Assignment>, StateError> {
         let mut holders = Vec::new();
         for own in self.current() {
-            let is_enabled = Disabled::of_names(rows, [&own.user].into_iter().chain(self.sid_of(own)))?.is_none();
+            let is_enabled =
+                Disabled::of_names(rows, [&own.user].into_iter().chain(self.sid_of(own)))?.is_none();
             holders.extend((is_enabled && self.obstacle(rows, own, key)?.is_none()).then_some(own));
         }
         Ok(holders)

@@ -155,7 +155,8 @@ impl<'a, S: State> ApplyContext<'a, S> {
             invitations::check_profile(state, profile, &command.by)?;
         }
         // A node retries these two until they are committed, and they give nobody anything.
-        let is_about_session = matches!(command.action.released(), Some(Action::SignOut(_) | Action::NoteSignIn(_)));
+        let is_about_session =
+            matches!(command.action.released(), Some(Action::SignOut(_) | Action::NoteSignIn(_)));
         if !is_about_session && stops_caller(state, &command.by, &command.source.credential)? {
             return Err(Disabled::refusal().into());
         }

@@ -207,6 +207,10 @@ pub fn is_ending(event: &Event) -> bool {
         )
     ) || matches!(
         event,
-        Event::Added(AddedEvent::ChangeSalvaged { .. } | AddedEvent::ControlSwitched { is_on: true } | AddedEvent::AccountSwitched { is_enabled: false, .. })
+        Event::Added(
+            AddedEvent::ChangeSalvaged { .. }
+                | AddedEvent::ControlSwitched { is_on: true }
+                | AddedEvent::AccountSwitched { is_enabled: false, .. }
+        )
     )
 }

@@ -301,7 +301,9 @@ impl fmt::Display for Change {
             Self::NodeRemoved { id } | Self::NodeRevoked { id } => write!(f, "node {id}"),
             Self::ListStored { heading, .. } => heading.name.fmt(f),
             Self::AssignmentEnded { machine, assignment } => write!(f, "{} on {machine}", assignment.user),
-            Self::PersonReleased { name, .. } | Self::PersonForgotten { name } | Self::AccountDisabled { name } => name.fmt(f),
+            Self::PersonReleased { name, .. }
+            | Self::PersonForgotten { name }
+            | Self::AccountDisabled { name } => name.fmt(f),
             Self::KeyWithdrawn { key_id, .. }
             | Self::KeyUnimported { key_id, .. }
             | Self::KeyGuarded { key_id, .. }

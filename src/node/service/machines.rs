@@ -122,8 +122,11 @@ impl Service {
 }
 
 fn is_known<R: Rows>(rows: &R, message: proto::ImportedMachine) -> Result<bool, StateError> {
-    let (serial, unit, notes) = (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes));
-    let Ok(ImportedMachine { machine: name, description, users }) = machine(message) else { return Ok(false) };
+    let (serial, unit, notes) =
+        (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes));
+    let Ok(ImportedMachine { machine: name, description, users }) = machine(message) else {
+        return Ok(false);
+    };
     let NamedMachine::Known(id) = resolve(rows, &name, &description.domain)? else { return Ok(false) };
     let Some(known) = lookup::machine(rows, &id)? else { return Ok(false) };
     let access = Rights::read(rows, &known, now())?;

@@ -121,13 +121,17 @@ impl Service {
 
     /// The advice to give a desk a profile for emergencies, if all desks depend on another server.
     pub(super) async fn emergency_advice(&self, caller: &Caller) -> Option<String> {
-        if !self.sessions.needs_other_servers || matches!(caller.identity.role, Role::Agent | Role::SelfService) {
+        if !self.sessions.needs_other_servers
+            || matches!(caller.identity.role, Role::Agent | Role::SelfService)
+        {
             return None;
         }
-        let profiles = self.read_state(|view| Ok(view.rows::<ProfileRecord>(&[], None, PROFILES_MAX)?)).await.ok()?;
+        let profiles =
+            self.read_state(|view| Ok(view.rows::<ProfileRecord>(&[], None, PROFILES_MAX)?)).await.ok()?;
         // The cluster does not know what another CA has issued.
         let issues_profiles = self.own.file.is_some() || !profiles.is_empty();
-        let has_desk = profiles.iter().flat_map(|profile| &profile.roles).any(|role| SCOPED_ROLES.contains(role));
+        let has_desk =
+            profiles.iter().flat_map(|profile| &profile.roles).any(|role| SCOPED_ROLES.contains(role));
         (issues_profiles && !has_desk).then(|| NO_EMERGENCY_PROFILE.to_owned())
     }
 

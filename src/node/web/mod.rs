@@ -136,7 +136,8 @@ impl WebSetup {
 
     /// Adds the form for domain accounts, if `directory` gives roles. It calls no controller.
     pub(crate) fn with_directory(self, directory: Option<&DirectorySettings>) -> Result<Self, TlsError> {
-        let passwords = directory.filter(|directory| !directory.roles.is_empty()).map(Passwords::new).transpose()?;
+        let passwords =
+            directory.filter(|directory| !directory.roles.is_empty()).map(Passwords::new).transpose()?;
         Ok(Self { passwords: passwords.map(Arc::new), ..self })
     }
 
@@ -152,7 +153,9 @@ impl WebSetup {
             duties.start("identity-provider", async move { schedule.repeat(|| provider.check()).await });
         }
         if let Some(passwords) = self.passwords.clone() {
-            duties.start("directory", async move { Schedule::every(CHECK_EVERY).repeat(|| passwords.check()).await });
+            duties.start("directory", async move {
+                Schedule::every(CHECK_EVERY).repeat(|| passwords.check()).await
+            });
         }
     }
 }

@@ -39,12 +39,15 @@ impl Export {
     /// Begins to read. The outcome arrives before the stream ends. A key whose password is hidden from our account is left
     /// out, unless `keeps_hidden`.
     pub(super) fn start(directory: Arc<Directory>, keeps_hidden: bool) -> (Self, Receiver<Outcome>) {
-        let ((sender, objects), (report, outcome)) = (sync_channel::<Text>(WAITING_MAX), channel::<Outcome>());
+        let ((sender, objects), (report, outcome)) =
+            (sync_channel::<Text>(WAITING_MAX), channel::<Outcome>());
         // With a runtime of its own, because the reader blocks the thread that it runs on.
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let runtime = runtime.map_err(|error| DirectoryError::Down(format!("no connection can be made: {error}")));
-            let ended = runtime.and_then(|runtime| runtime.block_on(Box::pin(write(&directory, keeps_hidden, &sender))));
+            let runtime =
+                runtime.map_err(|error| DirectoryError::Down(format!("no connection can be made: {error}")));
+            let ended = runtime
+                .and_then(|runtime| runtime.block_on(Box::pin(write(&directory, keeps_hidden, &sender))));
             let is_whole = ended.is_ok();
             if report.send(ended).is_ok() && is_whole {
                 // The reader may have failed and gone.
@@ -62,7 +65,8 @@ impl Read for Export {
             if read > 0 || buffer.is_empty() || self.is_whole {
                 return Ok(read);
             }
-            let text = self.objects.recv().map_err(|_| io::Error::other("the directory's answer is not whole"))?;
+            let text =
+                self.objects.recv().map_err(|_| io::Error::other("the directory's answer is not whole"))?;
             self.is_whole = text.is_empty();
             self.current = Cursor::new(text);
         }
@@ -95,7 +99,8 @@ fn ldif(entry: &Entry, attributes: &[&str]) -> Text {
         lines.extend(entry.values(name).into_iter().map(|value| (*name, value)));
     }
     // It never grows, which would leave copies behind.
-    let bytes: usize = lines.iter().map(|(name, value)| name.len() + BASE64.encode_len(value.len()) + 4).sum();
+    let bytes: usize =
+        lines.iter().map(|(name, value)| name.len() + BASE64.encode_len(value.len()) + 4).sum();
     let mut text = Zeroizing::new(Vec::with_capacity(bytes + 1));
     for (name, value) in lines {
         text.extend_from_slice(name.as_bytes());

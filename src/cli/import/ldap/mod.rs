@@ -79,7 +79,8 @@ impl LdapArgs {
         let mut machines = Box::pin(run).await;
         match outcome.try_recv() {
             Ok(Err(error)) => machines = Err(failure(error)),
-            Ok(Ok(true)) => printer.note("no BitLocker password was read: there is none, or directory.user may not read them"),
+            Ok(Ok(true)) => printer
+                .note("no BitLocker password was read: there is none, or directory.user may not read them"),
             Ok(Ok(false)) | Err(_) => {}
         }
         if let (Err(_), Err(second)) = (&people, &machines) {

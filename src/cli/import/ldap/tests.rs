@@ -7,13 +7,16 @@ use super::*;
 use crate::import::{ImportDefaults, ImportError, ImportRecord, ImportRow, rows};
 
 fn computer(name: &str, control: &str) -> Object {
-    Object::new(&format!("CN={name},OU=Berlin,{BASE}")).with("objectClass", "computer").with("userAccountControl", control)
+    Object::new(&format!("CN={name},OU=Berlin,{BASE}"))
+        .with("objectClass", "computer")
+        .with("userAccountControl", control)
 }
 
 /// A key whose password is hidden.
 fn key(computer: &str, number: u8) -> Object {
     let name = format!(r"CN=2026-04-20T09:12:33\+02:00{{A1000001-0000-4000-8000-{number:012}}}");
-    Object::new(&format!("{name},CN={computer},OU=Berlin,{BASE}")).with("objectClass", "msFVE-RecoveryInformation")
+    Object::new(&format!("{name},CN={computer},OU=Berlin,{BASE}"))
+        .with("objectClass", "msFVE-RecoveryInformation")
 }
 
 fn directory(controller: &Controller) -> Arc<Directory> {
@@ -42,7 +45,9 @@ async fn computers_come_with_their_units_and_keys_beyond_the_limit_of_a_page() {
     assert_eq!(machines.len(), 1_101);
     assert!(machines.iter().all(|row| matches!(row.record, ImportRecord::Machine(_))));
     assert_eq!(machines[0].label.unit, "corp.example/Berlin");
-    assert!(matches!(&last.record, ImportRecord::Key(key) if key.deposit.secret.expose() == password.expose()));
+    assert!(
+        matches!(&last.record, ImportRecord::Key(key) if key.deposit.secret.expose() == password.expose())
+    );
     assert_eq!(last.notes.is_retired, Some(true));
 }
 
@@ -58,7 +63,10 @@ async fn an_answer_that_breaks_off_or_is_empty_is_an_error() {
     let controller = Controller::start(Vec::new()).await;
     assert!(read_people(&directory(&controller), now()).await.is_err());
     for number in 0..600 {
-        let objects = [computer(&format!("PC-{number}"), "4096"), Object::person(&format!("u{number}"), 1_000 + number)];
+        let objects = [
+            computer(&format!("PC-{number}"), "4096"),
+            Object::person(&format!("u{number}"), 1_000 + number),
+        ];
         controller.state().objects.extend(objects);
     }
     controller.state().fails_after = Some(500);
@@ -75,7 +83,10 @@ async fn disabled_and_expired_accounts_are_not_enabled() {
     ])
     .await;
     let people = read_people(&directory(&controller), now()).await.unwrap();
-    assert_eq!(Vec::from_iter(people.iter().map(|(_, state)| *state)), [Some(true), Some(false), Some(false)]);
+    assert_eq!(
+        Vec::from_iter(people.iter().map(|(_, state)| *state)),
+        [Some(true), Some(false), Some(false)]
+    );
     let ((_, names), _) = &people[0];
     let names = Vec::from_iter(names.iter().flatten().map(ToString::to_string));
     assert_eq!(names, [r"CORP\ada", r"corp.example\ada", r"SID\S-1-5-21-1-2-3-1001"]);

@@ -48,7 +48,10 @@ pub(crate) fn import<S: State>(
 }
 
 /// Marks the holder of `name` again, after the cluster has lost the mark.
-pub(crate) fn disable<S: State>(context: &mut ApplyContext<'_, S>, name: &UserName) -> Result<(), StateError> {
+pub(crate) fn disable<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &UserName,
+) -> Result<(), StateError> {
     if let Some(person) = Person::named(context.state, name)?
         && Disabled::of(context.state, &person)?.is_none()
     {

@@ -58,7 +58,11 @@ impl Service {
         }
     }
 
-    async fn try_accounts(&self, command: Command, accounts: Vec<ImportedAccount>) -> Result<Trial, NodeError> {
+    async fn try_accounts(
+        &self,
+        command: Command,
+        accounts: Vec<ImportedAccount>,
+    ) -> Result<Trial, NodeError> {
         let node = self.node.clone();
         let trial = on_own_thread(move || {
             let (view, mut stakes, mut ended) = (node.view()?, Stakes::default(), Vec::new());

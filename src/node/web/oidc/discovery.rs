@@ -170,7 +170,9 @@ impl Discovery {
         let why = match serde_json::from_slice::<Value>(answer.body()) {
             Ok(json) if status.is_success() => return Ok(json),
             Ok(json) => {
-                let description = json["error_description"].as_str().map(|text| format!(" ({text:.DESCRIPTION_MAX_CHARS$})"));
+                let description = json["error_description"]
+                    .as_str()
+                    .map(|text| format!(" ({text:.DESCRIPTION_MAX_CHARS$})"));
                 let why = format!("error {}{}", json["error"], description.unwrap_or_default());
                 if matches!(json["error"].as_str(), Some("invalid_client" | "unauthorized_client")) {
                     return Err(OidcError::Client(why));

@@ -234,7 +234,8 @@ impl Provider {
         }
         let mut outcome = self.discovery.call(request, form_encoded(&fields)).await;
         // The provider's description may repeat what it was sent.
-        if let (Err(OidcError::Client(why) | OidcError::Refused(why)), Some(secret)) = (&mut outcome, &secret) {
+        if let (Err(OidcError::Client(why) | OidcError::Refused(why)), Some(secret)) = (&mut outcome, &secret)
+        {
             *why = why.replace(secret.as_str(), "…");
         }
         match &outcome {

@@ -227,7 +227,11 @@ fn refuse(v: &PageRequest, problem: Option<Text>, next: &str) -> PageResult {
 }
 
 fn provider(v: &PageRequest) -> Result<&Provider, ServiceError> {
-    v.http.web.provider.as_deref().ok_or_else(|| ServiceError::not_found("this node has no identity provider"))
+    v.http
+        .web
+        .provider
+        .as_deref()
+        .ok_or_else(|| ServiceError::not_found("this node has no identity provider"))
 }
 
 /// Whether this browser had a session.

@@ -48,6 +48,9 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 7] = [
     ),
     ("it needs a certificate or a list that a CA of the company has signed", &["EnrolComputer", "StoreList"]),
     ("it is about no key, user or guard", &["NoteSignIn", "Notify", "Drilled"]),
-    ("it links names as an import of people does, which she draws; its mark changes no need for approval", &["ImportAccounts"]),
+    (
+        "it links names as an import of people does, which she draws; its mark changes no need for approval",
+        &["ImportAccounts"],
+    ),
     ("it repeats a report, which she draws", &["NoteContact", "ReportAgent"]),
 ];
