@@ -54,7 +54,7 @@ fn cause_of(error: &ClientError) -> Option<DenialCause> {
 fn explained(cause: Option<DenialCause>, failure: Failure) -> Failure {
     match (cause, Reason::in_refusal(&failure.message)) {
         (_, Some(Reason::Disabled)) => failure.with_hint(
-            "do not give this person the key; once the account is enabled in the directory, the next import ends this",
+            "do not give this person the key; once the account is enabled in the directory, the next import ends this. If it is a new account of a former name, an officer runs `strongroom person release NAME --keep-machines`",
         ),
         (_, Some(reason)) if reason.is_decided() => {
             failure.with_hint("do not give this person the key; only an officer can change this decision")

@@ -100,6 +100,7 @@ impl Client {
         let message = |account: &ImportedAccount| proto::latest::ImportedAccount {
             names: account.names.iter().map(ToString::to_string).collect(),
             disabled: !account.is_enabled,
+            of_directory: account.is_of_directory,
         };
         let request = proto::latest::ImportAccountsRequest {
             accounts: accounts.iter().map(message).collect(),

@@ -21,7 +21,7 @@ mod tests;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 pub use ldap3::ldap_escape as escaped;
 use rustls::ClientConfig;
@@ -37,6 +37,9 @@ pub use self::member::Member;
 
 /// A wrong password of our own account is not sent again for this long, so that we do not lock that account.
 const WRONG_PASSWORD_PAUSE: Duration = Duration::from_secs(35 * 60);
+
+/// A password, and when its file was written. Touching the file has it tried again.
+type PasswordVersion = (Zeroizing<String>, Option<SystemTime>);
 
 /// Why the directory gave no answer.
 #[derive(Debug, thiserror::Error)]
@@ -63,8 +66,8 @@ pub struct Directory {
     tls: Arc<ClientConfig>,
     /// The index of the controller that is tried first.
     preferred: AtomicUsize,
-    /// Our last password that was wrong, and when it was sent.
-    wrong: Mutex<Option<(Zeroizing<String>, Instant)>>,
+    /// The last version of our password that was wrong, and when it was sent.
+    wrong: Mutex<Option<(PasswordVersion, Instant)>>,
 }
 
 impl Directory {
@@ -117,7 +120,8 @@ impl Directory {
     }
 
     async fn connect_to(&self, index: usize) -> Result<Connection, DirectoryError> {
-        let password = self.password()?;
+        let password =
+            (self.password()?, std::fs::metadata(&self.password_file).and_then(|file| file.modified()).ok());
         let refused = |why| DirectoryError::Credentials(self.user.clone(), why);
         if lock(&self.wrong)
             .as_ref()
@@ -126,7 +130,7 @@ impl Directory {
             return Err(refused(BindRefusal::Password));
         }
         let mut connection = Box::pin(Connection::open(&self.controllers[index], self.tls.clone())).await?;
-        if let Err(why) = connection.bind(&self.user, &password).await? {
+        if let Err(why) = connection.bind(&self.user, &password.0).await? {
             if why == BindRefusal::Password {
                 *lock(&self.wrong) = Some((password, Instant::now()));
             }

@@ -102,6 +102,12 @@ async fn our_own_wrong_password_is_sent_once_and_a_new_one_works_at_once() {
         assert_eq!(directory.check().await.len(), 1);
     }
     assert_eq!((first.state().binds.len(), second.state().binds.len()), (1, 0));
+    std::fs::File::open(&file).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_eq!(
+        (directory.check().await.len(), first.state().binds.len()),
+        (1, 2),
+        "a touched file is tried again"
+    );
     std::fs::write(&file, PASSWORD).unwrap();
     assert!(directory.check().await.is_empty());
 }

@@ -46,7 +46,7 @@ const COMPARED_MAX: usize = 500_000;
 /// A row with its line.
 pub(crate) type PersonRow = (u64, Result<Vec<UserName>, Invalid>);
 /// A row, and whether its account is enabled, if it says so.
-pub(crate) type AccountRow = (PersonRow, Option<bool>);
+pub(crate) type AccountRow = (PersonRow, Result<Option<bool>, Invalid>);
 
 /// The rows of a table of people, each with its line.
 pub struct PeopleRows<R> {
@@ -150,37 +150,41 @@ impl<R: Read> PeopleRows<R> {
                 *row = Err(Invalid::new(FIELD, expected));
             }
         }
-        let with_state = |((line, names), state): (PersonRow, Result<Option<bool>, Invalid>)| match state {
-            Ok(is_enabled) => ((line, names), is_enabled),
-            Err(invalid) => ((line, Err(invalid)), None),
-        };
-        Ok(rows.into_iter().zip(states).map(with_state).collect())
+        Ok(rows.into_iter().zip(states).collect())
     }
 
     /// Whether the account in the current row is enabled at the time `now`; `None` if the row does not say.
     fn is_enabled(&self, now: Timestamp, dates: &mut DateOrder) -> Result<Option<bool>, Invalid> {
-        let mut has_ended: Option<bool> = None;
-        for &(place, column) in &self.states {
+        let said = self.states.iter().map(|&(place, column)| {
             let value = self.text(place, column)?;
-            if EXPIRY_COLUMNS.contains(&column) {
-                if NEVER.contains(&letters(value).as_str()) {
-                    continue;
-                }
-                // Within a year of today, the order of day and month may decide.
-                let end = dates
-                    .read(value)
-                    .filter(|end| !end.is_guessed || end.at.0.abs_diff(now.0) > 366 * DAY_MS);
-                let end = end.ok_or_else(|| Invalid::new(column, "a date such as 2026-03-12"))?;
-                has_ended = has_ended.max((end.at <= now).then_some(true));
-            } else if !value.trim().is_empty() {
+            if !EXPIRY_COLUMNS.contains(&column) {
                 let mut notes = SourceNotes::default();
                 notes.add(column, value);
-                let expected = if column == "useraccountcontrol" { "a number" } else { "true or false" };
-                has_ended =
-                    has_ended.max(Some(notes.is_retired.ok_or_else(|| Invalid::new(column, expected))?));
+                let unknown = || {
+                    Invalid::new(column, "it says neither that the account is enabled, nor that it is not")
+                };
+                return if value.is_empty() {
+                    Ok(None)
+                } else {
+                    notes.is_retired.map(Some).ok_or_else(unknown)
+                };
             }
+            if NEVER.contains(&letters(value).as_str()) {
+                return Ok(None);
+            }
+            // Within a year of today, the order of day and month may decide.
+            let end =
+                dates.read(value).filter(|end| !end.is_guessed || end.at.0.abs_diff(now.0) > 366 * DAY_MS);
+            let end =
+                end.ok_or_else(|| Invalid::new(column, "the date is unclear: write it as 2026-03-12"))?;
+            Ok((end.at <= now).then_some(true))
+        });
+        let said: Vec<Result<Option<bool>, Invalid>> = said.collect();
+        // One column is enough to end an account, whatever the others say.
+        if said.contains(&Ok(Some(true))) {
+            return Ok(Some(false));
         }
-        Ok(has_ended.map(|has_ended| !has_ended))
+        Ok(said.into_iter().collect::<Result<Vec<_>, _>>()?.contains(&Some(false)).then_some(true))
     }
 
     /// The names in the current row. Those without a domain get `default_domain`, unless a column states one.
@@ -289,12 +293,24 @@ mod tests {
     #[test]
     fn a_row_may_say_that_its_account_is_disabled_or_expired() {
         let table = "upn,Enabled,AccountExpirationDate\na@x.example,True,\nb@x.example,False,2030-01-01\n\
-                     c@x.example,True,2026-01-31\nd@x.example,,0\ne@x.example,perhaps,\nf@x.example,True,03/12/2026\n";
+                     c@x.example,True,2026-01-31\nd@x.example,,0\ne@x.example,perhaps,\nf@x.example,True,03/12/2026\n\
+                     g@x.example,False,03/12/2026\n";
         let mut rows = PeopleRows::new(table.as_bytes(), None).unwrap();
         assert!(rows.ignored_columns().is_empty());
         let rows = rows.next_compared("2026-06-01T00:00:00Z".parse().unwrap()).unwrap();
-        let states = Vec::from_iter(rows.into_iter().map(|((_, names), state)| names.ok().map(|_| state)));
-        assert_eq!(states, [Some(Some(true)), Some(Some(false)), Some(Some(false)), Some(None), None, None]);
+        let states = Vec::from_iter(rows.into_iter().map(|((_, names), state)| names.and(state).ok()));
+        assert_eq!(
+            states,
+            [
+                Some(Some(true)),
+                Some(Some(false)),
+                Some(Some(false)),
+                Some(None),
+                None,
+                None,
+                Some(Some(false))
+            ]
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Signing in with a domain account, at real nodes and against the mock controller. `tests/long directory` has a browser
+//! Signing in with a domain account and importing the domain, at real nodes and against the mock controller. `tests/long directory` has a browser
 //! and Samba.
 
 use std::process::{Command, Output};
@@ -6,8 +6,9 @@ use std::process::{Command, Output};
 use serde_json::{Value, json};
 use strongroom::domain::state::features::FeatureLevel;
 use strongroom::proto::StatusResponse;
-use strongroom_directory::mock::{Controller, Object, PASSWORD, sid};
+use strongroom_directory::mock::{BASE, Controller, Object, PASSWORD, sid};
 
+use crate::common::trail::settled_audit_after;
 use crate::common::*;
 
 /// The end user `user1`, and `hanna` at the desk.
@@ -135,4 +136,110 @@ async fn one_command_says_what_an_account_gets_or_what_is_wrong() {
     controller.state().is_frozen = false;
     std::fs::write(controller.settings().password_file, "old").expect("written");
     fails("hanna", 1, "refuses the account");
+}
+
+/// The computer of [`deposit`] `number`, and its key.
+fn computer(number: u64) -> [Object; 2] {
+    let key = deposit(number);
+    let dn = format!("CN={},OU=Berlin,{BASE}", key.machine);
+    let below = format!(r"CN=2026-04-20T09:12:33\+02:00{{{}}},{dn}", key.key_id.expect("an id"));
+    [
+        Object::new(&dn).with("objectClass", "computer").with("userAccountControl", "4096"),
+        Object::new(&below)
+            .with("objectClass", "msFVE-RecoveryInformation")
+            .with("msFVE-RecoveryPassword", key.secret.expose()),
+    ]
+}
+
+fn import_ldap(test: &TestCluster, options: &[&str]) -> Command {
+    let layout = test.cluster.layout();
+    let mut command =
+        test.command(&layout.profile("importer"), &[1], &[&["import", "ldap"], options].concat());
+    command.arg("--config").arg(layout.node(1).expect("a node").config_path());
+    command
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_again() {
+    let (controller, section) = domain().await;
+    controller.state().objects.extend((2..=4).flat_map(computer));
+    let test = cluster(&section).await;
+    let import = |options: &[&str]| -> (Value, String) {
+        let output = run(import_ldap(&test, options), "");
+        let notes = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{options:?}: {notes}");
+        (serde_json::from_slice(&output.stdout).expect("one document"), notes)
+    };
+    assert_eq!(import(&["--dry-run"]).0["changes"]["machines_added"], 3);
+    let (first, _) = import(&[]);
+    assert_eq!(
+        [&first["kept"], &first["changes"]["machines_added"], &first["people"]["changed"]],
+        [3; 3],
+        "{first}"
+    );
+    assert_eq!(import(&["--verify"]).0["already_escrowed"], 3);
+
+    let records = settled_audit_after(&test, 1, Default::default()).await.len();
+    let (second, _) = import(&[]);
+    assert!(second["import"].is_null() && second["people"]["changed"] == 0, "{second}");
+    assert_eq!(settled_audit_after(&test, 1, Default::default()).await.len(), records);
+
+    assert!(sign_in(&test, "user", "user1", PASSWORD).contains("PC-00001"));
+    let id = key(1).to_string();
+    let reveal = || {
+        test.strongroom(
+            "helpdesk",
+            &[1],
+            &["recover", &id, "--user", r"CORP\user1", "--reason", "locked out"],
+        )
+    };
+    let set = |control: &str| {
+        controller.state().objects[1] = Object::person("user1", 1001).replacing("userAccountControl", control)
+    };
+    set("514");
+    assert!(import(&["--dry-run"]).1.contains(r"would end: CORP\user1") && reveal().status.success());
+    assert!(import(&[]).1.contains(r"ended: CORP\user1"));
+    assert_eq!(failure(&reveal()).0, 4);
+    assert!(!visit(&test, "user", "/self", &[]).contains("PC-00001"), "her session has stopped");
+    set("512");
+    import(&[]);
+    assert!(reveal().status.success());
+
+    let undone =
+        test.strongroom("importer", &[1], &["import", "undo", first["import"].as_str().expect("an id")]);
+    assert!(
+        undone.status.success() && String::from_utf8_lossy(&undone.stdout).contains("is withdrawn"),
+        "{undone:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "100,000 computers take minutes"]
+async fn a_large_domain_needs_no_more_memory_than_a_file_of_it() {
+    let (controller, section) = domain().await;
+    let objects = Vec::from_iter((2..100_002).flat_map(computer));
+    let ldif = objects.iter().map(|object| {
+        let values =
+            object.values.iter().map(|(name, value)| format!("{name}: {}\n", String::from_utf8_lossy(value)));
+        format!("dn: {}\n{}\n", object.dn, String::from_iter(values))
+    });
+    let ldif = String::from_iter(ldif);
+    controller.state().objects.extend(objects);
+    let peak_kib = |command: Command| -> u64 {
+        let mut measured = Command::new("/usr/bin/time");
+        measured.args(["--format", "%M"]).arg(command.get_program()).args(command.get_args());
+        measured.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        let output = run(measured, "");
+        let notes = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{notes}");
+        notes.lines().last().and_then(|line| line.parse().ok()).expect("a number")
+    };
+    let of_directory = peak_kib(import_ldap(&cluster(&section).await, &[]));
+    let test = cluster(&section).await;
+    let file = test.dir.path().join("export.ldf");
+    std::fs::write(&file, ldif).expect("written");
+    let arguments = ["import", "ldif", file.to_str().expect("text")];
+    let of_file = peak_kib(test.command(&test.cluster.layout().profile("importer"), &[1], &arguments));
+    println!("peak memory: {of_directory} KiB from the directory, {of_file} KiB from a file");
+    assert!(of_directory <= of_file + of_file / 10);
 }

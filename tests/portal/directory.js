@@ -102,6 +102,27 @@ test("a disabled user and a recreated namesake are refused", async () => {
   await says(namesake, "User name");
 });
 
+test("an import of the domain brings its computers, and ends the session of a leaver", async () => {
+  await samba.tool("computer create LAB-1", `user create leaver ${PASSWORD}`, "group addmembers Desk leaver");
+  const config = `${cluster.dir}/directory.toml`;
+  const lines = [`controllers = ["127.0.0.1"]`, `user = "svc-keys@corp.example"`, `password_file = "password"`];
+  fs.writeFileSync(config, `[directory]\n${lines.join("\n")}\nca = "${samba.dir}/ca.crt"\n`);
+  const importDomain = async () => {
+    // The namesake of the test before is rejected, so the command ends with 1.
+    const words = ["import", "ldap", "--config", config, "--output", "json"];
+    return JSON.parse(await cluster.cli("importer", ...words).catch((error) => error.stdout));
+  };
+  const desk = await signIn("leaver");
+  const first = await importDomain();
+  assert.deepEqual([first.changes.machines_added, first.people.rejected], [2, 1], "LAB-1 and the controller");
+  assert.equal((await importDomain()).import, null);
+  await samba.tool("user disable leaver");
+  assert.equal((await importDomain()).people.ended, 1);
+  await desk.goto(`/keys/${key(4).key_id}`);
+  await says(desk, "disabled");
+  await inspect(desk, "session-of-a-leaver");
+});
+
 test("wrong passwords at the portal do not lock an account", async () => {
   for (const guess of ["a", "b", "c", "d"]) await says(await signIn("user4", guess), REFUSED);
   const shown = await samba.tool("user show user4 --attributes=badPwdCount,lockoutTime");

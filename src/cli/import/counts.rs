@@ -4,6 +4,7 @@ use serde::Serialize;
 use strongroom_domain::values::ids::RequestId;
 use strongroom_protocol::proto::latest::{ImportChanges, WaitingUsers};
 
+use super::people::PeopleCounts;
 use super::preview::Understood;
 use super::run::Purpose;
 use crate::cli::Failure;
@@ -92,6 +93,8 @@ pub(super) struct ImportSummary {
     pub(super) understood: Understood,
     /// What it has changed, or would change; `None` if the cluster has not said.
     pub(super) changes: Option<ImportChanges>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) people: Option<PeopleCounts>,
     pub(super) seconds: f64,
     pub(super) per_second: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -161,7 +164,10 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
     }
     lines.extend([("seconds", format!("{seconds:.1}")), ("per second", format!("{per_second:.0}"))]);
     lines.extend(import.map(|id| ("import", id.to_string())));
-    let facts = facts(&lines);
+    let facts = match &summary.people {
+        Some(people) => format!("people\n{}\n\ncomputers and keys\n{}", people.facts(), facts(&lines)),
+        None => facts(&lines),
+    };
     match purpose {
         Purpose::Check => format!("nothing was sent: a dry run\n\n{facts}"),
         Purpose::Compare => format!("nothing was changed: a dry run\n\n{facts}"),

@@ -1,13 +1,16 @@
 //! `strongroom import people`: links the names of people, and notes whose accounts are disabled.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
-use strongroom_client::{Client, MachineNoted};
+use strongroom_client::{Client, ClientError, MachineNoted};
 use strongroom_domain::access::control::LINK_WAITS;
 use strongroom_domain::access::leavers::ImportedAccount;
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::clock::now;
 use strongroom_protocol::proto::latest::WaitingUsers;
@@ -21,13 +24,15 @@ use crate::import::{AccountRow, PeopleRows};
 
 /// By default, a run that would end more people than this asks first.
 const LEAVERS_MAX: u64 = 25;
+/// Longest that a dry run waits for the cluster.
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct PeopleArgs {
     /// The file; - for standard input.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Read and check the file only; contact no node.
+    /// Check the file, and say who would end if a node answers. Nothing is changed.
     #[arg(long)]
     dry_run: bool,
     /// The domain of names that have none, such as those in the column SamAccountName.
@@ -44,7 +49,7 @@ pub(super) struct LeaverLimit {
     max_leavers: u64,
 }
 
-/// An import of people in progress. Only a dry run has no client.
+/// An import of people in progress.
 pub(super) struct PeopleImport {
     client: Option<Client>,
     printer: Printer,
@@ -52,8 +57,8 @@ pub(super) struct PeopleImport {
     counts: PeopleCounts,
 }
 
-#[derive(Default, Serialize)]
-struct PeopleCounts {
+#[derive(Clone, Default, Serialize)]
+pub(super) struct PeopleCounts {
     dry_run: bool,
     records: u64,
     changed: u64,
@@ -61,6 +66,8 @@ struct PeopleCounts {
     rejected: u64,
     /// The records of disabled or expired accounts.
     disabled: u64,
+    /// The records whose columns do not say clearly whether the account is.
+    unclear: u64,
     /// The people who have lost a machine, a sign-in or a profile by this run.
     ended: u64,
     /// Those who would have, if they were fewer.
@@ -74,17 +81,18 @@ struct PeopleCounts {
 
 impl PeopleArgs {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let client = if self.dry_run { None } else { Some(global.client()?) };
+        let mut import = PeopleImport::new(global, self.dry_run, self.limit, printer)?;
         let mut file =
             PeopleRows::new(SourceFile::open(&self.file, "")?, self.default_domain).map_err(unreadable)?;
         if !file.ignored_columns().is_empty() {
             printer.note(&format!("ignored columns: {}", file.ignored_columns().join(", ")));
         }
-        let mut import = PeopleImport::new(client, self.limit, printer);
         loop {
             let rows = file.next_compared(now()).map_err(unreadable)?;
             if rows.is_empty() {
-                return import.finish();
+                let counts = import.into_counts();
+                printer.record(&counts, || counts.text())?;
+                return counts.finish();
             }
             import.store(rows).await?;
         }
@@ -92,53 +100,82 @@ impl PeopleArgs {
 }
 
 impl PeopleImport {
-    pub(super) fn new(client: Option<Client>, limit: LeaverLimit, printer: Printer) -> Self {
-        let counts = PeopleCounts { dry_run: client.is_none(), ..PeopleCounts::default() };
-        Self { client, printer, limit, counts }
+    /// A dry run does without a cluster.
+    pub(super) fn new(
+        global: &Global,
+        dry_run: bool,
+        limit: LeaverLimit,
+        printer: Printer,
+    ) -> Result<Self, Failure> {
+        let client = if dry_run { global.client().ok() } else { Some(global.client()?) };
+        Ok(Self { client, printer, limit, counts: PeopleCounts { dry_run, ..PeopleCounts::default() } })
     }
 
-    /// Sends `rows`. Those on line 0 come from no file.
+    /// Sends `rows`. Those on line 0 come from a directory.
     pub(super) async fn store(&mut self, rows: Vec<AccountRow>) -> Result<(), Failure> {
         let (mut links, mut accounts) = (Vec::new(), Vec::new());
-        for row in rows {
+        for ((line, names), state) in rows {
             self.counts.records += 1;
-            match row {
-                ((line, Err(invalid)), _) => self.reject(line, None, &invalid.to_string()),
-                ((line, Ok(names)), None) => links.push((line, names)),
-                ((line, Ok(names)), Some(is_enabled)) => {
+            match (names, state) {
+                (Err(invalid), _) => self.reject(line, None, &invalid.to_string()),
+                (Ok(names), Ok(Some(is_enabled))) => {
                     self.counts.disabled += u64::from(!is_enabled);
-                    accounts.push((line, ImportedAccount { names, is_enabled }));
+                    accounts.push((line, ImportedAccount { names, is_enabled, is_of_directory: line == 0 }));
+                }
+                (Ok(names), state) => {
+                    self.counts.unclear += u64::from(state.is_err());
+                    if let Some(invalid) = state.err().filter(|_| self.counts.unclear <= PRINTED_MAX) {
+                        self.printer
+                            .note(&format!("line {line}: linked, but the account stays as it is: {invalid}"));
+                    }
+                    links.push((line, names));
                 }
             }
         }
         let Some(client) = self.client.clone() else { return Ok(()) };
-        for chunk in links.chunks(PEOPLE_PER_ENTRY_MAX) {
-            let people = Vec::from_iter(chunk.iter().map(|(_, names)| names.clone()));
-            for ((line, names), answer) in chunk.iter().zip(client.import_people(&people).await?) {
-                self.count(*line, names.first(), answer);
+        if self.counts.dry_run {
+            match tokio::time::timeout(DRY_RUN_TIMEOUT, leavers_among(&client, &accounts)).await {
+                Ok(Ok(leavers)) => {
+                    leavers.iter().for_each(|name| self.printer.note(&format!("would end: {name}")))
+                }
+                _ => self.printer.note("the cluster has not said who would end"),
             }
+            return Ok(());
         }
+        // Released scripts go on during an upgrade. The directory's names must not replace those of a table.
+        if accounts.first().is_some_and(|(line, _)| *line > 0)
+            && client.status().await?.feature_level < FeatureLevel::VERSION_0_3.0
+        {
+            self.printer
+                .note("warning: no disabled account ends until the upgrade of the cluster is finished");
+            links.extend(accounts.drain(..).map(|(line, account)| (line, account.names)));
+        }
+        // Leavers go first, so that no other row uses up the changes that one person may make in a day.
+        accounts.sort_by_key(|(_, account)| account.is_enabled);
         self.hold_back_many(&client, &mut accounts).await?;
         for chunk in accounts.chunks(PEOPLE_PER_ENTRY_MAX) {
             let sent = Vec::from_iter(chunk.iter().map(|(_, account)| account.clone()));
             for ((line, account), (answer, ends)) in
                 chunk.iter().zip(client.import_accounts(&sent, false).await?)
             {
-                let waits =
-                    matches!(&answer, MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS));
-                self.counts.ended += u64::from(ends && !waits);
+                if ends && !matches!(answer, MachineNoted::Refused(_)) {
+                    self.counts.ended += 1;
+                    self.printer.note(&format!("ended: {}", account.names[0]));
+                }
                 self.count(*line, account.names.first(), answer);
+            }
+        }
+        for chunk in links.chunks(PEOPLE_PER_ENTRY_MAX) {
+            let people = Vec::from_iter(chunk.iter().map(|(_, names)| names.clone()));
+            for ((line, names), answer) in chunk.iter().zip(client.import_people(&people).await?) {
+                self.count(*line, names.first(), answer);
             }
         }
         Ok(())
     }
 
-    /// Prints the summary.
-    pub(super) fn finish(self) -> Result<(), Failure> {
-        let Self { client, printer, mut counts, .. } = self;
-        counts.waiting_users = client.and_then(|client| client.waiting_users());
-        printer.record(&counts, || counts.text())?;
-        waiting::finish(counts.verdict(), counts.waiting_users, "the other people are stored")
+    pub(super) fn into_counts(self) -> PeopleCounts {
+        PeopleCounts { waiting_users: self.client.and_then(|client| client.waiting_users()), ..self.counts }
     }
 
     /// Takes all accounts that would end somebody out of `accounts`, if they are too many. A wrong script in the directory
@@ -148,26 +185,13 @@ impl PeopleImport {
         client: &Client,
         accounts: &mut Vec<(u64, ImportedAccount)>,
     ) -> Result<(), Failure> {
-        let disabled = Vec::from_iter((0..accounts.len()).filter(|place| !accounts[*place].1.is_enabled));
-        let mut leavers: Vec<usize> = Vec::new();
-        for places in disabled.chunks(PEOPLE_PER_ENTRY_MAX) {
-            let tried = Vec::from_iter(places.iter().map(|place| accounts[*place].1.clone()));
-            let answers = places.iter().zip(client.import_accounts(&tried, true).await?);
-            leavers.extend(answers.filter_map(|(place, (_, ends))| ends.then_some(*place)));
-        }
+        let leavers = leavers_among(client, accounts).await?;
         if self.counts.ended + self.counts.held_back + leavers.len() as u64 <= self.limit.max_leavers {
             return Ok(());
         }
         self.counts.held_back += leavers.len() as u64;
-        let mut place = 0;
-        accounts.retain(|(_, account)| {
-            let is_leaver = leavers.binary_search(&place).is_ok();
-            place += 1;
-            if is_leaver {
-                self.printer.note(&format!("would end: {}", account.names[0]));
-            }
-            !is_leaver
-        });
+        leavers.iter().for_each(|name| self.printer.note(&format!("would end: {name}")));
+        accounts.retain(|(_, account)| account.is_enabled || !leavers.contains(&account.names[0]));
         Ok(())
     }
 
@@ -194,7 +218,26 @@ impl PeopleImport {
     }
 }
 
+/// The first names of those `accounts` whose people would lose a machine, a sign-in or a profile.
+async fn leavers_among(
+    client: &Client,
+    accounts: &[(u64, ImportedAccount)],
+) -> Result<BTreeSet<UserName>, ClientError> {
+    let disabled = Vec::from_iter(accounts.iter().map(|(_, own)| own).filter(|own| !own.is_enabled).cloned());
+    let mut leavers = BTreeSet::new();
+    for chunk in disabled.chunks(PEOPLE_PER_ENTRY_MAX) {
+        let answers = chunk.iter().zip(client.import_accounts(chunk, true).await?);
+        leavers.extend(answers.filter(|(_, (_, ends))| *ends).map(|(own, _)| own.names[0].clone()));
+    }
+    Ok(leavers)
+}
+
 impl PeopleCounts {
+    /// How the import ends.
+    pub(super) fn finish(self) -> Result<(), Failure> {
+        waiting::finish(self.verdict(), self.waiting_users, "the other people are stored")
+    }
+
     fn verdict(&self) -> Result<(), Failure> {
         match *self {
             Self { records: 0, .. } => Err(Failure::failed("there is no record in the file")),
@@ -217,10 +260,15 @@ impl PeopleCounts {
     }
 
     fn text(&self) -> String {
+        if self.dry_run { format!("nothing was sent: a dry run\n\n{}", self.facts()) } else { self.facts() }
+    }
+
+    pub(super) fn facts(&self) -> String {
         let stored = [("changed", self.changed), ("known before", self.known_before)];
         let stored = stored.into_iter().filter(|_| !self.dry_run);
         let rare = [
             ("disabled accounts", self.disabled),
+            ("unclear accounts", self.unclear),
             ("people ended", self.ended),
             ("held back", self.held_back),
             ("waiting for approval", self.waiting),
@@ -228,8 +276,7 @@ impl PeopleCounts {
         let rare = rare.into_iter().filter(|(_, count)| *count > 0);
         let lines = [("records", self.records)].into_iter().chain(stored).chain(rare);
         let lines = lines.chain([("rejected", self.rejected)]);
-        let facts = facts(&lines.map(|(name, count)| (name, count.to_string())).collect::<Vec<_>>());
-        if self.dry_run { format!("nothing was sent: a dry run\n\n{facts}") } else { facts }
+        facts(&lines.map(|(name, count)| (name, count.to_string())).collect::<Vec<_>>())
     }
 }
 

@@ -18,6 +18,7 @@ use strongroom_protocol::proto::latest::{ImportChanges, WaitingUsers};
 
 use super::changes::Counter;
 use super::counts::{ImportSummary, RecordCounts, text};
+use super::people::PeopleCounts;
 use super::rejected::{Rejection, RejectionFile};
 use super::source::{SourceFile, unreadable};
 use super::state::{ImportState, RecordLabel};
@@ -54,6 +55,7 @@ pub(super) struct ImportRun {
     is_of_directory: bool,
     /// See [`SourceFile::is_live`].
     pub(super) is_live: bool,
+    people: Option<PeopleCounts>,
     from_line: u64,
     printer: Printer,
     progress: ProgressBar,
@@ -86,7 +88,7 @@ impl ImportRun {
             client.map(|client| client.importing(source.id.clone())),
             RequestId::of_import(source.id.as_str()),
         );
-        let is_live = source.is_live;
+        let (is_live, people) = (source.is_live, source.people.take());
         let template = match source.length {
             Some(_) => "{bar:20} {bytes} of {total_bytes}, {msg} records, {eta} left",
             None => "{spinner} {bytes}, {msg} records",
@@ -112,6 +114,7 @@ impl ImportRun {
             purpose,
             is_of_directory: format == ImportFormat::Ldif,
             is_live,
+            people,
             from_line,
             printer,
             progress,
@@ -341,6 +344,7 @@ impl ImportRun {
             counts,
             understood,
             changes,
+            people: self.people.clone(),
             seconds,
             per_second,
             waiting_users,

@@ -11,6 +11,7 @@ use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::metadata::TraceId;
 use zeroize::Zeroizing;
 
+use super::people::PeopleCounts;
 use crate::cli::{Exit, Failure, system};
 use crate::import::{ImportError, ImportFormat};
 
@@ -21,7 +22,7 @@ const BEGINNING_BYTES: usize = 8 * 1024;
 
 /// The file, which counts how much of it was read.
 pub(super) struct SourceFile {
-    source: Box<dyn Read + Send>,
+    pub source: Box<dyn Read + Send>,
     /// Its length in bytes, if known.
     pub length: Option<u64>,
     /// The id of its import. An unchanged file has the same one again, so that `--from-line` continues its import.
@@ -29,6 +30,8 @@ pub(super) struct SourceFile {
     pub bytes_read: Arc<AtomicU64>,
     /// It is read from a directory. Most of it is known from the last run, and its lines cannot be found again.
     pub is_live: bool,
+    /// What has become of the people of the same source, for the summary.
+    pub people: Option<PeopleCounts>,
 }
 
 impl SourceFile {
@@ -54,6 +57,7 @@ impl SourceFile {
             id: TraceId::draw(),
             bytes_read: Arc::default(),
             is_live,
+            people: None,
         }
     }
 

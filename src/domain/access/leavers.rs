@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::credential::Subject;
 use super::invitations::{PROFILES_MAX, ProfileRecord};
 use super::latest::Credential;
-use super::people::{Person, UserNames};
+use super::people::{Person, STATED_NAMES_MAX, UserNames};
 use crate::machines::UserMachine;
 use crate::policy;
 use crate::state::growth::AddedRow;
@@ -25,6 +25,23 @@ pub struct ImportedAccount {
     pub names: Vec<UserName>,
     /// It is neither disabled nor expired.
     pub is_enabled: bool,
+    /// The directory itself says so. It knows only the names in its own domains, so the person keeps the others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_directory: bool,
+}
+
+impl ImportedAccount {
+    /// Its names, beginning with one that its person has already, such as that of a sign-in.
+    pub(crate) fn names_by_holder<R: Rows>(&self, rows: &R) -> Result<Vec<UserName>, StateError> {
+        let mut names = self.names.clone();
+        for place in 0..names.len().min(STATED_NAMES_MAX) {
+            if Person::named(rows, &names[place])?.is_some_and(|holder| !holder.has_other_sid(&names)) {
+                names[..=place].rotate_right(1);
+                break;
+            }
+        }
+        Ok(names)
+    }
 }
 
 /// Added to a [`Person`] whose account is disabled.
@@ -77,8 +94,6 @@ impl Disabled {
 }
 
 /// Whether the caller `by` is a disabled person.
-///
-/// The profiles and certificates of staff have no domain, so they stop if any account of their name is disabled.
 pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -> Result<bool, StateError> {
     match credential {
         Credential::Account { subject, .. } => return stops_sign_in(rows, subject, &[]),
@@ -90,16 +105,41 @@ pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -
             }
         }
     }
-    let names = by.user().map_or_else(|| Person::names_like(rows, &by.person()), |user| Ok(vec![user]))?;
-    for name in names {
-        if let Some(person) = Person::named(rows, &name)?
-            && person.names.iter().any(|own| own.name == name && own.until.is_none())
-            && Disabled::of(rows, &person)?.is_some()
-        {
-            return Ok(true);
+    match by.user() {
+        Some(user) => Ok(present_holder(rows, &user)?
+            .map(|own| Disabled::of(rows, &own))
+            .transpose()?
+            .flatten()
+            .is_some()),
+        None => stops_staff(rows, &by.person()),
+    }
+}
+
+/// Whether the member of staff with this `account` name is a disabled person. Their profiles and certificates have no domain. So a disabled
+/// account of any domain counts, unless a directory has an enabled one of that name too.
+pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+    let mut stops = false;
+    for name in Person::names_like(rows, &person_of(account))? {
+        let Some(person) = present_holder(rows, &name)? else { continue };
+        let sid = person.names.iter().map(|own| &own.name).find(|name| name.is_sid());
+        match (Disabled::of(rows, &person)?, sid) {
+            (_, Some(sid)) if is_built_in(sid) => {}
+            (Some(_), _) => stops = true,
+            (None, Some(_)) => return Ok(false),
+            (None, None) => {}
         }
     }
-    Ok(false)
+    Ok(stops)
+}
+
+fn present_holder<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Person>, StateError> {
+    let has_it = |person: &Person| person.names.iter().any(|own| own.name == *name && own.until.is_none());
+    Ok(Person::named(rows, name)?.filter(has_it))
+}
+
+/// Every domain has the accounts `Administrator`, `Guest` and the like, mostly disabled. They are nobody's.
+fn is_built_in(sid: &UserName) -> bool {
+    sid.to_string().rsplit('-').next().is_some_and(|number| ["500", "501", "502", "503"].contains(&number))
 }
 
 /// Whether the account `subject`, which signs in with these `names`, is that of a disabled person. A first sign-in could
@@ -128,10 +168,10 @@ pub struct Stakes {
 impl Stakes {
     /// Whether importing `account` would end somebody who has a machine, a sign-in or a profile.
     pub fn are_ended_by<R: Rows>(&mut self, rows: &R, account: &ImportedAccount) -> Result<bool, StateError> {
-        if account.is_enabled {
+        if account.is_enabled || account.names.iter().any(|name| name.is_sid() && is_built_in(name)) {
             return Ok(false);
         }
-        if let Some(person) = Person::described_by(rows, &account.names)?
+        if let Some(person) = Person::described_by(rows, &account.names_by_holder(rows)?)?
             && (person.has_other_sid(&account.names) || Disabled::of(rows, &person)?.is_some())
         {
             return Ok(false);

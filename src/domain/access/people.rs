@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::assignments::Assignment;
 use super::credential::Subject;
-use super::leavers::Disabled;
+use super::leavers::{Disabled, ImportedAccount};
 use crate::mutation::Mutation;
 use crate::policy::Domains;
 use crate::state::rows::row;
@@ -240,15 +240,15 @@ impl Person {
         names: &[UserName],
         at: Timestamp,
     ) -> Result<(Option<Self>, Option<Refusal>), StateError> {
-        Self::after_row(rows, names, false, at)
+        Self::after_row(rows, names, None, at)
     }
 
-    /// As [`Person::after_import`]. A disabled account gives up no name, because leavers are often renamed, and their
+    /// As [`Person::after_import`], if the row may be that of an `account`. A disabled account gives up no name, because leavers are often renamed, and their
     /// machines still have the old one.
     pub(crate) fn after_row<R: Rows>(
         rows: &R,
         names: &[UserName],
-        is_disabled: bool,
+        account: Option<&ImportedAccount>,
         at: Timestamp,
     ) -> Result<(Option<Self>, Option<Refusal>), StateError> {
         let Some(first) = names.first().filter(|_| names.len() <= STATED_NAMES_MAX) else {
@@ -262,7 +262,17 @@ impl Person {
             return Ok((None, Some(taken(first))));
         }
         let mut person = before.clone().unwrap_or_else(|| Self::new(first, at));
-        if !is_disabled && Disabled::of(rows, &person)?.is_none() {
+        let is_enabled = account.is_none_or(|own| own.is_enabled) && Disabled::of(rows, &person)?.is_none();
+        if account.is_some_and(|own| own.is_of_directory) {
+            // After a rename, machines still have the old name, and a successor may get it.
+            for own in person.names.iter_mut().filter(|own| own.source == NameSource::Import) {
+                if names.contains(&own.name) {
+                    own.until = None;
+                } else if is_enabled && names.iter().any(|name| is_in_domain_of(name, &own.name)) {
+                    own.until.get_or_insert(at);
+                }
+            }
+        } else if is_enabled {
             person.names.retain(|own| own.source != NameSource::Import || names.contains(&own.name));
         }
         let mut refusal = None;

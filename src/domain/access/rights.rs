@@ -148,8 +148,10 @@ impl Rights {
     ) -> Result<Vec<(&Assignment, Reason)>, StateError> {
         let reason_of = |own: &Assignment| -> Result<Reason, StateError> {
             // The SID finds a leaver who was renamed, unless it is that of a namesake.
-            let sid = self.sid_of(own).filter(|sid| !names.lack_sid(sid));
-            if Disabled::of_names(rows, names.iter().chain(sid))?.is_some() {
+            let sid = self.sid_of(own);
+            if !sid.is_some_and(|sid| names.lack_sid(sid))
+                && Disabled::of_names(rows, names.iter().chain(sid))?.is_some()
+            {
                 return Ok(Reason::Disabled);
             }
             Ok(match (self.objection_to(names, own), &own.source) {

@@ -173,7 +173,10 @@ impl Service {
             self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         }
         match self.is_disabled(caller) {
-            Ok(true) => Err(Disabled::refusal().into()),
+            Ok(true) => {
+                tracing::warn!(by = %caller.identity, ?operation, address = %caller.source.address, "denied: the account is disabled");
+                Err(Disabled::refusal().into())
+            }
             Err(error) if reads_state => Err(error.into()),
             _ => Ok(None),
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::access::invitations::{PROFILES_MAX, ProfileRecord};
+use strongroom_domain::access::leavers::stops_staff;
 use strongroom_domain::access::scope::SCOPED_ROLES;
 use strongroom_domain::command::Action;
 use strongroom_domain::policy::Operation;
@@ -126,12 +127,17 @@ impl Service {
         {
             return None;
         }
-        let profiles =
-            self.read_state(|view| Ok(view.rows::<ProfileRecord>(&[], None, PROFILES_MAX)?)).await.ok()?;
+        let read = self.read_state(|view| {
+            let (profiles, mut has_desk) = (view.rows::<ProfileRecord>(&[], None, PROFILES_MAX)?, false);
+            for desk in profiles.iter().filter(|own| own.roles.iter().any(|role| SCOPED_ROLES.contains(role)))
+            {
+                has_desk = has_desk || !stops_staff(view, &desk.name)?;
+            }
+            Ok((!profiles.is_empty(), has_desk))
+        });
+        let (has_profiles, has_desk) = read.await.ok()?;
         // The cluster does not know what another CA has issued.
-        let issues_profiles = self.own.file.is_some() || !profiles.is_empty();
-        let has_desk =
-            profiles.iter().flat_map(|profile| &profile.roles).any(|role| SCOPED_ROLES.contains(role));
+        let issues_profiles = self.own.file.is_some() || has_profiles;
         (issues_profiles && !has_desk).then(|| NO_EMERGENCY_PROFILE.to_owned())
     }
 

@@ -15,7 +15,7 @@ use strongroom_protocol::clock::now;
 
 use self::export::Export;
 use super::FileArgs;
-use super::people::{LeaverLimit, PeopleImport};
+use super::people::{LeaverLimit, PeopleCounts, PeopleImport};
 use super::run::{ImportRun, Purpose};
 use super::source::SourceFile;
 use crate::cli::host::INSTALLED_CONFIG;
@@ -30,7 +30,7 @@ pub(in crate::cli) struct LdapArgs {
     /// The configuration of a node, or a file with only its section `directory`.
     #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
     config: PathBuf,
-    /// Read and check the directory only; contact no node. With --correct, list the keys that the cluster has otherwise.
+    /// Read the directory, and show what it would change if a node answers. With --correct, list the keys that the cluster has otherwise.
     #[arg(long)]
     dry_run: bool,
     /// Let the directory overrule earlier imports: their secrets and machines. It overrules no device.
@@ -55,14 +55,14 @@ impl LdapArgs {
             (true, true) => Purpose::Compare,
         };
         let directory = Arc::new(Directory::new(&settings(&self.config)?)?);
-        let client = (purpose != Purpose::Check).then(|| global.client()).transpose()?;
+        let client = if purpose == Purpose::Check { global.client().ok() } else { Some(global.client()?) };
         // Leavers come first, because they must not wait for the computers. A rejected person holds up no key.
-        let mut people = Ok(());
+        let mut people = None;
         if !self.verify {
             let rows = Box::pin(read_people(&directory, now())).await.map_err(failure)?;
-            let mut import = PeopleImport::new(client.clone().filter(|_| !self.dry_run), self.limit, printer);
-            let stored = Box::pin(import.store(rows)).await;
-            people = stored.and_then(|()| import.finish());
+            let mut import = PeopleImport::new(global, self.dry_run, self.limit, printer)?;
+            Box::pin(import.store(rows)).await?;
+            people = Some(import.into_counts());
         }
         let (export, outcome) = Export::start(directory, self.verify);
         let args = FileArgs {
@@ -74,7 +74,7 @@ impl LdapArgs {
             volume: None,
             default_domain: None,
         };
-        let source = SourceFile::stream(export, true);
+        let source = SourceFile { people: people.clone(), ..SourceFile::stream(export, true) };
         let run = ImportRun::run(client, source, (Some(ImportFormat::Ldif), purpose), args, printer);
         let mut machines = Box::pin(run).await;
         match outcome.try_recv() {
@@ -83,6 +83,7 @@ impl LdapArgs {
                 .note("no BitLocker password was read: there is none, or directory.user may not read them"),
             Ok(Ok(false)) | Err(_) => {}
         }
+        let people = people.map_or(Ok(()), PeopleCounts::finish);
         if let (Err(_), Err(second)) = (&people, &machines) {
             printer.note(&second.message);
         }
@@ -109,15 +110,15 @@ async fn read_people(directory: &Directory, now: Timestamp) -> Result<Vec<Accoun
     while let Some(page) = connection.next_page(&mut search).await? {
         for entry in page {
             let (names, state) = (entry.names(&connection.domain), entry.state(now));
-            let lacks = |what: &str| Invalid::new("account", format!("{what} for {:?}", entry.dn));
+            let lacks = |what: &str| Invalid::new("account", format!("{:?} {what}", entry.dn));
             let names = match state {
                 // Windows makes accounts for its own services that no device can name as a user.
                 _ if entry.text("sAMAccountName").is_some_and(|name| name.ends_with('$')) => continue,
-                _ if names.is_empty() => Err(lacks("a usable sAMAccountName")),
-                None => Err(lacks("the right to read userAccountControl")),
+                _ if names.is_empty() => Err(lacks("has no usable sAMAccountName")),
+                None => Err(lacks("does not show its userAccountControl to directory.user")),
                 Some(_) => Ok(names),
             };
-            rows.push(((0, names), state.map(|state| state == AccountState::Enabled)));
+            rows.push(((0, names), Ok(state.map(|state| state == AccountState::Enabled))));
         }
         if rows.len() > PEOPLE_MAX {
             return Err(DirectoryError::Answer(format!("the domain has more than {PEOPLE_MAX} people")));

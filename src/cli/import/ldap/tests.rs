@@ -84,7 +84,7 @@ async fn disabled_and_expired_accounts_are_not_enabled() {
     .await;
     let people = read_people(&directory(&controller), now()).await.unwrap();
     assert_eq!(
-        Vec::from_iter(people.iter().map(|(_, state)| *state)),
+        Vec::from_iter(people.iter().map(|(_, state)| state.clone().unwrap())),
         [Some(true), Some(false), Some(false)]
     );
     let ((_, names), _) = &people[0];

@@ -8,6 +8,7 @@ use crate::access::invitations::{
     Joining, KnownAuthority, NODES_PER_INVITATION_MAX, NodeKeyRecord, PROFILE_ROLES, PROFILES_MAX,
     ProfileRecord, Seat, is_meant,
 };
+use crate::access::leavers::stops_staff;
 use crate::access::scope::SCOPED_ROLES;
 use crate::apply::cluster::nodes::{NODE_ADDRESS_MAX_BYTES, check_follows, check_keyring, check_text};
 use crate::apply::control::consent::{self, Wish};
@@ -446,6 +447,17 @@ fn check_usable<S: State>(
     peer_address: &str,
 ) -> Result<(), ApplyError> {
     check_open(context, invitation)?;
+    // A leaver may have kept the token.
+    for by in invitation.approved_by.iter().chain([&invitation.created_by]).filter(|by| by.role != Role::Node)
+    {
+        if stops_staff(context.state, &by.person())? {
+            let why = format!(
+                "the account of {}, who made or approved the invitation, is disabled: ask for a new one",
+                by.name
+            );
+            return Err(Refusal::Denied(why).into());
+        }
+    }
     if invitation.waits_for_key(context.state)? {
         // The second person reads it beside the key.
         if !peer_address.bytes().all(|byte| byte.is_ascii_graphic()) {

@@ -6,6 +6,7 @@ use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::assignments::{Assignment, EndCause};
 use crate::access::control::LINK_WAITS;
 use crate::access::credential::SessionGeneration;
+use crate::access::leavers::ImportedAccount;
 use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
 use crate::apply::control::{endings, names, need};
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
@@ -61,7 +62,7 @@ pub(crate) fn import<S: State>(
     check_count("people", people.len(), PEOPLE_PER_ENTRY_MAX)?;
     let (mut outcomes, mut changed) = (Vec::new(), Vec::new());
     for names in people {
-        outcomes.push(link(context, names, false, &mut changed)?);
+        outcomes.push(link(context, names, None, &mut changed)?);
     }
     if !changed.is_empty() {
         context.audit(AuditEvent::PeopleImported { people: changed });
@@ -73,10 +74,10 @@ pub(crate) fn import<S: State>(
 pub(super) fn link<S: State>(
     context: &mut ApplyContext<'_, S>,
     names: &[UserName],
-    is_disabled: bool,
+    account: Option<&ImportedAccount>,
     changed: &mut Vec<Vec<UserName>>,
 ) -> Result<ImportOutcome, StateError> {
-    let (person, refusal) = Person::after_row(context.state, names, is_disabled, context.at)?;
+    let (person, refusal) = Person::after_row(context.state, names, account, context.at)?;
     if let Some(person) = &person {
         if !names::may_link(context, context.state.row(&person.key())?.as_ref(), person)? {
             return Ok(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
@@ -116,6 +117,7 @@ pub(crate) fn release<S: State>(
     if machines == RELEASED_PER_ENTRY_MAX {
         return Ok(Reply::Unfinished);
     }
+    person.iter().try_for_each(|person| super::leavers::end_stopped_access(context, person, &names))?;
     let had_profile = !keeps_machines && super::invitations::end_self_service(context, &names)?;
     // Staff are known by the part after the domain.
     let had_consents = remaining.is_none() && endings::end_consents_of(context, &name.name().to_lowercase())?;

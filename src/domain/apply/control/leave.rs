@@ -48,7 +48,7 @@ impl Leave {
     }
 
     /// `None` if the change must wait, because fewer than `needed` are left for today. It is then listed in a request.
-    pub(super) fn ask<S: State>(
+    pub fn ask<S: State>(
         context: &mut ApplyContext<'_, S>,
         machine: &MachineId,
         change: &UserChange,

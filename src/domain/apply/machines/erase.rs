@@ -176,6 +176,9 @@ pub(crate) fn forget<S: State>(
         }
     }
     crate::apply::access::invitations::end_self_service(context, &names)?;
+    person
+        .iter()
+        .try_for_each(|person| crate::apply::access::leavers::end_stopped_access(context, person, &names))?;
     person.map(|person| people::delete(context, person)).transpose()?;
     Ok(Reply::Corrected)
 }

@@ -82,5 +82,5 @@ impl Service {
 
 fn account(message: &latest::ImportedAccount) -> Result<ImportedAccount, Invalid> {
     let names = message.names.iter().map(|name| name.parse::<UserName>()).collect::<Result<_, _>>()?;
-    Ok(ImportedAccount { names, is_enabled: !message.disabled })
+    Ok(ImportedAccount { names, is_enabled: !message.disabled, is_of_directory: message.of_directory })
 }

@@ -179,10 +179,10 @@ async fn as_member(v: &PageRequest, member: Member, next: &str) -> PageResult {
 async fn bind_and_enter(v: &PageRequest, account: Account, next: &str) -> PageResult {
     match account.bound(&v.http).await? {
         Ok(account) => enter(v, &Session::begin(v.service(), account, false)?, next),
-        Err(refusal) if refusal == Disabled::refusal() => refuse(v, Some(v.t("signin.disabled")), next),
         Err(refusal) => {
             tracing::warn!(error = refusal.to_string(), way = v.path(), "single sign-on failed");
-            refuse(v, Some(v.t("signin.name_taken")), next)
+            let is_disabled = refusal == Disabled::refusal();
+            refuse(v, Some(if is_disabled { v.t("signin.disabled") } else { v.t("signin.name_taken") }), next)
         }
     }
 }

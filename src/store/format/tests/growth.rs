@@ -306,7 +306,8 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
     use strongroom_domain::values::ids::UserName;
 
     let name: UserName = r"CORP\ada".parse().unwrap();
-    let accounts = vec![ImportedAccount { names: vec![name.clone()], is_enabled: false }];
+    let accounts =
+        vec![ImportedAccount { names: vec![name.clone()], is_enabled: false, is_of_directory: false }];
     let action: latest::AnyAction = Grown::Added(latest::AddedAction::ImportAccounts(accounts));
     let event: latest::Event =
         Grown::Added(latest::AddedEvent::AccountSwitched { name: name.clone(), is_enabled: false });

@@ -2,14 +2,15 @@
 
 use super::*;
 use crate::access::disclosure::reason_for;
-use crate::access::leavers::{Disabled, ImportedAccount, Stakes, stops_caller, stops_sign_in};
+use crate::access::invitations::ProfileRecord;
+use crate::access::leavers::{Disabled, ImportedAccount, Stakes, stops_caller, stops_sign_in, stops_staff};
 use crate::latest::Reason;
 
 const UPN: &str = "ada@corp.example";
 const SID: &str = "S-1-5-21-1-2-3-1001";
 
 fn account(names: &[&str], is_enabled: bool) -> ImportedAccount {
-    ImportedAccount { names: names.iter().copied().map(user).collect(), is_enabled }
+    ImportedAccount { names: names.iter().copied().map(user).collect(), is_enabled, is_of_directory: true }
 }
 
 fn import_of(accounts: Vec<ImportedAccount>) -> AnyAction {
@@ -21,7 +22,7 @@ fn directory() -> Staff {
 }
 
 impl Fleet {
-    fn import_account(&mut self, names: &[&str], is_enabled: bool) {
+    pub(super) fn import_account(&mut self, names: &[&str], is_enabled: bool) {
         self.does(&directory(), import_of(vec![account(names, is_enabled)]));
     }
 
@@ -106,6 +107,70 @@ fn the_profiles_certificates_and_sign_ins_of_a_disabled_account_stop() {
     let session = Staff(ann().0, Credential::Account { subject, scope: Scope::ALL });
     fleet.is_refused(&session, require(true), "disabled or expired");
     fleet.does(&session, Action::SignOut(0));
+}
+
+#[test]
+fn the_directory_takes_no_name_that_a_table_has_linked_and_a_renamed_user_keeps_her_key() {
+    let (mut fleet, of_entra) = (with_ada(), r"AzureAD\AdaLovelace");
+    fleet.import_person(&[UPN, ADA, SID, of_entra]);
+    fleet.import("PC-2", &[(2, Some(of_entra), None)]);
+    fleet.import_account(&[r"CORP\lovelace", UPN, SID], true);
+    fleet.wait(1);
+    fleet.import("PC-3", &[(3, Some(ADA), None)]);
+    assert_eq!(fleet.gets(r"CORP\lovelace"), [1, 2], "the third is of a successor");
+    fleet.import_account(&[r"CORP\lovelace", UPN, SID], false);
+    assert!(fleet.is_disabled(of_entra));
+}
+
+#[test]
+fn an_account_finds_the_person_who_has_signed_in_under_another_of_its_names() {
+    let mut fleet = Fleet::staffed();
+    assert!(fleet.signs_in("a", &["lovelace@corp.example"]));
+    fleet.import_account(&[ADA, "lovelace@corp.example", SID], false);
+    assert!([ADA, "lovelace@corp.example"].into_iter().all(|name| fleet.is_disabled(name)));
+}
+
+#[test]
+fn no_profile_stops_for_a_built_in_account_for_a_namesake_or_by_its_own_import() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_account(&[r"CORP\Administrator", "S-1-5-21-1-2-3-500"], false);
+    fleet.import_account(&[r"OLD\bob", "S-1-5-21-7-7-7-1001"], false);
+    let stopped = |fleet: &Fleet| {
+        ["administrator", "bob", "ann"].map(|name| stops_staff(&fleet.replica.state, name).unwrap())
+    };
+    assert_eq!(stopped(&fleet), [false, true, false]);
+    fleet.import_account(&[r"CORP\bob", SID], true);
+    let own = Staff(
+        staff(Role::Importer, "ann").0,
+        Credential::Account { subject: Subject::new("issuer", "a").unwrap(), scope: Scope::ALL },
+    );
+    let signed_in = AccessAction::SignIn(user(r"CORP\ann"), Vec::new());
+    fleet.does(&own, Action::Access(signed_in));
+    fleet.does(&own, import_of(vec![account(&[r"CORP\ann"], false)]));
+    assert_eq!(stopped(&fleet), [false; 3]);
+}
+
+#[test]
+fn a_release_does_not_revive_the_profile_of_a_leaver() {
+    let mut fleet = Fleet::staffed();
+    let has_profile = |fleet: &Fleet| {
+        let profiles: Vec<ProfileRecord> = fleet.replica.state.rows(&[], None, 99).unwrap();
+        profiles.iter().any(|profile| profile.name == "bob")
+    };
+    fleet.import_account(&[r"CORP\bob"], false);
+    assert!(has_profile(&fleet));
+    fleet.release(r"CORP\bob", false);
+    assert!(!has_profile(&fleet));
+}
+
+#[test]
+fn a_token_that_a_leaver_has_kept_admits_nobody_while_she_is_disabled() {
+    let mut fleet = Fleet::staffed();
+    fleet.invite(&ann(), 1, person("spare", &[Role::HelpdeskAdvanced]));
+    fleet.import_account(&[r"CORP\ann"], false);
+    fleet.is_refused(&holder(), redeem(1, 1, ""), "is disabled");
+    fleet.import_account(&[r"CORP\ann"], true);
+    fleet.does(&holder(), redeem(1, 1, ""));
 }
 
 #[test]

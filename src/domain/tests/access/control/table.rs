@@ -37,6 +37,8 @@ enum Ending {
     SecondRevoked,
     FirstReleased,
     SecondReleased,
+    FirstDisabled,
+    SecondDisabled,
     Restored,
 }
 
@@ -127,6 +129,8 @@ fn end(fleet: &mut Fleet, ending: Ending, request: RequestId) {
         Ending::SecondRevoked => drop(fleet.does(&cem, revoke("bob"))),
         Ending::FirstReleased => drop(fleet.does(&cem, release(r"CORP\ann"))),
         Ending::SecondReleased => drop(fleet.does(&cem, release(r"CORP\bob"))),
+        Ending::FirstDisabled => fleet.import_account(&[r"CORP\ann"], false),
+        Ending::SecondDisabled => fleet.import_account(&[r"CORP\bob"], false),
         Ending::Restored => {
             let backup = BackupPoint { index: 3, at: fleet.now };
             let restore = RestoreCluster {
@@ -146,9 +150,18 @@ fn each_ending_ends_the_consent_to_each_deed() {
     assert!(KINDS.starts_with(variants_of::<Deed>()), "a new deed needs a row");
     let (start, import) = prepared();
     for kind in KINDS {
-        for ending in
-            [None, Rejected, Expired, FirstRevoked, SecondRevoked, FirstReleased, SecondReleased, Restored]
-        {
+        for ending in [
+            None,
+            Rejected,
+            Expired,
+            FirstRevoked,
+            SecondRevoked,
+            FirstReleased,
+            SecondReleased,
+            FirstDisabled,
+            SecondDisabled,
+            Restored,
+        ] {
             let replica = TestReplica { state: start.replica.state.clone(), index: start.replica.index };
             let mut fleet = Fleet { replica, now: start.now };
             let asked = attempt(&mut fleet, kind, import);
