@@ -114,7 +114,7 @@ impl<R: Read> PeopleRows<R> {
     }
 
     /// The next rows, compared with each other; none at the end of the file. If two people claim one name, neither row is
-    /// linked. If the rows come from several domains, the default domain stands for none of them.
+    /// linked. If the rows come from several domains, the default domain stands only for the one that begins with it.
     pub(crate) fn next_compared(&mut self, now: Timestamp) -> Result<Vec<AccountRow>, ImportError> {
         let (mut states, mut dates) = (Vec::new(), DateOrder::default());
         let (mut read, mut domains) = (Vec::new(), HashSet::new());
@@ -127,13 +127,16 @@ impl<R: Read> PeopleRows<R> {
             domains.extend(synced.map(lower));
             let is_split = !matches!(&row.1, Err(why) if why.field == FIELD);
             states.push(if is_split { self.is_enabled(now, &mut dates) } else { Ok(None) });
-            read.push((row, synced.map(|domain| self.row(Some(domain)))));
+            read.push((row, synced.map(|domain| (lower(domain), self.row(Some(domain))))));
         }
-        let uses_synced = domains.len() > 1 || self.default_domain.is_none();
-        let mut rows: Vec<PersonRow> = read
-            .into_iter()
-            .map(|((line, names), synced)| (line, synced.filter(|_| uses_synced).unwrap_or(names)))
-            .collect();
+        let default = self.default_domain.as_deref().map(lower);
+        let is_alike =
+            |domain: &&String| domains.len() == 1 || domain.split('.').next() == default.as_deref();
+        let meant = Vec::from_iter(domains.iter().filter(|_| default.is_some()).filter(is_alike));
+        let row = |((line, names), synced): (PersonRow, Option<(String, _)>)| {
+            (line, synced.filter(|(domain, _)| meant != [domain]).map_or(names, |(_, names)| names))
+        };
+        let mut rows: Vec<PersonRow> = read.into_iter().map(row).collect();
         // For each name, the first name of the person who claims it; `None` if several do.
         let mut claims: HashMap<String, Option<String>> = HashMap::new();
         for names in rows.iter().filter_map(|(_, names)| names.as_ref().ok()) {
@@ -286,7 +289,7 @@ mod tests {
         assert_eq!(compared("a@x.example,js,ad.example,\n"), [r"CORP\js"]);
         assert_eq!(
             compared("a@x.example,js,lab.example,\nb@x.example,js,corp.example,\n"),
-            [r"lab.example\js", r"corp.example\js"]
+            [r"lab.example\js", r"CORP\js"]
         );
     }
 

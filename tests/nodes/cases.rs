@@ -9,7 +9,8 @@
 //! | `= CODE` | the command's exit code |
 //! | `+ TEXT`, `- TEXT` | text that the output must contain, or must not contain |
 //!
-//! The profiles `agent-MACHINE` and `self-service-NAME` (for the user `CORP\NAME`) are created on first use.
+//! The profiles `agent-MACHINE`, `self-service-NAME` (for the user `CORP\NAME`) and `upn-NAME` (for `NAME@corp.example`) are created on
+//! first use.
 //!
 //! `{7}` is the seventh recovery password. `{bytes ID}` is a GUID in base64, with its bytes as a directory stores them.
 //! `{found}` in a command is the first key id that the command before it has printed.
@@ -77,8 +78,9 @@ fn profile_of(test: &TestCluster, name: &str) -> PathBuf {
     let layout = test.cluster.layout();
     let dir = layout.profile(name);
     if !dir.exists() {
-        let request = match name.strip_prefix("self-service-") {
-            Some(user) => IssueRequest::new(Role::SelfService, format!("CORP/{user}")),
+        let of_upn = name.strip_prefix("upn-").map(|user| format!("corp.example/{user}"));
+        let request = match name.strip_prefix("self-service-").map(|user| format!("CORP/{user}")).or(of_upn) {
+            Some(user) => IssueRequest::new(Role::SelfService, user),
             None => IssueRequest::new(Role::Agent, name.strip_prefix("agent-").expect("a known profile")),
         };
         let authority = Authority::open(&layout.authority()).expect("the cluster's CA");

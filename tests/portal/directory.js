@@ -62,7 +62,8 @@ async function check(name) {
   return JSON.parse((await run(program, words)).stdout);
 }
 
-const status = () => cluster.cli("operator", "status").catch((error) => error.stdout);
+/** The status, with its lines joined. */
+const status = async () => (await cluster.cli("operator", "status").catch((error) => error.stdout)).replace(/\s+/g, " ");
 
 test("a user signs in under each of her names, and gets her key", async () => {
   await inspect(await open(cluster.url()), "sign-in-domain");
@@ -119,8 +120,7 @@ test("an import of the domain brings its computers, and ends the session of a le
   await samba.tool("user disable leaver");
   assert.equal((await importDomain()).people.ended, 1);
   await desk.goto(`/keys/${key(4).key_id}`);
-  await says(desk, "disabled");
-  await inspect(desk, "session-of-a-leaver");
+  await says(desk, "Your session has ended");
 });
 
 test("wrong passwords at the portal do not lock an account", async () => {
@@ -130,7 +130,7 @@ test("wrong passwords at the portal do not lock an account", async () => {
   assert.doesNotMatch(shown, /lockoutTime: [1-9]/);
 });
 
-test("status advises a profile for emergencies until a desk has one", async () => {
+test("status warns until a desk has a profile for emergencies", async () => {
   await cluster.adopt();
   /** @param {string} role */
   const invite = async (role) => {
@@ -139,7 +139,7 @@ test("status advises a profile for emergencies until a desk has one", async () =
     await cluster.cli(`new-${role}`, "login", token);
   };
   await invite("auditor");
-  assert.match(await status(), /no help desk has a profile/);
+  assert.match(await status(), /warning: no help desk has a profile/);
   await invite("helpdesk");
   assert.doesNotMatch(await status(), /no help desk has a profile/);
 });

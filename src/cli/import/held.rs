@@ -48,11 +48,9 @@ impl<T> HeldRecords<T> {
         self.kib >= HELD_MAX_KIB
     }
 
-    /// The keys, and then the machines, in the rounds in which they are sent. The keys of a machine go from the oldest to the newest.
+    /// The keys, and then the machines, in the rounds in which they are sent. The keys of a machine go from the oldest to the newest. Of two rows that differ only in
+    /// their secret, the first one goes first, and the other is disputed.
     pub(super) fn into_rounds(mut self) -> (Rounds<HeldKey<T>>, Rounds<HeldMachine<T>>) {
-        self.keys.sort_by(|(_, (one, _)), (_, (other, _))| {
-            one.deposit.secret.expose().cmp(other.deposit.secret.expose())
-        });
         self.keys.sort_by_cached_key(|(_, (key, label))| {
             let ImportedDeposit { deposit, machine_domain, made_at } = key;
             let machine = (lower(deposit.machine.as_str()), lower(machine_domain), lower(&label.serial));
@@ -115,10 +113,7 @@ mod tests {
         }
         at_once.sort();
         let (keys, machines) = held.into_rounds();
-        let secrets = |round: &[HeldKey<_>]| {
-            Vec::from_iter(round.iter().map(|(_, (key, _))| hash(&key.deposit.secret.expose())))
-        };
-        let keys = keys.iter().map(|round| format!("{round:?} {:?}", secrets(round)));
+        let keys = keys.iter().map(|round| format!("{round:?}"));
         (at_once, keys.chain(machines.iter().map(|round| format!("{round:?}"))).collect())
     }
 

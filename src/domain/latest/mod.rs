@@ -9,7 +9,6 @@ pub use crate::access::reason::Reason;
 pub use crate::access::rights::Rights;
 pub use crate::access::sources::{FLEET_PREFIX, JAMF_INFIX, SourceLink};
 pub use crate::access::usage::{Account, Installation, LockedKey, Order, Usage};
-pub use crate::apply::{ForeseenRow, ImportChanges};
 pub use crate::audit::latest::{AddedEvent, AuditFields, AuditRecord, Event};
 pub use crate::command::latest::{AddedAction, Answer, AnyAction, Command, NodePlace, StoredCommand};
 pub use crate::command::requests::RequestFields;

@@ -53,12 +53,12 @@ fn a_header_without_a_needed_column_is_refused() {
         ("", "line 1: header: a line that names the columns"),
         ("\n\n", "header: a line that names the columns"),
         ("machine,volume,kind\n", "header: a column secret"),
-        ("machine,volume,kind,secret,Machine\n", "header: one column machine, not two"),
-        ("machine,volume,kind,\"secret\n", "row: value 4 to end with a quotation mark"),
+        ("machine,volume,kind,secret,Machine\n", "header: the column machine is there twice"),
+        ("machine,volume,kind,\"secret\n", "row: value 4 must end with a quotation mark"),
         ("secret\n", "header: a column machine"),
         ("Name,RecoveryKeyId\n", "header: a column secret"),
         ("name,model\n", "header: a line that names the columns"),
-        ("machine,os,OS\n", "header: one column os, not two"),
+        ("machine,os,OS\n", "header: the column os is there twice"),
         ("\nPC-1,C:,generic,hunter2\n", "line 2: header: a line that names the columns"),
     ] {
         let error = header_error(header);

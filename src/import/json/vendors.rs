@@ -101,6 +101,8 @@ static SHAPES: [Shape; 9] = [
         id: "host_id",
         columns: &[
             ("secret", "encryption_key.key"), ("created", "encryption_key.updated_at"),
+            // Only a script adds this, from Fleet's database.
+            ("valid", "encryption_key.decryptable"),
         ],
         lacks_key: "the record lacks its key: Fleet has sent an empty one for this host",
         rank: 0,

@@ -36,6 +36,8 @@ pub const CODES: [&str; 17] = [
 const WEB_METHODS: [(&str, &str, &str, bool); 2] =
     [("page", "Web", "Page", false), ("api", "Web", "Api", false)];
 const PEER_SERVICE: &str = "PeerService";
+/// The calls around an import. Many sites never make them.
+const IMPORT_METHODS: [&str; 4] = ["CompareMachines", "CountImport", "ImportAccounts", "JoinSources"];
 /// The name of any unknown method.
 const UNKNOWN: &str = "unknown";
 
@@ -86,12 +88,9 @@ impl RequestMetrics {
         let requests = methods.iter().flat_map(|method| method.requests()).collect();
         let durations = methods.iter().filter_map(|method| {
             // Most calls between nodes are rare, and each histogram is some twenty series.
+            let is_rare = method.service == PEER_SERVICE || IMPORT_METHODS.contains(&method.method);
             let is_unused = || method.codes.iter().all(|count| count.load(Ordering::Relaxed) == 0);
-            let value = method
-                .duration
-                .as_ref()
-                .filter(|_| method.service != PEER_SERVICE || !is_unused())?
-                .observed();
+            let value = method.duration.as_ref().filter(|_| !is_rare || !is_unused())?.observed();
             Some(Sample { labels: method.labels(), value })
         });
         metric_list! {

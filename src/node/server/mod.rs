@@ -339,7 +339,7 @@ impl Server {
             guesses: Guesses::default(),
             streams: NodeStreams::default(),
             sessions: Sessions::new(links.map(|web| web.advertise.as_str()))
-                .needing_other_servers(web.as_ref().is_some_and(|(_, setup)| setup.needs_other_servers())),
+                .needing(web.as_ref().and_then(|(_, setup)| setup.other_server())),
             devices: Arc::default(),
             own: Arc::new(own),
             refusals: Default::default(),

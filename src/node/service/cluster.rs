@@ -16,8 +16,10 @@ use strongroom_protocol::proto::{
 };
 
 use super::authz::Caller;
+use super::remedy::INVITE_EMERGENCY_DESK;
 use super::remedy::{Concern, Remedy, RemedyStep};
 use super::serving::ResponseStream;
+use super::sessions::OtherServer;
 use super::{Service, ServiceError, health, now, places, wire};
 use crate::raft::RotationOrder;
 use crate::raft::admission::feature_level::{held_back, supported_by};
@@ -56,7 +58,9 @@ impl Service {
             });
             let steps = steps.collect();
             let (mut advice, wave) = (self.control_advice(caller).await, self.wave(caller).await);
-            advice.extend(self.emergency_advice(caller).await);
+            // As a warning, it would change the health of released clusters.
+            let lack = self.lack_of_emergency_desk(caller, OtherServer::Provider).await;
+            advice.extend(lack.map(|lack| format!("{}: run `{INVITE_EMERGENCY_DESK}`", lack.warning)));
             let additions = StatusAdditions { steps, advice, wave, ..additions };
             return Ok(latest::StatusResponse::joined(&status, additions));
         }
@@ -182,6 +186,7 @@ impl Service {
         concerns.extend(places::address_faults(&nodes, &answers, vitals.leader.is_some()));
         concerns.extend(places::distance_fault(&round_trips, self.node.options()));
         concerns.extend(self.receiver_concerns()?);
+        concerns.extend(self.lack_of_emergency_desk(caller, OtherServer::Directory).await);
         concerns.extend(self.node.succession().pause().map(|pause| Remedy::Paused.of(pause.to_string())));
         concerns.extend(super::keyring::plugin_concerns(&nodes));
         for node in &nodes {

@@ -41,6 +41,7 @@ pub(super) enum Remedy {
     Clock(NodeId),
     Custody,
     Drill,
+    EmergencyDesk,
     Journal(NodeId),
     LeaderLog,
     Locate,
@@ -64,6 +65,7 @@ pub(super) enum Remedy {
     Wait,
 }
 
+pub(super) const INVITE_EMERGENCY_DESK: &str = "strongroom access invite NAME --role helpdesk-advanced";
 const LOG: &str = "journalctl -u strongroom -n 200";
 const RESTART: &str = "systemctl restart strongroom";
 
@@ -107,6 +109,9 @@ impl Remedy {
                 )]
             }
             Self::AddVoter => vec![step("Set up one more node", "strongroom member add HOST:PORT")],
+            Self::EmergencyDesk => {
+                vec![step("Invite somebody under a name that no domain account has", INVITE_EMERGENCY_DESK)]
+            }
             Self::Address(node) => {
                 vec![at(node, "correct [advertise] in its node.toml, and restart it", RESTART)]
             }

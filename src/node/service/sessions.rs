@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use super::authz::Caller;
 use super::bindings::WaitingBindings;
+use super::remedy::{Fault, Remedy};
 use super::sign_ins::SignIns;
 use super::{Service, ServiceError, now};
 use crate::duties::{Failure, Schedule};
@@ -35,16 +36,21 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// After this long without a quorum, a node shows keys only to sessions that began without one.
 const SIGN_OUTS_UNSEEN_MAX: Duration = Duration::from_secs(120);
 
-const NO_EMERGENCY_PROFILE: &str = "no help desk has a profile, so none can sign in while the directory or the identity \
-    provider is down: invite somebody with `strongroom access invite NAME --role helpdesk-advanced`";
+const NO_EMERGENCY_PROFILE: &str = "no help desk has a profile for emergencies, so none can sign in while the directory or the identity provider is down";
+
+/// The server through which people sign in. It may be down on the day when keys are needed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OtherServer {
+    Directory,
+    Provider,
+}
 
 /// What a node keeps for sessions. Clones share it.
 #[derive(Clone, Default)]
 pub struct Sessions {
     /// Host and port of the portal, if this node gives out sign-in links.
     link_address: Option<Arc<str>>,
-    /// Whether people sign in through an identity provider or a directory.
-    needs_other_servers: bool,
+    other_server: Option<OtherServer>,
     /// Sign-outs that are not committed yet, by person, with the generation that each ends.
     waiting: Arc<Mutex<BTreeMap<String, (Caller, u64)>>>,
     /// Signals a new entry in `waiting` or `bindings`.
@@ -59,8 +65,8 @@ impl Sessions {
         Self { link_address: link_address.map(Arc::from), ..Self::default() }
     }
 
-    pub(crate) fn needing_other_servers(self, needs_other_servers: bool) -> Self {
-        Self { needs_other_servers, ..self }
+    pub(crate) fn needing(self, other_server: Option<OtherServer>) -> Self {
+        Self { other_server, ..self }
     }
 }
 
@@ -120,9 +126,9 @@ impl Service {
         Ok(lookup::session_generation(&self.node.view()?, &person)?.max(waiting))
     }
 
-    /// The advice to give a desk a profile for emergencies, if all desks depend on another server.
-    pub(super) async fn emergency_advice(&self, caller: &Caller) -> Option<String> {
-        if !self.sessions.needs_other_servers
+    /// The fault that all desks depend on this `server`.
+    pub(super) async fn lack_of_emergency_desk(&self, caller: &Caller, server: OtherServer) -> Option<Fault> {
+        if self.sessions.other_server != Some(server)
             || matches!(caller.identity.role, Role::Agent | Role::SelfService)
         {
             return None;
@@ -138,7 +144,7 @@ impl Service {
         let (has_profiles, has_desk) = read.await.ok()?;
         // The cluster does not know what another CA has issued.
         let issues_profiles = self.own.file.is_some() || has_profiles;
-        (issues_profiles && !has_desk).then(|| NO_EMERGENCY_PROFILE.to_owned())
+        (issues_profiles && !has_desk).then(|| Remedy::EmergencyDesk.of(NO_EMERGENCY_PROFILE.to_owned()))
     }
 
     /// Whether this node has been without a quorum for so long that other nodes may have seen sign-outs.

@@ -50,6 +50,7 @@ use crate::duties::{Duties, Schedule};
 pub use crate::https;
 use crate::seal::envelope::EnvelopeKey;
 use crate::service::checkin::Checkins;
+use crate::service::sessions::OtherServer;
 use crate::service::{ErrorKind, Service};
 
 /// Between two checks of the identity provider, and of the controllers.
@@ -141,9 +142,9 @@ impl WebSetup {
         Ok(Self { passwords: passwords.map(Arc::new), ..self })
     }
 
-    /// Whether people sign in through another server, which may be down on the day when keys are needed.
-    pub(crate) fn needs_other_servers(&self) -> bool {
-        self.provider.is_some() || self.passwords.is_some()
+    pub(crate) fn other_server(&self) -> Option<OtherServer> {
+        let provider = self.provider.as_ref().map(|_| OtherServer::Provider);
+        self.passwords.as_ref().map(|_| OtherServer::Directory).or(provider)
     }
 
     /// Starts the duties that fail while such a server is down or refuses us. The status then warns of it.

@@ -1,9 +1,9 @@
 //! What surrounds the rows of an import: the ids of their source, and the counts of what they change.
 
 use strongroom_domain::access::labels::MachineLabel;
-use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::apply::{ForeseenRow, ImportChanges, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::{AddedAction, ForeseenRow, ImportChanges, SourceLink};
+use strongroom_domain::latest::{AddedAction, SourceLink};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;

@@ -46,7 +46,7 @@ fn the_sources_and_the_counts_of_imports_keep_their_bytes() {
     let action: latest::AnyAction =
         Grown::Added(latest::AddedAction::JoinSources { links, sealings: Vec::new() });
     let mut written = Written(Vec::new());
-    latest::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
+    strongroom_domain::apply::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
         .put(&mut written, &[1]);
     check("sources and counts", &(action, written.0));
 }

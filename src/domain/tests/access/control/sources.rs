@@ -5,8 +5,9 @@ use super::*;
 use crate::access::labels::MachineLabel;
 use crate::access::names::resolve;
 use crate::access::sources::SourceLink;
+use crate::apply::{ForeseenRow, ImportChanges};
 use crate::command::filing::RowNotes;
-use crate::latest::{Command, ForeseenRow, ImportChanges};
+use crate::latest::Command;
 use crate::values::refusal::Refusal;
 
 const DEVICE: &str = "de000000-0000-4000-8000-000000000001";

@@ -129,8 +129,13 @@ fn end(fleet: &mut Fleet, ending: Ending, request: RequestId) {
         Ending::SecondRevoked => drop(fleet.does(&cem, revoke("bob"))),
         Ending::FirstReleased => drop(fleet.does(&cem, release(r"CORP\ann"))),
         Ending::SecondReleased => drop(fleet.does(&cem, release(r"CORP\bob"))),
-        Ending::FirstDisabled => fleet.import_account(&[r"CORP\ann"], false),
-        Ending::SecondDisabled => fleet.import_account(&[r"CORP\bob"], false),
+        // Enabling the account again brings no consent back.
+        Ending::FirstDisabled => {
+            [false, true].into_iter().for_each(|is| fleet.import_account(&[r"CORP\ann"], is))
+        }
+        Ending::SecondDisabled => {
+            [false, true].into_iter().for_each(|is| fleet.import_account(&[r"CORP\bob"], is))
+        }
         Ending::Restored => {
             let backup = BackupPoint { index: 3, at: fleet.now };
             let restore = RestoreCluster {
