@@ -106,35 +106,29 @@ pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -
         }
     }
     match by.user() {
-        Some(user) => Ok(present_holder(rows, &user)?
-            .map(|own| Disabled::of(rows, &own))
-            .transpose()?
-            .flatten()
-            .is_some()),
+        Some(user) => Ok(Disabled::of_names(rows, [&user])?.is_some()),
         None => stops_staff(rows, &by.person()),
     }
 }
 
-/// Whether the member of staff with this `account` name is a disabled person. Their profiles and certificates have no domain. So a disabled
-/// account of any domain counts, unless a directory has an enabled one of that name too.
+/// Whether the member of staff with this `account` name is a disabled person. Their profiles and certificates have no domain, and keep
+/// their name after a rename. So a disabled account counts that has or had the name, unless an enabled one of another domain has it.
 pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
-    let mut stops = false;
+    let (mut disabled, mut enabled) = (Vec::new(), Vec::new());
     for name in Person::names_like(rows, &person_of(account))? {
-        let Some(person) = present_holder(rows, &name)? else { continue };
+        let Some(person) = Person::named(rows, &name)? else { continue };
         let sid = person.names.iter().map(|own| &own.name).find(|name| name.is_sid());
-        match (Disabled::of(rows, &person)?, sid) {
-            (_, Some(sid)) if is_built_in(sid) => {}
-            (Some(_), _) => stops = true,
-            (None, Some(_)) => return Ok(false),
-            (None, None) => {}
+        if sid.is_some_and(is_built_in) {
+            continue;
+        }
+        let domain = sid.and_then(|sid| Some(sid.to_string().rsplit_once('-')?.0.to_owned()));
+        if Disabled::of(rows, &person)?.is_some() {
+            disabled.push(domain);
+        } else if person.names.iter().any(|own| own.name == name && own.until.is_none()) {
+            enabled.extend(domain);
         }
     }
-    Ok(stops)
-}
-
-fn present_holder<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Person>, StateError> {
-    let has_it = |person: &Person| person.names.iter().any(|own| own.name == *name && own.until.is_none());
-    Ok(Person::named(rows, name)?.filter(has_it))
+    Ok(disabled.iter().any(|own| enabled.iter().all(|other| own.as_ref().is_none_or(|own| own == other))))
 }
 
 /// Every domain has the accounts `Administrator`, `Guest` and the like, mostly disabled. They are nobody's.

@@ -265,10 +265,12 @@ impl Person {
         let is_enabled = account.is_none_or(|own| own.is_enabled) && Disabled::of(rows, &person)?.is_none();
         if account.is_some_and(|own| own.is_of_directory) {
             // After a rename, machines still have the old name, and a successor may get it.
+            let new =
+                Vec::from_iter(names.iter().filter(|name| person.names.iter().all(|own| own.name != **name)));
             for own in person.names.iter_mut().filter(|own| own.source == NameSource::Import) {
                 if names.contains(&own.name) {
                     own.until = None;
-                } else if is_enabled && names.iter().any(|name| is_in_domain_of(name, &own.name)) {
+                } else if is_enabled && new.iter().any(|name| is_in_domain_of(name, &own.name)) {
                     own.until.get_or_insert(at);
                 }
             }

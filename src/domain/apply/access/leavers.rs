@@ -7,7 +7,7 @@ use super::people::{self, PEOPLE_PER_ENTRY_MAX};
 use crate::access::control::request::UserChange;
 use crate::access::control::{self, LINK_WAITS};
 use crate::access::leavers::{Disabled, ImportedAccount, Stakes, stops_caller, stops_staff};
-use crate::access::people::Person;
+use crate::access::people::{Person, STATED_NAMES_MAX};
 use crate::apply::control::endings;
 use crate::apply::control::leave::Leave;
 use crate::apply::{ApplyContext, ApplyError, check_count};
@@ -32,14 +32,17 @@ pub(crate) fn import<S: State>(
     for account in accounts {
         let (names, is_enabled) = (account.names_by_holder(context.state)?, account.is_enabled);
         let mut outcome = people::link(context, &names, Some(account), &mut linked)?;
-        if let Some(person) = Person::described_by(context.state, &names)?
-            && !person.has_other_sid(&names)
-            && Disabled::of(context.state, &person)?.is_some() == is_enabled
-        {
+        // The names of one account may have come to belong to several people.
+        for name in names.iter().take(STATED_NAMES_MAX) {
+            let holder = Person::named(context.state, name)?.filter(|holder| !holder.has_other_sid(&names));
+            let Some(person) = holder else { continue };
+            if Disabled::of(context.state, &person)?.is_some() != is_enabled {
+                continue;
+            }
             if let Some(refusal) = refusal_of_switch(context, (account, &person), &mut stakes)? {
                 outcome = ImportOutcome::Refused(refusal);
             } else {
-                switch(context, &person, &account.names[0], is_enabled);
+                switch(context, &person, name, is_enabled);
                 ended.extend(stopped_staff(context, &names)?);
                 if outcome == ImportOutcome::KnownBefore {
                     outcome = ImportOutcome::Noted;

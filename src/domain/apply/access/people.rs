@@ -133,9 +133,15 @@ pub(crate) fn release<S: State>(
     requests::remember(context, Reply::AccessChanged)
 }
 
-/// The name with which the holder of `name` signs in, if that is a different one.
+/// The name with which the holder of `name` signs in, if that is a different one. If a directory has replaced `name`, it
+/// may be any present name.
 pub(crate) fn remaining_name(person: Option<&Person>, name: &UserName) -> Option<UserName> {
-    let is_in_use = |own: &&PersonName| own.source == NameSource::SignIn && own.until.is_none();
+    let is_replaced = person?
+        .names
+        .iter()
+        .any(|own| own.name == *name && own.source == NameSource::Import && own.until.is_some());
+    let is_in_use =
+        |own: &&PersonName| (own.source == NameSource::SignIn || is_replaced) && own.until.is_none();
     person?.names.iter().rfind(is_in_use).map(|own| own.name.clone()).filter(|remaining| remaining != name)
 }
 

@@ -120,6 +120,27 @@ fn the_directory_takes_no_name_that_a_table_has_linked_and_a_renamed_user_keeps_
     assert_eq!(fleet.gets(r"CORP\lovelace"), [1, 2], "the third is of a successor");
     fleet.import_account(&[r"CORP\lovelace", UPN, SID], false);
     assert!(fleet.is_disabled(of_entra));
+    assert!(stops_staff(&fleet.replica.state, "ada").unwrap(), "her profile has her former name");
+}
+
+#[test]
+fn a_former_name_is_released_for_a_successor_without_ending_its_former_holder() {
+    let mut fleet = with_ada();
+    fleet.import("PC-2", &[(2, Some(r"CORP\lovelace"), None)]);
+    fleet.import_account(&[r"CORP\lovelace", "lovelace@corp.example", SID], true);
+    fleet.release(ADA, false);
+    fleet.import_account(&[ADA, "S-1-5-21-1-2-3-2002"], true);
+    assert!(fleet.gets("lovelace@corp.example").contains(&2) && fleet.gets(ADA).is_empty());
+}
+
+#[test]
+fn every_holder_of_a_name_of_a_leaver_ends_and_no_colleague_keeps_her_profile_alive() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_account(&[r"CORP\bob", SID], true);
+    fleet.import_account(&[r"CORP\adm-bob", "bob@corp.example", "S-1-5-21-1-2-3-2002"], true);
+    assert!(fleet.signs_in("a", &["robert@corp.example"]));
+    fleet.import_account(&[r"CORP\bob", "robert@corp.example", SID], false);
+    assert!(fleet.is_disabled("robert@corp.example") && stops_staff(&fleet.replica.state, "bob").unwrap());
 }
 
 #[test]
