@@ -3,10 +3,10 @@
 
 use futures_util::stream::{Stream, StreamExt as _};
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{MachineId, Timestamp};
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::latest::{
-    CountImportRequest, ForeseenRow, ImportChanges, JoinSourcesRequest, SourceRow,
+    CountImportRequest, ForeseenRow, ImportChanges, JoinSourcesRequest, JoinedRow, SourceRow,
 };
 use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
 use tonic::Code;
@@ -111,17 +111,17 @@ impl Client {
         Ok(known)
     }
 
-    /// Joins `rows` by their source's id. Returns the machine of each key that had none, if an import has told it.
+    /// Joins `rows` by their source's id. Returns an answer for each, or none if the cluster cannot do that.
     #[doc(hidden)]
     pub async fn join_sources(
         &self,
         rows: Vec<SourceRow>,
         dry_run: bool,
-    ) -> Result<Vec<Option<MachineId>>, ClientError> {
+    ) -> Result<Vec<JoinedRow>, ClientError> {
         let request = JoinSourcesRequest { rows, dry_run };
         let joined = unless_unknown(self.call_as(self.import_trace(), |_| request.clone()).await)?;
         self.note_waiting(joined.waiting_users);
-        Ok((0..request.rows.len()).map(|place| joined.machines.get(place)?.parse().ok()).collect())
+        Ok(joined.rows)
     }
 
     /// The changes of this import so far, and those with `rows`, each of which may have the date of its key. `None` if the

@@ -49,7 +49,7 @@ pub(crate) use people::AccountRow;
 pub use people::PeopleRows;
 use strongroom_client::{ImportedDeposit, Label};
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{Invalid, Timestamp, VolumeId};
+use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp, VolumeId};
 use strongroom_domain::values::secrets::SecretKind;
 
 use self::owners::Owners;
@@ -192,6 +192,20 @@ trait FormatRows: Iterator<Item = Result<ImportRow, ImportError>> {
     fn enrolled_at(&self, _device: &str) -> Option<Timestamp> {
         None
     }
+
+    /// Whether the file knows only who has set this device up, and not who uses it.
+    fn names_only_owner(&self, _device: &str) -> bool {
+        false
+    }
+}
+
+/// The id that a source has for the machine of a row.
+pub(crate) struct SourceId {
+    pub(crate) id: MachineId,
+    /// The file has other devices of the machine's name.
+    pub(crate) shares_name: bool,
+    /// The row's user is only the one who has set the device up.
+    pub(crate) names_owner: bool,
 }
 
 impl ImportRows {
@@ -214,6 +228,15 @@ impl ImportRows {
     /// Whether `row` is a key whose effect depends on the order in which the keys of its machine are stored.
     pub(crate) fn is_contested(&self, row: &ImportRow) -> bool {
         self.owners.is_contested(row)
+    }
+
+    /// The source's id of the machine of `row`, if it holds beyond this file.
+    pub(crate) fn source_of(&self, row: &ImportRow) -> Option<SourceId> {
+        Some(SourceId {
+            id: row.device.parse().ok().filter(MachineId::is_source_id)?,
+            shares_name: self.owners.shares_name(row),
+            names_owner: self.rows.names_only_owner(&row.device),
+        })
     }
 
     fn with_whole_file(&mut self, mut row: ImportRow) -> Result<ImportRow, ImportError> {

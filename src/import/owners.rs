@@ -78,6 +78,13 @@ impl Owners {
                 && Claim::of(row).is_some_and(|claim| self.keys.get(&claim.host()) == Some(&None)))
     }
 
+    /// Whether the machine of `row` has several devices.
+    pub(super) fn shares_name(&self, row: &ImportRow) -> bool {
+        Claim::of(row)
+            .and_then(|claim| self.machines.get(&claim.id()))
+            .is_some_and(|devices| devices.len() > 1)
+    }
+
     /// Takes the users out of `row` who must not be assigned by it.
     pub(super) fn correct(&self, row: &mut ImportRow) {
         let Some(claim) = Claim::of(row).filter(|claim| !claim.users.is_empty() && !row.device.is_empty())

@@ -241,5 +241,5 @@ async fn a_large_domain_needs_no_more_memory_than_a_file_of_it() {
     let arguments = ["import", "ldif", file.to_str().expect("text")];
     let of_file = peak_kib(test.command(&test.cluster.layout().profile("importer"), &[1], &arguments));
     println!("peak memory: {of_directory} KiB from the directory, {of_file} KiB from a file");
-    assert!(of_directory <= of_file + of_file / 10);
+    assert!(of_directory <= of_file);
 }

@@ -11,7 +11,9 @@ use strongroom_domain::values::typed::lower;
 use super::surprises::hash;
 
 /// Most memory for waiting records, in KiB. A record counts as one, and its secrets by their size.
-const HELD_MAX_KIB: usize = 200_000;
+pub(super) const HELD_MAX_KIB: usize = 200_000;
+/// The same for a directory. Its names are unique and it names no users, so its order decides nothing.
+pub(super) const HELD_OF_DIRECTORY_MAX_KIB: usize = 5_000;
 /// Most rounds. The last one takes all further records of a name.
 const ROUNDS_MAX: usize = 64;
 
@@ -24,11 +26,12 @@ pub(super) struct HeldRecords<T> {
     keys: Vec<HeldKey<T>>,
     machines: Vec<HeldMachine<T>>,
     kib: usize,
+    max_kib: usize,
 }
 
 impl<T> HeldRecords<T> {
-    pub(super) fn new() -> Self {
-        Self { keys: Vec::new(), machines: Vec::new(), kib: 0 }
+    pub(super) fn new(max_kib: usize) -> Self {
+        Self { keys: Vec::new(), machines: Vec::new(), kib: 0, max_kib }
     }
 
     pub(super) fn hold_key(&mut self, tag: T, key: (ImportedDeposit, Label)) {
@@ -45,7 +48,7 @@ impl<T> HeldRecords<T> {
 
     /// Whether the records must be sent before more are read.
     pub(super) fn is_full(&self) -> bool {
-        self.kib >= HELD_MAX_KIB
+        self.kib >= self.max_kib
     }
 
     /// The keys, and then the machines, in the rounds in which they are sent. The keys of a machine go from the oldest to the newest. Of two rows that differ only in
@@ -101,7 +104,7 @@ mod tests {
         let reopen: Reopen = Box::new(move || Ok(Box::new(Cursor::new(again.clone()))));
         let mut rows =
             rows(ImportFormat::Json, Cursor::new(text), Some(reopen), ImportDefaults::default()).unwrap();
-        let (mut at_once, mut held) = (Vec::new(), HeldRecords::new());
+        let (mut at_once, mut held) = (Vec::new(), HeldRecords::new(HELD_MAX_KIB));
         while let Some(row) = rows.next() {
             let row = row.unwrap();
             let is_contested = rows.is_contested(&row);
@@ -152,7 +155,7 @@ mod tests {
 
     #[test]
     fn the_records_that_wait_take_bounded_memory() {
-        let mut held = HeldRecords::new();
+        let mut held = HeldRecords::new(HELD_MAX_KIB);
         let machine = ImportedMachine {
             machine: "PC-1".parse().unwrap(),
             description: Default::default(),

@@ -5,6 +5,7 @@ mod changes;
 mod counts;
 mod held;
 mod history;
+mod join;
 mod known;
 #[cfg(unix)]
 mod ldap;

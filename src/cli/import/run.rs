@@ -13,7 +13,7 @@ use indicatif::ProgressBar;
 use strongroom_client::{BulkRefused, Client, ImportedDeposit, Label};
 use strongroom_domain::command::filing::{Renaming, RowNotes};
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{Invalid, MachineId, RequestId};
+use strongroom_domain::values::ids::{Invalid, RequestId};
 use strongroom_protocol::proto::latest::{ImportChanges, WaitingUsers};
 
 use super::changes::Counter;
@@ -185,9 +185,9 @@ impl ImportRun {
                 self.state().preview.note(&row);
             }
             let item = if rows.is_contested(&row) { ImportItem::Contested } else { ImportItem::Key };
+            let source = rows.source_of(&row);
             let ImportRow { line, record, remark, device, label, notes } = row;
             let written = Label { notes: self.row_notes(notes), ..label };
-            let source = device.parse().ok().filter(MachineId::is_source_id);
             let mut take = |item| {
                 self.count_record();
                 *self.state().unanswered.entry(line).or_default() += 1;
@@ -331,6 +331,10 @@ impl ImportRun {
             self.printer.note(&format!(
                 "keys that have only their source's id of the machine: {count}; import its list of devices, and they get their names and users"
             ));
+        }
+        if state.owners_left_out > 0 && self.purpose != Purpose::Verify {
+            let count = state.owners_left_out;
+            self.printer.note(&format!("rows whose owner in Entra is not assigned, because a list with serial numbers names the user: {count}"));
         }
         if changes.is_none() && has_examples {
             self.printer.note(&format!(

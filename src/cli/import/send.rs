@@ -12,11 +12,11 @@ use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::Renaming;
 use strongroom_domain::machines::inventory::ImportedMachine;
 use strongroom_domain::values::ids::{MachineId, Timestamp};
-use strongroom_protocol::proto::latest::SourceRow;
 use tokio::sync::mpsc;
 use tonic::Code;
 
-use super::held::HeldRecords;
+use super::held::{HELD_MAX_KIB, HELD_OF_DIRECTORY_MAX_KIB, HeldRecords};
+use super::join::source_row;
 use super::known;
 use super::run::{ImportItem, ImportRun, Purpose};
 use super::state::RecordLabel;
@@ -56,7 +56,7 @@ impl ImportRun {
         self.read_to_its_end()
     }
 
-    fn is_import(&self) -> bool {
+    pub(super) fn is_import(&self) -> bool {
         matches!(self.purpose, Purpose::Import { .. })
     }
 
@@ -83,7 +83,8 @@ impl ImportRun {
         mut items: mpsc::Receiver<ImportItem>,
     ) -> Result<(), ClientError> {
         loop {
-            let mut held = HeldRecords::new();
+            let mut held =
+                HeldRecords::new(if self.is_live { HELD_OF_DIRECTORY_MAX_KIB } else { HELD_MAX_KIB });
             let keys = stream::poll_fn(|context| {
                 while !held.is_full() {
                     match ready!(items.poll_recv(context)) {
@@ -93,10 +94,7 @@ impl ImportRun {
                         Some(ImportItem::Key(label, key) | ImportItem::Contested(label, key)) => {
                             return Poll::Ready(Some((label, key)));
                         }
-                        Some(ImportItem::Machine(label, machine)) if self.is_import() => {
-                            held.hold_machine(label, machine)
-                        }
-                        Some(ImportItem::Machine(label, machine)) => self.foresee(label.line, None, machine),
+                        Some(ImportItem::Machine(label, machine)) => held.hold_machine(label, machine),
                         None => break,
                     }
                 }
@@ -126,7 +124,8 @@ impl ImportRun {
         let join = async move {
             let mut chunks = keys.ready_chunks(MACHINES_PER_ENTRY_MAX);
             while let Some(mut chunk) = chunks.next().await {
-                self.join_keys(client, &mut chunk).await?;
+                self.join(client, &mut chunk).await?;
+                chunk.iter().for_each(|(label, key)| self.state().note_machine_of(label, key));
                 for key in chunk {
                     // If nobody takes it, the other half has failed, and ends this one.
                     let _ = sender.send(key).await;
@@ -145,28 +144,6 @@ impl ImportRun {
         tokio::try_join!(Box::pin(join), Box::pin(send)).map(drop)
     }
 
-    /// Gives keys the machines that another file has named for their source's ids.
-    async fn join_keys(&self, client: &Client, keys: &mut [Key]) -> Result<(), ClientError> {
-        let row = |(label, (key, written)): &Key| source_row(label, &key.machine_domain, written);
-        let (places, rows): (Vec<usize>, Vec<_>) =
-            (0..).zip(&*keys).filter_map(|(place, key)| Some((place, row(key)?))).unzip();
-        if !rows.is_empty() {
-            let machines = match client.join_sources(rows, !self.is_import()).await {
-                Err(_) if self.purpose == Purpose::Check => Vec::new(),
-                machines => machines?,
-            };
-            for (place, machine) in places.into_iter().zip(machines) {
-                let (label, (key, _)) = &mut keys[place];
-                if let Some(machine) = machine {
-                    (label.machine, key.deposit.machine) = (machine.clone(), machine);
-                }
-            }
-        }
-        let mut state = self.state();
-        keys.iter().for_each(|(label, key)| state.note_machine_of(label, key));
-        Ok(())
-    }
-
     async fn escrow(
         &self,
         client: &Client,
@@ -179,27 +156,26 @@ impl ImportRun {
         client.escrow_labelled(tagged, |tag, answer| self.key_answered(tag, answer)).await
     }
 
-    async fn send_machines(&self, client: &Client, machines: Vec<Machine>) -> Result<(), ClientError> {
-        let rows = machines.iter().filter_map(|(label, (machine, written))| {
-            source_row(label, &machine.description.domain, written)
-        });
-        let rows: Vec<SourceRow> = rows.collect();
-        // An import that is resumed must come to these lines again, until their ids are joined too.
+    async fn send_machines(&self, client: &Client, mut machines: Vec<Machine>) -> Result<(), ClientError> {
+        if self.purpose != Purpose::Verify {
+            // Known machines take their new names first, so that the rows replace their users.
+            self.join(client, &mut machines).await?;
+        }
+        if !self.is_import() {
+            machines.into_iter().for_each(|(label, machine)| self.foresee(label.line, None, machine));
+            return Ok(());
+        }
+        let rows = Vec::from_iter(machines.iter().filter_map(source_row));
+        // An import that is resumed must come to these lines again, until the new machines have their ids too.
         let first =
             machines.iter().filter(|(label, _)| label.source.is_some()).map(|(label, _)| label.line).min();
         first.iter().for_each(|line| *self.state().unanswered.entry(*line).or_default() += 1);
-        let join = async || {
-            for chunk in rows.chunks(MACHINES_PER_ENTRY_MAX) {
-                client.join_sources(chunk.to_vec(), false).await?;
-            }
-            Ok::<_, ClientError>(())
-        };
-        // Known machines take their new names first, so that the rows replace their users. New ones get their ids afterwards.
-        join().await?;
         client
             .import_labelled_machines(stream::iter(machines), |label, noted| self.noted(&label, noted))
             .await?;
-        join().await?;
+        for chunk in rows.chunks(MACHINES_PER_ENTRY_MAX) {
+            client.join_sources(chunk.to_vec(), false).await?;
+        }
         first.iter().for_each(|line| self.state().settle(*line));
         Ok(())
     }
@@ -276,14 +252,4 @@ impl ImportRun {
         }
         self.state().settle(label.line);
     }
-}
-
-fn source_row(label: &RecordLabel, domain: &str, written: &Label) -> Option<SourceRow> {
-    Some(SourceRow {
-        source_id: label.source.as_ref()?.to_string(),
-        machine: label.machine.to_string(),
-        domain: domain.to_owned(),
-        serial: written.serial.clone(),
-        key_id: label.key_id.map(|id| id.to_string()).unwrap_or_default(),
-    })
 }

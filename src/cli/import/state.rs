@@ -10,6 +10,7 @@ use super::counts::RecordCounts;
 use super::preview::Preview;
 use super::rejected::RejectionFile;
 use crate::cli::Failure;
+use crate::import::SourceId;
 
 #[derive(Default)]
 pub(super) struct ImportState {
@@ -23,6 +24,8 @@ pub(super) struct ImportState {
     pub(super) deferred: Vec<(RecordLabel, (ImportedDeposit, Label))>,
     /// The keys that are stored under their source's id of the machine, because no file has told its name.
     pub(super) under_source_id: u64,
+    /// The rows whose user is left out, because a better source has named one.
+    pub(super) owners_left_out: u64,
     /// What the rows of a dry run say about their machines.
     pub(super) foreseen: ForeseenRows,
     pub(super) rejected_out: Option<RejectionFile>,
@@ -36,14 +39,14 @@ pub(super) struct RecordLabel {
     pub(super) machine: MachineId,
     pub(super) key_id: Option<KeyId>,
     /// The source's id of the machine, if it holds beyond this file.
-    pub(super) source: Option<MachineId>,
+    pub(super) source: Option<SourceId>,
 }
 
 impl ImportState {
     /// Counts a key whose machine has no name.
     pub(super) fn note_machine_of(&mut self, label: &RecordLabel, (key, written): &(ImportedDeposit, Label)) {
         let Deposit { machine, key_id, kind, .. } = &key.deposit;
-        let is_under_source = label.source.as_ref().is_some_and(|source| source.has_host_of(machine));
+        let is_under_source = label.source.as_ref().is_some_and(|source| source.id.has_host_of(machine));
         let is_nameless = *machine == MachineId::none() || (is_under_source && machine.is_source_number());
         self.under_source_id += u64::from(is_under_source && written.name.is_empty());
         self.counts.unfindable +=

@@ -8,6 +8,7 @@
 //!
 //! A row that has both the id and the machine makes the id one of that machine's former ids. If keys have come first, their
 //! machine joins it. A machine that only imports know follows its GUID to a new name. Otherwise the id moves no key.
+//! A device whose name another device has brought in an earlier file is a machine of its own, under its GUID.
 
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +63,16 @@ pub struct SourceLink {
     pub label: MachineLabel,
 }
 
+/// What an import does with the row of a [`SourceLink`].
+pub struct LinkPlan {
+    /// The machine of the row, if it is not the one that the row names.
+    pub machine: Option<MachineId>,
+    /// The link must be committed first.
+    pub is_news: bool,
+    /// A list with serial numbers, such as Intune's, has named the user of that device.
+    pub has_primary_user: bool,
+}
+
 /// What a [`SourceLink`] changes.
 pub(crate) enum LinkChange {
     /// The id comes to mean the row's machine, and no longer this one.
@@ -84,32 +95,62 @@ impl SourceLink {
         self.label.machine.check_is_one().and(self.label.check())
     }
 
-    /// The machine of a key whose own row does not know it, if it is not the one in the row. A stored `key` stays where it is.
+    /// What to do with the row. It may have a `key`. With `shares_name`, its file has other devices of that name, and has decided who
+    /// their user is.
     ///
     /// # Errors
-    /// [`StateError`] if the storage fails; the same holds below.
-    pub fn told_machine<R: Rows>(
+    /// [`StateError`] if the storage fails.
+    pub fn plan<R: Rows>(
         &self,
         rows: &R,
         key: Option<KeyId>,
-    ) -> Result<Option<MachineId>, StateError> {
-        if !self.lacks_machine() {
-            return Ok(None);
-        }
+        shares_name: bool,
+    ) -> Result<LinkPlan, StateError> {
         let stored = key.map(|id| keys::lookup::key(rows, id)).transpose()?.flatten().map(|key| key.machine);
-        let told = match self.meant(rows)?.or(stored.filter(|machine| !machine.is_stand_in())) {
-            // Another computer of the source has this name.
-            None if !source_ids_of(rows, &self.label.place(rows)?.id())?.is_empty() => {
-                Some(self.source.clone())
-            }
-            told => told,
+        let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
+        let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
+        let access_of = |id: &MachineId| {
+            Ok::<_, StateError>(lookup::access(rows, id)?.unwrap_or_else(|| MachineAccess::none(id.clone())))
         };
-        Ok(told.filter(|told| !told.has_host_of(&self.label.machine)))
-    }
-
-    /// Whether it would change anything.
-    pub fn is_news<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
-        Ok(self.change(rows)?.is_some())
+        let (named, of_id) = (access_of(&id)?, meant.as_ref().map(access_of).transpose()?);
+        let is_of_other_device =
+            named.former_ids.iter().any(MachineId::is_source_id) && meant.as_ref() != Some(&id);
+        let machine = if self.lacks_machine() {
+            let stored = stored.filter(|machine| !machine.is_stand_in());
+            meant.or(stored).or(is_of_other_device.then(|| self.source.clone()))
+        } else if self.source.is_source_number() {
+            None
+        } else if is_known {
+            // Without a serial number or a key in common, it may be another computer, or a stale record with a former owner.
+            let has_serial =
+                named.serial.iter().zip(&self.label.serial).any(|(known, stated)| known.has_host_of(stated));
+            let is_same = match &stored {
+                Some(stored)
+                    if Some(stored) == meant.as_ref()
+                        && of_id.iter().any(|own| !own.assignments.is_empty()) =>
+                {
+                    false
+                }
+                stored => {
+                    stored.as_ref() == Some(&id)
+                        || has_serial
+                        || (shares_name && of_id.iter().all(|own| own.assignments.is_empty()))
+                }
+            };
+            (is_of_other_device && !is_same).then(|| meant.unwrap_or_else(|| self.source.clone()))
+        } else {
+            meant.filter(|_| {
+                of_id.iter().flat_map(|own| &own.former_ids).any(|former| former.has_host_of(&id))
+            })
+        };
+        let is_described = |access: &MachineAccess| {
+            access.serial.is_some() && access.current().any(|own| own.source.is_import())
+        };
+        Ok(LinkPlan {
+            is_news: (machine.is_none() || self.lacks_machine()) && self.change(rows)?.is_some(),
+            has_primary_user: of_id.as_ref().is_some_and(is_described),
+            machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),
+        })
     }
 
     pub(crate) fn change<R: Rows>(&self, rows: &R) -> Result<Option<LinkChange>, StateError> {
@@ -142,7 +183,7 @@ impl SourceLink {
             && access.serial.is_none()
             && access.former_ids.iter().all(MachineId::is_source_id);
         // Another server has the same numbers. A former name comes from an officer, or from a file that is older.
-        let is_renamed = has_id
+        let is_renamed = (has_id || self.source.has_host_of(&meant))
             && !is_known
             && !self.source.is_source_number()
             && access.serial.iter().zip(&self.label.serial).all(|(known, stated)| known.has_host_of(stated))

@@ -19,7 +19,7 @@ const CODE_MAX_BYTES: usize = 40;
 pub(super) struct Gaps {
     /// By the name of the shape of their records.
     lists: BTreeMap<&'static str, PagedList>,
-    /// The shape of the last record of the current page.
+    /// The shape of the last record.
     shape: Option<&'static str>,
     /// The machines for which the source holds a key, with their lines.
     promised: BTreeMap<String, u64>,
@@ -58,7 +58,8 @@ impl Gaps {
 
     /// Notes that a page has ended which gives its list `total` records.
     pub(super) fn end_page(&mut self, total: u64, line: u64) {
-        let Some(shape) = self.shape.take() else { return };
+        // An empty page does not show its sort of records. It ends the list before it.
+        let shape = self.shape.unwrap_or_default();
         let list = self.lists.entry(shape).or_default();
         list.total = list.total.max((total, line));
     }
@@ -69,7 +70,7 @@ impl Gaps {
             let (found, (total, line)) = (list.ids.len() as u64 + list.without_id, list.total);
             if found < total {
                 let expected = format!(
-                    "the export lacks keys or machines: totalCount is {total}, but the file has {found}; fetch all pages"
+                    "the export lacks keys or machines: the source counts {total}, but the file has {found}; fetch all pages"
                 );
                 return Some(ImportRow::rejected(line, Invalid::new("json", expected)));
             }

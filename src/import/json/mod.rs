@@ -321,4 +321,8 @@ impl<R: Read> FormatRows for JsonRows<R> {
     fn enrolled_at(&self, device: &str) -> Option<Timestamp> {
         self.machines.machine(device).ok()??.enrolled_at
     }
+
+    fn names_only_owner(&self, device: &str) -> bool {
+        matches!(self.machines.machine(device), Ok(Some(machine)) if machine.rank == vendors::RANK_OF_OWNERS)
+    }
 }

@@ -16,8 +16,8 @@ const LISTS: [&[u8]; 8] =
 const NEXT_PAGE: &[u8] = b"\"@odata.nextLink\"";
 /// The field of a page that identifies the list.
 const PAGE: &[u8] = b"\"@odata.context\"";
-/// The field of a page with the number of records in all pages.
-const TOTAL: &[u8] = b"\"totalCount\"";
+/// The fields of a page with the number of records in all pages.
+const TOTALS: [&[u8]; 2] = [b"\"totalCount\"", b"\"@odata.count\""];
 /// A list whose content is skipped. Fleet lists the programs of a host there, which can be longer than a record may be.
 const BULKY_LIST: &[u8] = b"software";
 /// Stands for that content, and ends the list.
@@ -39,9 +39,11 @@ pub(crate) struct ObjectReader<R> {
     missing_pages: BTreeMap<Vec<u8>, u64>,
     /// The reader is in a list of records. A list inside a record is one of its values.
     is_in_list: bool,
+    /// That list is one of records by its name or its place, so any other value in it stands for a missing one.
+    expects_records: bool,
     /// How many objects of the current page are open.
     open_around: usize,
-    /// The [`TOTAL`] of the current page.
+    /// One of the [`TOTALS`] of the current page.
     total: Option<u64>,
     /// That of the first page which has ended since the caller took this.
     pub(super) ended_total: Option<u64>,
@@ -70,6 +72,7 @@ impl<R: Read> ObjectReader<R> {
             page: Vec::new(),
             missing_pages: BTreeMap::new(),
             is_in_list: false,
+            expects_records: false,
             open_around: 0,
             total: None,
             ended_total: None,
@@ -82,7 +85,7 @@ impl<R: Read> ObjectReader<R> {
         if let Some(line) = self.stray_line.take() {
             return Some((
                 line,
-                "the export may lack keys: this line has text that is no JSON, such as an error page",
+                "the export may lack keys: this line has text in place of a record, such as an error page",
             ));
         }
         if std::mem::take(&mut self.is_in_list) {
@@ -119,6 +122,8 @@ impl<R: Read> ObjectReader<R> {
             match byte {
                 b'"' => {
                     in_text = true;
+                    self.stray_line =
+                        self.stray_line.or((depth == 0 && self.expects_records).then_some(self.line));
                     name.start = self.bytes.len();
                 }
                 b'{' if depth == 0 => {
@@ -143,7 +148,7 @@ impl<R: Read> ObjectReader<R> {
                     if self.begins_object()? {
                         // The object around the list is a page of records, and no record itself.
                         self.open_around += depth;
-                        (depth, self.is_in_list) = (0, true);
+                        (depth, self.is_in_list, self.expects_records) = (0, true, true);
                         self.page = value_of(&self.bytes, PAGE).unwrap_or_default().to_vec();
                         self.missing_pages.remove(&self.page);
                         self.look_for_next_page();
@@ -152,7 +157,7 @@ impl<R: Read> ObjectReader<R> {
                         depth += 1;
                     }
                 }
-                b']' if depth == 0 => self.is_in_list = false,
+                b']' if depth == 0 => (self.is_in_list, self.expects_records) = (false, false),
                 b'}' if depth == 0 => {
                     self.look_for_next_page();
                     self.open_around = self.open_around.saturating_sub(1);
@@ -172,10 +177,12 @@ impl<R: Read> ObjectReader<R> {
                         return Ok(Some(ObjectPlace { line: began, is_cut, is_beside_list }));
                     }
                 }
-                b'[' => (self.found_any, self.is_in_list) = (true, true),
+                b'[' => {
+                    (self.found_any, self.is_in_list, self.expects_records) =
+                        (true, true, self.open_around == 0)
+                }
                 _ if depth == 0
-                    && self.open_around == 0
-                    && !self.is_in_list
+                    && (self.open_around == 0 || self.expects_records)
                     && byte.is_ascii_alphanumeric() =>
                 {
                     self.stray_line.get_or_insert(self.line);
@@ -212,15 +219,17 @@ impl<R: Read> ObjectReader<R> {
         if value_of(&self.bytes, NEXT_PAGE).is_some() && self.missing_pages.len() < PAGED_MAX {
             self.missing_pages.insert(self.page.clone(), self.line);
         }
-        let total =
-            after(&self.bytes, TOTAL).and_then(|rest| rest.split(|byte| !byte.is_ascii_digit()).next());
+        let total = TOTALS
+            .into_iter()
+            .find_map(|name| after(&self.bytes, name))
+            .and_then(|rest| rest.split(|byte| !byte.is_ascii_digit()).next());
         self.total = total.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok()).or(self.total);
         self.bytes.clear();
     }
 
     /// Whether the object that is being read is a page, although it lies in a list.
     fn is_page(&self) -> bool {
-        [PAGE, TOTAL].into_iter().any(|name| after(&self.bytes, name).is_some())
+        TOTALS.into_iter().chain([PAGE]).any(|name| after(&self.bytes, name).is_some())
     }
 
     fn byte(&mut self) -> Result<Option<u8>, ImportError> {

@@ -126,11 +126,14 @@ fn two_macs_of_one_name_stay_apart() {
 #[test]
 fn every_sign_of_a_missing_key_is_a_fault() {
     let page = |id: &str| json!({"totalCount": 2, "results": [jamf_key(id, id)]});
-    assert_eq!(faults(&read(&[page("11"), page("12")])), [""; 0]);
+    assert_eq!(
+        faults(&read(&[page("11"), page("12"), json!({"totalCount": 2, "results": [], "tags": ["a"]})])),
+        [""; 0]
+    );
     let throttled = json!({"error": {"code": "TooManyRequests", "message": "wait"}});
     let batch = json!({"responses": [{"body": graph_key()}, {"status": 429, "body": throttled}]});
     for (records, says) in [
-        (vec![page("11"), page("11")], "totalCount is 2"),
+        (vec![page("11"), page("11")], "the source counts 2"),
         (vec![batch], "TooManyRequests"),
         (
             vec![json!({"message": "Not found", "errors": [{"name": "base", "reason": "no key"}]})],
@@ -139,7 +142,15 @@ fn every_sign_of_a_missing_key_is_a_fault() {
         (vec![json!({"httpStatus": 401, "errors": []})], "is an error"),
         (vec![json!({"machine": "PC-1", "error": "Access denied"})], "is an error"),
         (vec![fleet_host(), fleet_key(8, FILEVAULT)], "the source holds one"),
-        (vec![graph_key(), json!(null)], "no JSON"),
+        (vec![graph_key(), json!(null)], "in place of a record"),
+        (vec![json!([graph_key(), null])], "in place of a record"),
+        (vec![json!({"value": [graph_key(), "TooManyRequests"], "tags": ["a"]})], "in place of a record"),
+        (vec![json!({"@odata.count": 50, "value": [graph_key()]})], "the source counts 50"),
+        (vec![page("11"), page("12"), json!({"totalCount": 3, "results": []})], "the source counts 3"),
+        (
+            vec![json!({"machine": "PC-1", "key": "", "status": "Failed: 429"})],
+            "an error in place of its key",
+        ),
         (vec![graph_key(), json!({"detail": "slow down"})], "neither a key nor a machine"),
     ] {
         let faults = faults(&read(&records));

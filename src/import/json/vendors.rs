@@ -44,6 +44,9 @@ pub(super) struct Shape {
     lacks_key: &'static str,
 }
 
+/// Entra's owner of a device is whoever has set it up. Intune knows who uses it.
+pub(super) const RANK_OF_OWNERS: u8 = 1;
+
 const MACHINE: Shape = Shape {
     name: "",
     vendor: Vendor::Graph,
@@ -89,8 +92,7 @@ static SHAPES: [Shape; 9] = [
             ("model", "model"), ("os", "operatingSystem"), ("account_enabled", "accountEnabled"),
             ("deleted", "deletedDateTime"), ("enrolled", "registrationDateTime"), ("enrolled", "createdDateTime"),
         ],
-        // Its owner is whoever has set it up. Intune knows who uses it.
-        rank: 1,
+        rank: RANK_OF_OWNERS,
         ..MACHINE
     },
     Shape {

@@ -14,7 +14,7 @@ use strongroom_domain::values::typed::lower;
 use zeroize::Zeroizing;
 
 pub(super) use self::keys::{is_other_protector, missing_secret};
-use super::cells::is_placeholder;
+use super::cells::{is_placeholder, means_no_key};
 use super::columns::{ImportColumn, TableHeader, TableKind, is_account};
 use super::dn::{DirectoryName, unit_of};
 use super::fields::{MachineFields, Remarks, shown_text};
@@ -83,6 +83,11 @@ impl RowReader {
                 self.check_unknown(!rows.is_empty()).err().map(|invalid| ImportRow::rejected(line, invalid)),
             );
         }
+        if rows.is_empty() && self.header.kind == TableKind::Keys && self.tells_of_failure() {
+            let expected =
+                "the export lacks keys: this row has an error in place of its key; repeat its request";
+            rows.push(ImportRow::rejected(line, Invalid::new("secret", expected)));
+        }
         if rows.is_empty() {
             // A machine without a key, or another protector of its volume.
             let mut row = ImportRow::new(line, ImportRecord::Other, None);
@@ -94,6 +99,20 @@ impl RowReader {
             rows.push(row);
         }
         rows
+    }
+
+    /// Whether a script has noted in the row that a request failed.
+    fn tells_of_failure(&self) -> bool {
+        self.header.names.iter().enumerate().any(|(place, name)| {
+            let value = lower(text(self.values.at(place), "").unwrap_or_default());
+            match name.as_str() {
+                "error" | "errormessage" | "exception" => {
+                    !["0", "false"].contains(&value.as_str()) && !means_no_key(&value)
+                }
+                "status" | "result" => value.starts_with("fail") || value.starts_with("error"),
+                _ => false,
+            }
+        })
     }
 
     fn check_count(&self) -> Result<(), Invalid> {

@@ -28,35 +28,32 @@ impl Service {
     ) -> Result<JoinSourcesResponse, ServiceError> {
         wire::check_count("rows", request.rows.len(), MACHINES_PER_ENTRY_MAX)?;
         if !self.follows_imports(caller).await? {
-            return Ok(JoinSourcesResponse {
-                machines: vec![String::new(); request.rows.len()],
-                waiting_users: None,
-            });
+            return Ok(JoinSourcesResponse::default());
         }
-        // A row that is not valid is refused when it is imported.
-        let links =
-            Vec::from_iter(request.rows.into_iter().map(|row| (link(&row).ok(), row.key_id.parse().ok())));
         let read = self.read_state(move |view| {
-            let (mut machines, mut news) = (vec![String::new(); links.len()], Vec::new());
-            for ((link, key), machine) in links.into_iter().zip(&mut machines) {
-                let Some(SourceLink { source, label }) = link else { continue };
+            let (mut rows, mut news) = (vec![proto::JoinedRow::default(); request.rows.len()], Vec::new());
+            for (row, joined) in request.rows.iter().zip(&mut rows) {
+                // A row that is not valid is refused when it is imported.
+                let Ok(SourceLink { source, label }) = link(row) else { continue };
                 let link = SourceLink { source, label: label.with_lost_zeros(view)? };
-                *machine = link.told_machine(view, key)?.map(String::from).unwrap_or_default();
-                if link.is_news(view)? && !news.contains(&link) {
+                let plan = link.plan(view, row.key_id.parse().ok(), row.shares_name)?;
+                joined.machine = plan.machine.map(String::from).unwrap_or_default();
+                joined.has_primary_user = plan.has_primary_user;
+                if plan.is_news && !request.dry_run && !news.contains(&link) {
                     news.push(link);
                 }
             }
-            Ok((machines, news))
+            Ok((rows, news))
         });
-        let (machines, links) = read.await?;
-        if request.dry_run || links.is_empty() {
-            return Ok(JoinSourcesResponse { machines, waiting_users: None });
+        let (rows, links) = read.await?;
+        if links.is_empty() {
+            return Ok(JoinSourcesResponse { rows, waiting_users: None });
         }
         let command =
             caller.import_command(Grown::Added(AddedAction::JoinSources { links, sealings: Vec::new() }));
         let committed = self.unless_removed(self.commit_to_end(command, None)).await?;
         self.node.wait_applied(committed.position.index).await?;
-        Ok(JoinSourcesResponse { machines, waiting_users: committed.denial.map(waiting_users) })
+        Ok(JoinSourcesResponse { rows, waiting_users: committed.denial.map(waiting_users) })
     }
 
     /// Counts what an import has changed, and what further rows would change.

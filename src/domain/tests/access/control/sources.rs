@@ -22,30 +22,39 @@ fn joining(links: Vec<SourceLink>) -> AnyAction {
 }
 
 impl Fleet {
+    /// Joins a row as a node does, and returns its machine.
+    fn join_row(
+        &mut self,
+        import: RequestId,
+        own: SourceLink,
+        (key, shares_name): (Option<u128>, bool),
+    ) -> MachineId {
+        let plan = own.plan(&self.replica.state, key.map(key_id), shares_name).unwrap();
+        if plan.is_news {
+            let answer = self.send_as(import, &importer(), joining(vec![own.clone()]));
+            assert_eq!(answer.reply, Reply::AccessChanged);
+        }
+        plan.machine.unwrap_or(own.label.machine)
+    }
+
     /// A file of keys that knows their machine only by `source`, or by `name` too.
     fn import_lone_key(&mut self, (source, name): (&str, &str), number: u128) {
-        let own = link(source, name);
-        let machine = own
-            .told_machine(&self.replica.state, Some(key_id(number)))
-            .unwrap()
-            .map_or(name.to_owned(), String::from);
-        self.does(&importer(), joining(vec![own]));
-        self.import(&machine, &[(number, None, None)]);
+        let machine = self.join_row(RequestId(Uuid::max()), link(source, name), (Some(number), false));
+        self.import(machine.as_str(), &[(number, None, None)]);
     }
 
     /// A file of machines. Returns its import.
     fn import_host(&mut self, source: &str, machine: &str, owner: &str) -> RequestId {
+        self.import_host_of_many(link(source, machine), owner, false)
+    }
+
+    fn import_host_of_many(&mut self, mut own: SourceLink, owner: &str, shares_name: bool) -> RequestId {
         let import = RequestId(Uuid::from_u128(u128::from(self.replica.index) << 80));
-        let row = ImportedMachine {
-            machine: id(machine),
-            description: Description::default(),
-            users: vec![user(owner)],
-        };
-        let join = joining(vec![link(source, machine)]);
-        for action in [join.clone(), Action::ImportMachines(vec![row]).into(), join] {
-            let answer = self.send_as(import, &importer(), action);
-            assert!(!matches!(answer.reply, Reply::Refused(_)), "{answer:?}");
-        }
+        own.label.machine = self.join_row(import, own.clone(), (None, shares_name));
+        let (machine, users) = (own.label.machine.clone(), vec![user(owner)]);
+        let row = ImportedMachine { machine, description: Description::default(), users };
+        self.send_as(import, &importer(), Action::ImportMachines(vec![row]).into());
+        self.join_row(import, own, (None, shares_name));
         import
     }
 }
@@ -62,7 +71,7 @@ fn the_id_of_a_source_joins_a_key_to_its_machine_in_either_order_of_the_files() 
             fleet.import_lone_key(lone, 1);
             fleet.import_lone_key(lone, 2);
             assert_eq!(fleet.gets(KIM), [1, 2], "{lone:?} {keys_first}");
-            assert!(!link(lone.0, "C02X7").is_news(&fleet.replica.state).unwrap());
+            assert!(!link(lone.0, "C02X7").plan(&fleet.replica.state, None, false).unwrap().is_news);
         }
     }
 }
@@ -91,6 +100,29 @@ fn a_renamed_pc_takes_its_keys_to_its_next_user() {
     fleet.import_host(DEVICE, "PC-NEW", KIM);
     fleet.import_lone_key((DEVICE, DEVICE), 1);
     assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1], vec![]]);
+}
+
+#[test]
+fn two_devices_keep_their_keys_whatever_names_later_files_give_them() {
+    const OTHER: &str = "de000000-0000-4000-8000-000000000002";
+    // One name for both, a name that passes on, and a swap; each in both orders.
+    for (before, after) in
+        [(None, ["PC-1", "PC-1"]), (None, ["PC-OLD", "PC-1"]), (Some("PC-2"), ["PC-2", "PC-1"])]
+    {
+        for order in [[0, 1], [1, 0]] {
+            let mut fleet = Fleet::staffed();
+            fleet.import_host(DEVICE, "PC-1", KIM);
+            fleet.import_lone_key((DEVICE, DEVICE), 1);
+            before.iter().for_each(|name| _ = fleet.import_host(OTHER, name, ADA));
+            for _night in 0..2 {
+                fleet.import_lone_key((OTHER, OTHER), 2);
+                for place in order {
+                    fleet.import_host([DEVICE, OTHER][place], after[place], [KIM, ADA][place]);
+                }
+                assert_eq!([fleet.gets(KIM), fleet.gets(ADA)], [[1], [2]], "{after:?} {order:?}");
+            }
+        }
+    }
 }
 
 #[test]
@@ -134,6 +166,7 @@ fn a_key_that_joins_while_its_new_owner_waits_does_not_go_to_the_former_one() {
 fn an_id_takes_no_key_from_a_machine_that_has_a_user() {
     let mut fleet = Fleet::staffed();
     fleet.import(DEVICE, &[(1, Some(KIM), None)]);
+    fleet.import_users("PC-1", &[THIEF]);
     fleet.import_host(DEVICE, "PC-1", THIEF);
     fleet.import_host("host-fleet-7", "PC-7", KIM);
     fleet.import_lone_key(("host-fleet-7", "host-fleet-7"), 2);
@@ -152,7 +185,7 @@ fn the_ids_of_many_installations_are_bounded_and_no_news_every_night() {
     for _night in 0..2 {
         for number in 1..=9 {
             fleet.import_lone_key((&device(number), &device(number)), number);
-            fleet.import_host(&device(number), "PC-1", KIM);
+            fleet.import_host_of_many(link(&device(number), "PC-1"), KIM, true);
         }
         assert_eq!(fleet.gets(KIM), Vec::from_iter(1..=9));
         assert_eq!(fleet.access("PC-1").former_ids, [6, 7, 8, 9].map(|number| id(&device(number))));

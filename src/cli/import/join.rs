@@ -1,0 +1,112 @@
+//! Asks the cluster which machine a source means by its id. Earlier files may have told it more than this one.
+
+use strongroom_client::{Client, ClientError, ImportedDeposit, Label};
+use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::machines::inventory::ImportedMachine;
+use strongroom_domain::values::ids::MachineId;
+use strongroom_protocol::proto::latest::{JoinedRow, SourceRow};
+
+use super::run::{ImportRun, Purpose};
+use super::state::RecordLabel;
+
+/// The record of a key or a machine.
+pub(super) trait Record {
+    fn domain(&self) -> &str;
+
+    /// Gives it to `machine`, which it also calls `name`.
+    fn move_to(&mut self, machine: MachineId, name: Option<&str>, written: &mut Label);
+
+    /// Returns whether it had any.
+    fn drop_users(&mut self) -> bool;
+}
+
+impl Record for ImportedDeposit {
+    fn domain(&self) -> &str {
+        &self.machine_domain
+    }
+
+    fn move_to(&mut self, machine: MachineId, name: Option<&str>, written: &mut Label) {
+        self.deposit.machine = machine;
+        written.name.extend(name.filter(|_| written.name.is_empty()));
+    }
+
+    fn drop_users(&mut self) -> bool {
+        self.deposit.user.take().is_some()
+    }
+}
+
+impl Record for ImportedMachine {
+    fn domain(&self) -> &str {
+        &self.description.domain
+    }
+
+    fn move_to(&mut self, machine: MachineId, name: Option<&str>, _: &mut Label) {
+        self.machine = machine;
+        self.description.name.extend(name.filter(|_| self.description.name.is_empty()));
+    }
+
+    fn drop_users(&mut self) -> bool {
+        !std::mem::take(&mut self.users).is_empty()
+    }
+}
+
+impl ImportRun {
+    /// Gives `records` the machines that their source's ids mean.
+    pub(super) async fn join<R: Record>(
+        &self,
+        client: &Client,
+        records: &mut [(RecordLabel, (R, Label))],
+    ) -> Result<(), ClientError> {
+        for chunk in records.chunks_mut(MACHINES_PER_ENTRY_MAX) {
+            let rows = Vec::from_iter(chunk.iter().filter_map(source_row));
+            if rows.is_empty() {
+                continue;
+            }
+            let answers = match client.join_sources(rows, !self.is_import()).await {
+                Err(_) if self.purpose == Purpose::Check => return Ok(()),
+                answers => answers?,
+            };
+            for ((label, record), answer) in
+                chunk.iter_mut().filter(|(label, _)| label.source.is_some()).zip(answers)
+            {
+                self.follow(label, record, &answer);
+            }
+        }
+        Ok(())
+    }
+
+    fn follow(
+        &self,
+        label: &mut RecordLabel,
+        (record, written): &mut (impl Record, Label),
+        answer: &JoinedRow,
+    ) {
+        let Some(source) = &label.source else { return };
+        if source.names_owner && answer.has_primary_user && record.drop_users() {
+            self.state().owners_left_out += 1;
+        }
+        let Ok(machine) = answer.machine.parse::<MachineId>() else { return };
+        let name = std::mem::replace(&mut label.machine, machine.clone());
+        if machine.has_host_of(&source.id) && self.purpose != Purpose::Verify {
+            let remark = format!(
+                "another device has the name {name}, so this one is the machine {machine}; an officer can merge them"
+            );
+            self.remark(label.line, None, Some(remark));
+        }
+        record.move_to(machine, Some(name.as_str()).filter(|_| !name.has_host_of(&source.id)), written);
+    }
+}
+
+pub(super) fn source_row(
+    (label, (record, written)): &(RecordLabel, (impl Record, Label)),
+) -> Option<SourceRow> {
+    let source = label.source.as_ref()?;
+    Some(SourceRow {
+        source_id: source.id.to_string(),
+        machine: label.machine.to_string(),
+        domain: record.domain().to_owned(),
+        serial: written.serial.clone(),
+        key_id: label.key_id.map(|id| id.to_string()).unwrap_or_default(),
+        shares_name: source.shares_name,
+    })
+}
