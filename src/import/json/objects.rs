@@ -45,7 +45,7 @@ pub(crate) struct ObjectReader<R> {
     open_around: usize,
     /// One of the [`TOTALS`] of the current page.
     total: Option<u64>,
-    /// That of the first page which has ended since the caller took this.
+    /// The highest of the pages that have ended since the caller took this.
     pub(super) ended_total: Option<u64>,
     /// The first line with text outside of all objects, such as the error page of a proxy.
     stray_line: Option<u64>,
@@ -161,7 +161,7 @@ impl<R: Read> ObjectReader<R> {
                 b'}' if depth == 0 => {
                     self.look_for_next_page();
                     self.open_around = self.open_around.saturating_sub(1);
-                    self.ended_total = self.ended_total.or(self.total.take());
+                    self.ended_total = self.ended_total.max(self.total.take());
                 }
                 b'{' | b'[' if depth > 0 => depth += 1,
                 b'}' | b']' if depth > 0 => {

@@ -324,7 +324,7 @@ async fn errors_in_a_file_name_their_line_and_leak_no_secret() {
         "the computer that one of the keys lies under"
     );
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("line 15: msFVE-RecoveryGuid: base64 with its padding"), "{said}");
+    assert!(said.contains("line 15: msFVE-RecoveryGuid: it must be base64 with its padding"), "{said}");
     let desk = test.client("helpdesk-advanced", &ALL);
     for n in [5, 6] {
         let key_id = deposit(n).key_id.expect("given");
