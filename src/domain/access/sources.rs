@@ -113,8 +113,10 @@ impl SourceLink {
             Ok::<_, StateError>(lookup::access(rows, id)?.unwrap_or_else(|| MachineAccess::none(id.clone())))
         };
         let (named, of_id) = (access_of(&id)?, meant.as_ref().map(access_of).transpose()?);
-        let is_of_other_device =
-            named.former_ids.iter().any(MachineId::is_source_id) && meant.as_ref() != Some(&id);
+        let is_alike = |other: &MachineId| {
+            other.is_source_id() && other.is_source_number() == self.source.is_source_number()
+        };
+        let is_of_other_device = named.former_ids.iter().any(is_alike) && meant.as_ref() != Some(&id);
         let machine = if self.lacks_machine() {
             let stored = stored.filter(|machine| !machine.is_stand_in());
             meant.or(stored).or(is_of_other_device.then(|| self.source.clone()))
@@ -122,8 +124,11 @@ impl SourceLink {
             None
         } else if is_known {
             // Without a serial number or a key in common, it may be another computer, or a stale record with a former owner.
-            let has_serial =
-                named.serial.iter().zip(&self.label.serial).any(|(known, stated)| known.has_host_of(stated));
+            let has_serial = self
+                .label
+                .serial
+                .iter()
+                .any(|stated| named.serial.iter().chain([&id]).any(|known| known.has_host_of(stated)));
             let is_same = match &stored {
                 Some(stored)
                     if Some(stored) == meant.as_ref()
@@ -176,15 +181,17 @@ impl SourceLink {
                 .former_ids
                 .iter()
                 .all(|former| !former.is_source_id() || former.has_host_of(&self.source))
-            && machines::lookup::last_contact(rows, &meant)?.is_none()
-            && devices_of(rows, &meant)?.is_empty();
+            && has_no_device(rows, &meant)?;
         let has_only_keys = self.source.stands_for(&meant)
             && access.assignments.is_empty()
             && access.serial.is_none()
             && access.former_ids.iter().all(MachineId::is_source_id);
         // Another server has the same numbers. A former name comes from an officer, or from a file that is older.
-        let is_renamed = (has_id || self.source.has_host_of(&meant))
-            && !is_known
+        let is_renamed = (has_id || (!is_known && self.source.has_host_of(&meant)))
+            // The row may have made its machine while the rename waited for a second person.
+            && first_keys_of(rows, &id, 1)?.is_empty()
+            && source_ids_of(rows, &id)?.is_empty()
+            && has_no_device(rows, &id)?
             && !self.source.is_source_number()
             && access.serial.iter().zip(&self.label.serial).all(|(known, stated)| known.has_host_of(stated))
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
@@ -203,6 +210,10 @@ impl SourceLink {
         let meant = resolve(rows, &self.source, "")?;
         Ok((!matches!(meant, NamedMachine::New(_))).then(|| meant.id()))
     }
+}
+
+fn has_no_device<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+    Ok(machines::lookup::last_contact(rows, machine)?.is_none() && devices_of(rows, machine)?.is_empty())
 }
 
 /// The ids that sources have for `machine`, the oldest first.

@@ -103,6 +103,33 @@ fn a_renamed_pc_takes_its_keys_to_its_next_user() {
 }
 
 #[test]
+fn a_rename_that_had_to_wait_is_made_after_the_grant() {
+    let mut fleet = migrated();
+    fleet.import_host(DEVICE, "PC-OLD", THIEF);
+    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    for number in 11..=110 {
+        let source = format!("host-fleet-{number}");
+        fleet.import(&source, &[(number, None, None)]);
+        fleet.does(&importer(), joining(vec![link(&source, &format!("WS-{number}"))]));
+    }
+    fleet.import_users("PC-NEW", &[KIM]);
+    let request = fleet.waits(&importer(), joining(vec![link(DEVICE, "PC-NEW")]));
+    fleet.does(&bob(), grant(request));
+    fleet.import_host(DEVICE, "PC-NEW", KIM);
+    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1], vec![]]);
+}
+
+#[test]
+fn the_ids_of_two_sources_mean_one_machine() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_host("host-fleet-7", "SN7X", KIM);
+    let of_intune = SourceLink { source: id(DEVICE), label: MachineLabel::read(id("PC-7"), "", "", "SN7X") };
+    assert_eq!(fleet.join_row(RequestId(Uuid::max()), of_intune, (None, false)), id("PC-7"));
+    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    assert_eq!(fleet.gets(KIM), [1]);
+}
+
+#[test]
 fn two_devices_keep_their_keys_whatever_names_later_files_give_them() {
     const OTHER: &str = "de000000-0000-4000-8000-000000000002";
     // One name for both, a name that passes on, and a swap; each in both orders.
