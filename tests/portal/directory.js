@@ -63,7 +63,8 @@ async function check(name) {
 }
 
 /** The status, with its lines joined. */
-const status = async () => (await cluster.cli("operator", "status").catch((error) => error.stdout)).replace(/\s+/g, " ");
+const status = async () =>
+  (await cluster.cli("operator", "status").catch((error) => error.stdout)).replace(/\s+/g, " ");
 
 test("a user signs in under each of her names, and gets her key", async () => {
   await inspect(await open(cluster.url()), "sign-in-domain");
