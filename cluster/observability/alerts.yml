@@ -172,6 +172,7 @@ groups:
       - alert: StrongroomDiskLow
         expr: >-
           strongroom_disk_free_bytes{job="strongroom"} / strongroom_disk_size_bytes{job="strongroom"} < 0.10
+          and strongroom_disk_free_bytes{job="strongroom"} < 10737418240
           or strongroom_disk_free_bytes{job="strongroom"} < 1073741824
         for: 5m
         labels:

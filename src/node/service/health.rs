@@ -12,9 +12,11 @@ use strongroom_protocol::tls::{CertificateKind, Urgency};
 use super::remedy::{Fault, Remedy};
 use crate::raft::admission::strays;
 
-/// Free disk space below this share, in percent, is warned about, and so is…
+/// Free disk space below this share, in percent, is warned about, unless it is at least `DISK_AMPLE_BYTES`.
 const DISK_LOW_PERCENT: u64 = 10;
-/// … space below this many bytes: a snapshot of a million machines and the database made from it no longer fit.
+/// On a large disk that other programs fill, a small share is still more than a node needs.
+const DISK_AMPLE_BYTES: u64 = 10 << 30;
+/// Less than this is always warned about: a snapshot of a million machines and the database made from it no longer fit.
 const DISK_LOW_BYTES: u64 = 1 << 30;
 /// With less free space than this a node is not ready: the log has no disk space for two more files, and a node
 /// that cannot write its log stops.
@@ -169,7 +171,7 @@ fn node_warnings(
     }
     let (free, size) = (node.disk_free_bytes, node.disk_size_bytes);
     // A size of zero is unknown.
-    if size > 0 && (free < DISK_LOW_BYTES || free / DISK_LOW_PERCENT < size / 100) {
+    if size > 0 && free < (size / 100 * DISK_LOW_PERCENT).clamp(DISK_LOW_BYTES, DISK_AMPLE_BYTES) {
         let percent = free.saturating_mul(100) / size;
         warnings.push(
             Remedy::Room(id).of(format!("the disk of node {id} has {} MiB free, {percent} %", free >> 20)),
@@ -388,6 +390,12 @@ mod tests {
             assert_eq!(status.warnings.len(), 1, "{:?}", status.warnings);
             assert!(status.warnings[0].starts_with(expected), "{:?}", status.warnings);
         }
+    }
+
+    #[test]
+    fn a_small_share_of_a_large_disk_is_enough() {
+        let large = NodeStatus { disk_free_bytes: DISK_AMPLE_BYTES, disk_size_bytes: 2 << 40, ..node(2) };
+        assert_eq!(judged(vec![node(1), large, node(3)]).health, "healthy");
     }
 
     #[test]
