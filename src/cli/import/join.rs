@@ -85,6 +85,7 @@ impl ImportRun {
         if source.names_owner && answer.has_primary_user && record.drop_users() {
             self.state().owners_left_out += 1;
         }
+        self.state().shares_numbers |= answer.is_shared;
         let Ok(machine) = answer.machine.parse::<MachineId>() else { return };
         let name = std::mem::replace(&mut label.machine, machine.clone());
         if machine.has_host_of(&source.id) && self.purpose != Purpose::Verify {

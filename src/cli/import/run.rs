@@ -332,6 +332,12 @@ impl ImportRun {
                 "keys that have only their source's id of the machine: {count}; import its list of devices, and they get their names and users"
             ));
         }
+        if state.shares_numbers {
+            self.printer.note(
+                "several machines have one number, as those of two servers do, so it joins no key: put each server's machines and \
+                 keys into one file, and undo the imports of keys that came without their machines",
+            );
+        }
         if state.owners_left_out > 0 && self.purpose != Purpose::Verify {
             let count = state.owners_left_out;
             self.printer.note(&format!("rows whose owner in Entra is not assigned, because a list with serial numbers names the user: {count}"));

@@ -24,6 +24,8 @@ pub(super) struct ImportState {
     pub(super) deferred: Vec<(RecordLabel, (ImportedDeposit, Label))>,
     /// The keys that are stored under their source's id of the machine, because no file has told its name.
     pub(super) under_source_id: u64,
+    /// A row has a number of Fleet or Jamf that another machine has too.
+    pub(super) shares_numbers: bool,
     /// The rows whose user is left out, because a better source has named one.
     pub(super) owners_left_out: u64,
     /// What the rows of a dry run say about their machines.

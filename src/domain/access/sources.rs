@@ -9,12 +9,15 @@
 //! A row that has both the id and the machine makes the id one of that machine's former ids. If keys have come first, their
 //! machine joins it. A machine that only imports know follows its GUID to a new name. Otherwise the id moves no key.
 //! A device whose name another device has brought in an earlier file is a machine of its own, under its GUID.
+//!
+//! Each server of Fleet or Jamf counts from 1. So every machine that has come with a number keeps it, and a number that several
+//! have joins no key.
 
 use serde::{Deserialize, Serialize};
 
 use super::enrolment::devices_of;
 use super::labels::MachineLabel;
-use super::names::{NamedMachine, resolve};
+use super::names::{NamedMachine, machines_of_host, resolve};
 use super::{FORMER_IDS_MAX, MachineAccess, lookup};
 use crate::keys::rotation::first_keys_of;
 use crate::state::{Rows, StateError};
@@ -71,6 +74,8 @@ pub struct LinkPlan {
     pub is_news: bool,
     /// A list with serial numbers, such as Intune's, has named the user of that device.
     pub has_primary_user: bool,
+    /// Another machine has this number too.
+    pub is_shared: bool,
 }
 
 /// What a [`SourceLink`] changes.
@@ -117,7 +122,15 @@ impl SourceLink {
             other.is_source_id() && other.is_source_number() == self.source.is_source_number()
         };
         let is_of_other_device = named.former_ids.iter().any(is_alike) && meant.as_ref() != Some(&id);
-        let machine = if self.lacks_machine() {
+        let holders = self.holders_of_number(rows)?;
+        let is_shared = if self.lacks_machine() {
+            holders.len() > 1
+        } else {
+            holders.iter().any(|holder| *holder != id && !self.source.stands_for(holder))
+        };
+        let machine = if self.lacks_machine() && is_shared {
+            Some(MachineId::none())
+        } else if self.lacks_machine() {
             let stored = stored.filter(|machine| !machine.is_stand_in());
             meant.or(stored).or(is_of_other_device.then(|| self.source.clone()))
         } else if self.source.is_source_number() {
@@ -154,6 +167,7 @@ impl SourceLink {
         Ok(LinkPlan {
             is_news: (machine.is_none() || self.lacks_machine()) && self.change(rows)?.is_some(),
             has_primary_user: of_id.as_ref().is_some_and(is_described),
+            is_shared,
             machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),
         })
     }
@@ -182,11 +196,17 @@ impl SourceLink {
                 .iter()
                 .all(|former| !former.is_source_id() || former.has_host_of(&self.source))
             && has_no_device(rows, &meant)?;
+        let holders = self.holders_of_number(rows)?;
+        // Fleet has one key for a host, so two may come from two servers.
+        let may_be_of_several = holders.len() > 1
+            || (self.source.without_number() == Some(FLEET_PREFIX)
+                && first_keys_of(rows, &meant, 2)?.len() > 1);
         let has_only_keys = self.source.stands_for(&meant)
+            && !may_be_of_several
             && access.assignments.is_empty()
             && access.serial.is_none()
             && access.former_ids.iter().all(MachineId::is_source_id);
-        // Another server has the same numbers. A former name comes from an officer, or from a file that is older.
+        // A former name comes from an officer, or from a file that is older.
         let is_renamed = (has_id || (!is_known && self.source.has_host_of(&meant)))
             // The row may have made its machine while the rename waited for a second person.
             && first_keys_of(rows, &id, 1)?.is_empty()
@@ -198,8 +218,20 @@ impl SourceLink {
         Ok(match () {
             () if is_only_imported && has_only_keys => Some(LinkChange::Join(meant)),
             () if is_only_imported && is_renamed => Some(LinkChange::Rename(meant)),
+            () if self.source.is_source_number() => {
+                (takes_id && !holders.contains(&id)).then_some(LinkChange::Id(None))
+            }
             () => (has_id && takes_id && meant != id).then_some(LinkChange::Id(Some(meant))),
         })
+    }
+
+    /// The machines that have the number of this row; none if its id is a GUID.
+    fn holders_of_number<R: Rows>(&self, rows: &R) -> Result<Vec<MachineId>, StateError> {
+        if self.source.is_source_number() {
+            machines_of_host(rows, self.source.as_str())
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     fn lacks_machine(&self) -> bool {

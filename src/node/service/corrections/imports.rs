@@ -39,6 +39,7 @@ impl Service {
                 let plan = link.plan(view, row.key_id.parse().ok(), row.shares_name)?;
                 joined.machine = plan.machine.map(String::from).unwrap_or_default();
                 joined.has_primary_user = plan.has_primary_user;
+                joined.is_shared = plan.is_shared;
                 if plan.is_news && !request.dry_run && !news.contains(&link) {
                     news.push(link);
                 }

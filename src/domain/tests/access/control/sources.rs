@@ -3,7 +3,6 @@
 use super::imports::{importer, migrated};
 use super::*;
 use crate::access::labels::MachineLabel;
-use crate::access::names::resolve;
 use crate::access::sources::SourceLink;
 use crate::apply::{ForeseenRow, ImportChanges};
 use crate::command::filing::RowNotes;
@@ -74,6 +73,28 @@ fn the_id_of_a_source_joins_a_key_to_its_machine_in_either_order_of_the_files() 
             assert!(!link(lone.0, "C02X7").plan(&fleet.replica.state, None, false).unwrap().is_news);
         }
     }
+}
+
+#[test]
+fn a_number_that_two_servers_have_joins_no_key() {
+    for (source, name) in [("host-fleet-7", "host-fleet-7"), ("Air-jamf-7", "Air")] {
+        let mut fleet = Fleet::staffed();
+        for _night in 0..2 {
+            fleet.import_host(source, "C02X7", KIM);
+            fleet.import_host(source, "C02Y7", THIEF);
+            let plan = |name| link(source, name).plan(&fleet.replica.state, None, false).unwrap();
+            assert_eq!(plan(name).machine, Some(MachineId::none()), "{source}");
+            assert!([name, "C02X7", "C02Y7"].map(plan).iter().all(|plan| plan.is_shared && !plan.is_news));
+        }
+    }
+}
+
+#[test]
+fn two_keys_under_one_number_of_fleet_join_no_host() {
+    let (mut fleet, source) = (Fleet::staffed(), "host-fleet-7");
+    (1..=2).for_each(|number| fleet.import_lone_key((source, source), number));
+    fleet.import_host(source, "C02X7", KIM);
+    assert!(fleet.gets(KIM).is_empty());
 }
 
 #[test]
@@ -197,10 +218,8 @@ fn an_id_takes_no_key_from_a_machine_that_has_a_user() {
     fleet.import_host(DEVICE, "PC-1", THIEF);
     fleet.import_host("host-fleet-7", "PC-7", KIM);
     fleet.import_lone_key(("host-fleet-7", "host-fleet-7"), 2);
-    // Only later keys follow the id.
     fleet.import_host("host-fleet-7", "PC-1", THIEF);
     assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![]]);
-    assert_eq!(resolve(&fleet.replica.state, &id("host-fleet-7"), "").unwrap().id(), id("PC-1"));
     let refused = fleet.answer(&importer(), joining(vec![link("PC-7", "PC-1")]));
     assert!(matches!(refused.reply, Reply::Refused(Refusal::Invalid(_))), "{refused:?}");
 }
