@@ -1,6 +1,6 @@
 //! The users and devices of machines, and the names of people. Repeating any of these calls is safe.
 
-use strongroom_domain::access::leavers::ImportedAccount;
+use strongroom_domain::access::accounts::ImportedAccount;
 use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::proto;
 
@@ -99,7 +99,8 @@ impl Client {
     ) -> Result<Vec<(MachineNoted, bool)>, ClientError> {
         let message = |account: &ImportedAccount| proto::latest::ImportedAccount {
             names: account.names.iter().map(ToString::to_string).collect(),
-            disabled: !account.is_enabled,
+            disabled: account.status.is_disabled,
+            expired: account.status.is_expired,
             of_directory: account.is_of_directory,
         };
         let request = proto::latest::ImportAccountsRequest {

@@ -17,14 +17,15 @@ use strongroom_protocol::proto::correction_service_client::CorrectionServiceClie
 use strongroom_protocol::proto::enrolment_service_client::EnrolmentServiceClient;
 use strongroom_protocol::proto::invitation_service_client::InvitationServiceClient;
 use strongroom_protocol::proto::keyring_service_client::KeyringServiceClient;
+use strongroom_protocol::proto::latest::access_service_client::AccessServiceClient as LatestAccessClient;
 use strongroom_protocol::proto::latest::correction_service_client::CorrectionServiceClient as LatestCorrectionClient;
 use strongroom_protocol::proto::latest::escrow_service_client::EscrowServiceClient;
 use strongroom_protocol::proto::latest::policy_service_client::PolicyServiceClient as LatestPolicyClient;
 use strongroom_protocol::proto::latest::{
-    CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse, LiftBlockRequest,
-    LiftBlockResponse, ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest,
-    SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest, SalvageKeyringResponse,
-    ShowRequestRequest, ShowRequestResponse, TwoPersonControl,
+    CountImportRequest, CountImportResponse, ImportAccountsRequest, ImportAccountsResponse,
+    JoinSourcesRequest, JoinSourcesResponse, LiftBlockRequest, LiftBlockResponse, ListRequestsRequest,
+    ListRequestsResponse, RequireApprovalRequest, SalvageChangesRequest, SalvageChangesResponse,
+    SalvageKeyringRequest, SalvageKeyringResponse, ShowRequestRequest, ShowRequestResponse, TwoPersonControl,
 };
 use strongroom_protocol::proto::policy_service_client::PolicyServiceClient;
 use strongroom_protocol::proto::portal_service_client::PortalServiceClient;
@@ -95,6 +96,9 @@ macro_rules! unary {
 }
 
 unary! {
+    LatestAccessClient {
+        import_accounts(ImportAccountsRequest) -> ImportAccountsResponse;
+    }
     AccessServiceClient {
         change_machine(ChangeMachineRequest) -> MachineFacts;
         list_lapsed(ListLapsedRequest) -> ListLapsedResponse;
@@ -241,14 +245,6 @@ with_additions! {
     recovery_service_client::RecoveryServiceClient.recover(RecoverRequest) -> RecoverResponse;
 }
 
-impl UnaryRequest for latest::ImportAccountsRequest {
-    type Response = latest::ImportAccountsResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        latest::access_service_client::AccessServiceClient::new(channel).import_accounts(request).await
-    }
-}
-
 /// Machines that are only compared with those of the cluster.
 pub(super) struct Compared(pub ImportMachinesRequest);
 
@@ -256,7 +252,7 @@ impl UnaryRequest for Compared {
     type Response = latest::ImportMachinesResponse;
 
     async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        let mut node = latest::access_service_client::AccessServiceClient::new(channel);
+        let mut node = LatestAccessClient::new(channel);
         node.compare_machines(request.map(|request| request.0)).await
     }
 }

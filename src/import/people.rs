@@ -4,6 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::io::Read;
 
+use strongroom_domain::access::accounts::AccountStatus;
 use strongroom_domain::access::people::STATED_NAMES_MAX;
 use strongroom_domain::values::ids::{Invalid, Timestamp, UserName};
 use strongroom_domain::values::tally::DAY_MS;
@@ -45,8 +46,8 @@ const COMPARED_MAX: usize = 500_000;
 
 /// A row with its line.
 pub(crate) type PersonRow = (u64, Result<Vec<UserName>, Invalid>);
-/// A row, and whether its account is enabled, if it says so.
-pub(crate) type AccountRow = (PersonRow, Result<Option<bool>, Invalid>);
+/// A row, and what it says about its account.
+pub(crate) type AccountRow = (PersonRow, Result<AccountStatus, Invalid>);
 
 /// The rows of a table of people, each with its line.
 pub struct PeopleRows<R> {
@@ -126,7 +127,7 @@ impl<R: Read> PeopleRows<R> {
                 .filter(|domain| !domain.is_empty() && !matches!(&row.1, Err(why) if why.field == FIELD));
             domains.extend(synced.map(lower));
             let is_split = !matches!(&row.1, Err(why) if why.field == FIELD);
-            states.push(if is_split { self.is_enabled(now, &mut dates) } else { Ok(None) });
+            states.push(if is_split { self.status(now, &mut dates) } else { Ok(AccountStatus::default()) });
             read.push((row, synced.map(|domain| (lower(domain), self.row(Some(domain))))));
         }
         let default = self.default_domain.as_deref().map(lower);
@@ -156,38 +157,26 @@ impl<R: Read> PeopleRows<R> {
         Ok(rows.into_iter().zip(states).collect())
     }
 
-    /// Whether the account in the current row is enabled at the time `now`; `None` if the row does not say.
-    fn is_enabled(&self, now: Timestamp, dates: &mut DateOrder) -> Result<Option<bool>, Invalid> {
-        let said = self.states.iter().map(|&(place, column)| {
-            let value = self.text(place, column)?;
-            if !EXPIRY_COLUMNS.contains(&column) {
-                let mut notes = SourceNotes::default();
-                notes.add(column, value);
-                let unknown = || {
-                    Invalid::new(column, "it says neither that the account is enabled, nor that it is not")
-                };
-                return if value.is_empty() {
-                    Ok(None)
-                } else {
-                    notes.is_retired.map(Some).ok_or_else(unknown)
-                };
+    /// What the current row says about its account at the time `now`.
+    fn status(&self, now: Timestamp, dates: &mut DateOrder) -> Result<AccountStatus, Invalid> {
+        let (mut status, mut unclear) = (AccountStatus::default(), None);
+        for &(place, column) in &self.states {
+            let value = self.text(place, column);
+            let (known, said) = if EXPIRY_COLUMNS.contains(&column) {
+                (
+                    &mut status.is_expired,
+                    value.and_then(|value| is_expired(column, value, now, dates)).map(Some),
+                )
+            } else {
+                (&mut status.is_disabled, value.and_then(|value| is_disabled(column, value)))
+            };
+            match said {
+                Ok(said) => *known = (*known).max(said),
+                Err(invalid) => unclear = unclear.or(Some(invalid)),
             }
-            if NEVER.contains(&letters(value).as_str()) {
-                return Ok(None);
-            }
-            // Within a year of today, the order of day and month may decide.
-            let end =
-                dates.read(value).filter(|end| !end.is_guessed || end.at.0.abs_diff(now.0) > 366 * DAY_MS);
-            let end =
-                end.ok_or_else(|| Invalid::new(column, "the date is unclear: write it as 2026-03-12"))?;
-            Ok((end.at <= now).then_some(true))
-        });
-        let said: Vec<Result<Option<bool>, Invalid>> = said.collect();
-        // One column is enough to end an account, whatever the others say.
-        if said.contains(&Ok(Some(true))) {
-            return Ok(Some(false));
         }
-        Ok(said.into_iter().collect::<Result<Vec<_>, _>>()?.contains(&Some(false)).then_some(true))
+        // One column is enough to end an account, whatever the others say.
+        unclear.filter(|_| !status.has_ended()).map_or(Ok(status), Err)
     }
 
     /// The names in the current row. Those without a domain get `default_domain`, unless a column states one.
@@ -230,6 +219,24 @@ impl<R: Read> PeopleRows<R> {
         let bytes = if place < self.values.ends.len() { self.values.at(place) } else { &[] };
         text(bytes, field)
     }
+}
+
+fn is_disabled(column: &str, value: &str) -> Result<Option<bool>, Invalid> {
+    let mut notes = SourceNotes::default();
+    notes.add(column, value);
+    if notes.is_retired.is_none() && !value.is_empty() {
+        return Err(Invalid::new(column, "it says neither that the account is enabled, nor that it is not"));
+    }
+    Ok(notes.is_retired)
+}
+
+fn is_expired(column: &str, value: &str, now: Timestamp, dates: &mut DateOrder) -> Result<bool, Invalid> {
+    if NEVER.contains(&letters(value).as_str()) {
+        return Ok(false);
+    }
+    // Within a year of today, the order of day and month may decide.
+    let end = dates.read(value).filter(|end| !end.is_guessed || end.at.0.abs_diff(now.0) > 366 * DAY_MS);
+    Ok(end.ok_or_else(|| Invalid::new(column, "the date is unclear: write it as 2026-03-12"))?.at <= now)
 }
 
 impl<R: Read> Iterator for PeopleRows<R> {
@@ -305,13 +312,13 @@ mod tests {
         assert_eq!(
             states,
             [
-                Some(Some(true)),
-                Some(Some(false)),
-                Some(Some(false)),
-                Some(None),
+                Some(AccountStatus::ENABLED),
+                Some(AccountStatus { is_disabled: Some(true), is_expired: Some(false) }),
+                Some(AccountStatus::EXPIRED),
+                Some(AccountStatus { is_disabled: None, is_expired: Some(false) }),
                 None,
                 None,
-                Some(Some(false))
+                Some(AccountStatus::DISABLED)
             ]
         );
     }

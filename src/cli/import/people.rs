@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 use strongroom_client::{Client, ClientError, MachineNoted};
+use strongroom_domain::access::accounts::{AccountStatus, ImportedAccount};
 use strongroom_domain::access::control::LINK_WAITS;
-use strongroom_domain::access::leavers::ImportedAccount;
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::UserName;
@@ -22,6 +22,8 @@ use crate::cli::output::facts;
 use crate::cli::{Exit, Failure, Global, Printer};
 use crate::import::{AccountRow, PeopleRows};
 
+/// The line of a row that comes from a directory.
+pub(super) const OF_DIRECTORY: u64 = 0;
 /// By default, a run that would end more people than this asks first.
 const LEAVERS_MAX: u64 = 25;
 /// Longest that a dry run waits for the cluster.
@@ -55,6 +57,8 @@ pub(super) struct PeopleImport {
     printer: Printer,
     limit: LeaverLimit,
     counts: PeopleCounts,
+    /// A leaver is held back, or waits for a second person.
+    is_leaver_left: bool,
 }
 
 #[derive(Clone, Default, Serialize)]
@@ -108,19 +112,23 @@ impl PeopleImport {
         printer: Printer,
     ) -> Result<Self, Failure> {
         let client = if dry_run { global.client().ok() } else { Some(global.client()?) };
-        Ok(Self { client, printer, limit, counts: PeopleCounts { dry_run, ..PeopleCounts::default() } })
+        let counts = PeopleCounts { dry_run, ..PeopleCounts::default() };
+        Ok(Self { client, printer, limit, counts, is_leaver_left: false })
     }
 
-    /// Sends `rows`. Those on line 0 come from a directory.
+    /// Sends `rows`.
     pub(super) async fn store(&mut self, rows: Vec<AccountRow>) -> Result<(), Failure> {
         let (mut links, mut accounts) = (Vec::new(), Vec::new());
         for ((line, names), state) in rows {
             self.counts.records += 1;
             match (names, state) {
                 (Err(invalid), _) => self.reject(line, None, &invalid.to_string()),
-                (Ok(names), Ok(Some(is_enabled))) => {
-                    self.counts.disabled += u64::from(!is_enabled);
-                    accounts.push((line, ImportedAccount { names, is_enabled, is_of_directory: line == 0 }));
+                (Ok(names), Ok(status)) if status != AccountStatus::default() => {
+                    self.counts.disabled += u64::from(status.has_ended());
+                    accounts.push((
+                        line,
+                        ImportedAccount { names, status, is_of_directory: line == OF_DIRECTORY },
+                    ));
                 }
                 (Ok(names), state) => {
                     self.counts.unclear += u64::from(state.is_err());
@@ -143,7 +151,7 @@ impl PeopleImport {
             return Ok(());
         }
         // Released scripts go on during an upgrade. The directory's names must not replace those of a table.
-        if accounts.first().is_some_and(|(line, _)| *line > 0)
+        if accounts.first().is_some_and(|(_, account)| !account.is_of_directory)
             && client.status().await?.feature_level < FeatureLevel::VERSION_0_3.0
         {
             self.printer
@@ -151,7 +159,7 @@ impl PeopleImport {
             links.extend(accounts.drain(..).map(|(line, account)| (line, account.names)));
         }
         // Leavers go first, so that no other row uses up the changes that one person may make in a day.
-        accounts.sort_by_key(|(_, account)| account.is_enabled);
+        accounts.sort_by_key(|(_, account)| !account.status.has_ended());
         self.hold_back_many(&client, &mut accounts).await?;
         for chunk in accounts.chunks(PEOPLE_PER_ENTRY_MAX) {
             let sent = Vec::from_iter(chunk.iter().map(|(_, account)| account.clone()));
@@ -162,6 +170,8 @@ impl PeopleImport {
                     self.counts.ended += 1;
                     self.printer.note(&format!("ended: {}", account.names[0]));
                 }
+                self.is_leaver_left |= ends
+                    && matches!(&answer, MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS));
                 self.count(*line, account.names.first(), answer);
             }
         }
@@ -172,6 +182,16 @@ impl PeopleImport {
             }
         }
         Ok(())
+    }
+
+    /// Tells the cluster if all leavers of the directory have ended. Its status says when that has stopped.
+    #[cfg(unix)]
+    pub(super) async fn note_whole_run(&self) -> Result<(), ClientError> {
+        let Some(client) = self.client.as_ref().filter(|_| !self.counts.dry_run && !self.is_leaver_left)
+        else {
+            return Ok(());
+        };
+        client.import_accounts(&[], false).await.map(drop)
     }
 
     pub(super) fn into_counts(self) -> PeopleCounts {
@@ -190,8 +210,9 @@ impl PeopleImport {
             return Ok(());
         }
         self.counts.held_back += leavers.len() as u64;
+        self.is_leaver_left = true;
         leavers.iter().for_each(|name| self.printer.note(&format!("would end: {name}")));
-        accounts.retain(|(_, account)| account.is_enabled || !leavers.contains(&account.names[0]));
+        accounts.retain(|(_, account)| !account.status.has_ended() || !leavers.contains(&account.names[0]));
         Ok(())
     }
 
@@ -210,8 +231,8 @@ impl PeopleImport {
         self.counts.rejected += 1;
         if self.counts.rejected <= PRINTED_MAX {
             self.printer.note(&match (line, name) {
-                (0, Some(name)) => format!("{name}: {why}"),
-                (0, None) => why.to_owned(),
+                (OF_DIRECTORY, Some(name)) => format!("{name}: {why}"),
+                (OF_DIRECTORY, None) => why.to_owned(),
                 _ => format!("line {line}: {why}"),
             });
         }
@@ -223,7 +244,8 @@ async fn leavers_among(
     client: &Client,
     accounts: &[(u64, ImportedAccount)],
 ) -> Result<BTreeSet<UserName>, ClientError> {
-    let disabled = Vec::from_iter(accounts.iter().map(|(_, own)| own).filter(|own| !own.is_enabled).cloned());
+    let disabled =
+        Vec::from_iter(accounts.iter().map(|(_, own)| own).filter(|own| own.status.has_ended()).cloned());
     let mut leavers = BTreeSet::new();
     for chunk in disabled.chunks(PEOPLE_PER_ENTRY_MAX) {
         let answers = chunk.iter().zip(client.import_accounts(chunk, true).await?);

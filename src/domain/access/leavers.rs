@@ -2,47 +2,21 @@
 //!
 //! That is only a mark on the person. Nothing is deleted and no name is freed, so enabling the account undoes it all.
 
-use std::collections::BTreeSet;
-
 use serde::{Deserialize, Serialize};
 
+use super::accounts::AccountStatus;
+use super::control::second::profiles_of_setup;
 use super::credential::Subject;
 use super::invitations::{PROFILES_MAX, ProfileRecord};
 use super::latest::Credential;
-use super::people::{Person, STATED_NAMES_MAX, UserNames};
-use crate::machines::UserMachine;
-use crate::policy;
+use super::people::Person;
 use crate::state::growth::AddedRow;
 use crate::state::{Row as _, Rows, StateError, Table};
-use crate::values::ids::{Identity, MachineId, Role, Timestamp, UserName, person_of};
+use crate::values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
 
-/// One account of a directory.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ImportedAccount {
-    /// Its names, as in a row of a table of people.
-    pub names: Vec<UserName>,
-    /// It is neither disabled nor expired.
-    pub is_enabled: bool,
-    /// The directory itself says so. It knows only the names in its own domains, so the person keeps the others.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_of_directory: bool,
-}
-
-impl ImportedAccount {
-    /// Its names, beginning with one that its person has already, such as that of a sign-in.
-    pub(crate) fn names_by_holder<R: Rows>(&self, rows: &R) -> Result<Vec<UserName>, StateError> {
-        let mut names = self.names.clone();
-        for place in 0..names.len().min(STATED_NAMES_MAX) {
-            if Person::named(rows, &names[place])?.is_some_and(|holder| !holder.has_other_sid(&names)) {
-                names[..=place].rotate_right(1);
-                break;
-            }
-        }
-        Ok(names)
-    }
-}
+/// The name of the profile that `setup` leaves if it does not know who runs it.
+pub const UNNAMED_ADMINISTRATOR: &str = "admin";
 
 /// Added to a [`Person`] whose account is disabled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +24,10 @@ impl ImportedAccount {
 pub struct Disabled {
     /// When the cluster learnt of it.
     pub since: Timestamp,
+    /// What the imports have said about the account.
+    pub status: AccountStatus,
+    /// Its SID, if they had it.
+    pub sid: Option<UserName>,
 }
 
 impl AddedRow for Disabled {
@@ -93,6 +71,39 @@ impl Disabled {
     }
 }
 
+/// Stays after the name of a disabled person is released. The cluster cannot revoke what another CA has issued under that name, so
+/// it refuses the certificates from before.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FormerHolder {
+    /// When the account was disabled.
+    pub until: Timestamp,
+}
+
+impl AddedRow for FormerHolder {
+    const TABLE: u8 = 172;
+}
+
+impl FormerHolder {
+    /// The former holder of the name of `by`.
+    pub fn of<R: Rows>(rows: &R, by: &Identity) -> Result<Option<Self>, StateError> {
+        if !is_of_person(by.role) {
+            return Ok(None);
+        }
+        Self::read(rows, &Self::key(&by.user().map_or_else(|| by.person(), |user| user.folded())))
+    }
+
+    /// The key for the account name of staff, or the folded name of a user. It is a hash, because the row outlasts an erasure.
+    pub(crate) fn key(name: &str) -> Vec<u8> {
+        RequestId::derived(&[b"former holder", name.as_bytes()]).row_key().to_vec()
+    }
+}
+
+/// Whether a certificate of another CA in this role has the name of a person.
+fn is_of_person(role: Role) -> bool {
+    !matches!(role, Role::Agent | Role::Importer | Role::Node)
+}
+
 /// Whether the caller `by` is a disabled person.
 pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -> Result<bool, StateError> {
     match credential {
@@ -100,7 +111,7 @@ pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -
         Credential::Device(_) | Credential::ServiceToken => return Ok(false),
         Credential::Profile(_) => {}
         Credential::IssuedByHand | Credential::Unstated => {
-            if matches!(by.role, Role::Agent | Role::Importer | Role::Node) {
+            if !is_of_person(by.role) {
                 return Ok(false);
             }
         }
@@ -128,12 +139,25 @@ pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError>
             enabled.extend(domain);
         }
     }
-    Ok(disabled.iter().any(|own| enabled.iter().all(|other| own.as_ref().is_none_or(|own| own == other))))
+    let is_stopped =
+        disabled.iter().any(|own| enabled.iter().all(|other| own.as_ref().is_none_or(|own| own == other)));
+    Ok(is_stopped && !is_nobodys(rows, account)?)
+}
+
+/// Whether `account` is only the profile that `setup` has named by itself. Many domains have a disabled account of that name.
+pub(super) fn is_nobodys<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+    if account != UNNAMED_ADMINISTRATOR {
+        return Ok(false);
+    }
+    let count = |all: Vec<ProfileRecord>| all.iter().filter(|own| person_of(&own.name) == account).count();
+    let of_setup = count(profiles_of_setup(rows)?);
+    Ok(of_setup > 0 && of_setup == count(rows.rows(&[], None, PROFILES_MAX)?))
 }
 
 /// Every domain has the accounts `Administrator`, `Guest` and the like, mostly disabled. They are nobody's.
-fn is_built_in(sid: &UserName) -> bool {
-    sid.to_string().rsplit('-').next().is_some_and(|number| ["500", "501", "502", "503"].contains(&number))
+pub(super) fn is_built_in(sid: &UserName) -> bool {
+    sid.is_sid()
+        && sid.name().rsplit('-').next().is_some_and(|number| ["500", "501", "502", "503"].contains(&number))
 }
 
 /// Whether the account `subject`, which signs in with these `names`, is that of a disabled person. A first sign-in could
@@ -150,51 +174,4 @@ pub fn stops_sign_in<R: Rows>(rows: &R, subject: &Subject, names: &[UserName]) -
         }
     }
     Ok(false)
-}
-
-/// Finds out who has something to lose. Most disabled accounts of a directory are of people whom the cluster has never met.
-#[derive(Debug, Default)]
-pub struct Stakes {
-    /// The account names of all profiles. They are read when they are first needed.
-    staff: Option<BTreeSet<String>>,
-}
-
-impl Stakes {
-    /// Whether importing `account` would end somebody who has a machine, a sign-in or a profile.
-    pub fn are_ended_by<R: Rows>(&mut self, rows: &R, account: &ImportedAccount) -> Result<bool, StateError> {
-        if account.is_enabled || account.names.iter().any(|name| name.is_sid() && is_built_in(name)) {
-            return Ok(false);
-        }
-        if let Some(person) = Person::described_by(rows, &account.names_by_holder(rows)?)?
-            && (person.has_other_sid(&account.names) || Disabled::of(rows, &person)?.is_some())
-        {
-            return Ok(false);
-        }
-        Ok(self.of(rows, &account.names)?.is_some())
-    }
-
-    /// A machine of the person with these `names`, or [`MachineId::none`] if they have only a sign-in or a profile.
-    pub(crate) fn of<R: Rows>(
-        &mut self,
-        rows: &R,
-        names: &[UserName],
-    ) -> Result<Option<MachineId>, StateError> {
-        let (domains, mut all) = (policy::lookup::policy(rows)?.domains, BTreeSet::new());
-        for name in names {
-            all.extend(UserNames::of(rows, &domains, name)?.iter().cloned());
-        }
-        for name in &all {
-            if let Some(row) = rows.rows::<UserMachine>(&UserMachine::prefix(name), None, 1)?.pop() {
-                return Ok(Some(row.machine));
-            }
-        }
-        if self.staff.is_none() {
-            let profiles: Vec<ProfileRecord> = rows.rows(&[], None, PROFILES_MAX)?;
-            self.staff = Some(profiles.iter().map(|profile| person_of(&profile.name)).collect());
-        }
-        let has_profile =
-            self.staff.iter().any(|staff| all.iter().any(|name| staff.contains(&person_of(name.name()))));
-        let has_signed_in = Person::described_by(rows, names)?.is_some_and(|person| person.binding.is_some());
-        Ok((has_profile || has_signed_in).then(MachineId::none))
-    }
 }

@@ -18,7 +18,7 @@
 //! | [`revocation`] | the revocation lists of other CAs |
 //! | [`names`], [`people`] | which machine a name means, and which names a person has |
 //! | `sources` | the ids that other systems have for machines |
-//! | `leavers` | people whose account is disabled |
+//! | `leavers`, `accounts` | people whose account is disabled, and the imports that say so |
 //!
 //! | reveals | contents |
 //! |---|---|
@@ -44,6 +44,8 @@
 //!
 //! [`changes`] has the commands of officers, importers and the sign-in. [`lookup`] reads the rows.
 
+#[doc(hidden)]
+pub mod accounts;
 pub mod approval;
 pub mod assignments;
 pub mod changes;

@@ -7,9 +7,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::accounts::ImportedAccount;
 use super::assignments::Assignment;
 use super::credential::Subject;
-use super::leavers::{Disabled, ImportedAccount};
+use super::leavers::Disabled;
 use crate::mutation::Mutation;
 use crate::policy::Domains;
 use crate::state::rows::row;
@@ -262,7 +263,8 @@ impl Person {
             return Ok((None, Some(taken(first))));
         }
         let mut person = before.clone().unwrap_or_else(|| Self::new(first, at));
-        let is_enabled = account.is_none_or(|own| own.is_enabled) && Disabled::of(rows, &person)?.is_none();
+        let is_enabled =
+            account.is_none_or(|own| !own.status.has_ended()) && Disabled::of(rows, &person)?.is_none();
         if account.is_some_and(|own| own.is_of_directory) {
             // After a rename, machines still have the old name, and a successor may get it.
             let new =

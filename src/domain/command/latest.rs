@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::filing::SealedCopy;
 use super::{Action, Reply, Reveal, SalvagedKey};
+use crate::access::accounts::ImportedAccount;
 use crate::access::control::many::{AskMany, RevealMany};
 use crate::access::credential;
 use crate::access::disclosure::denial::Denial;
 use crate::access::latest::{Credential, Source};
-use crate::access::leavers::ImportedAccount;
 use crate::access::sources::SourceLink;
 use crate::compliance::latest::AgentReport;
 use crate::legacy;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::leavers::{Disabled, stops_caller};
+use strongroom_domain::access::leavers::{Disabled, FormerHolder, stops_caller};
 use strongroom_domain::access::scope::{Members, SCOPED_ROLES};
 use strongroom_domain::apply::too_new;
 use strongroom_domain::command::Action;
@@ -12,6 +12,7 @@ use strongroom_domain::latest::{AnyAction, Command, Credential, Source};
 use strongroom_domain::policy::{self, Operation};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{Identity, RequestId, Role};
+use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::tls::{PeerCertificate, Tls};
 use strongroom_store::quarantine::Cause;
@@ -172,20 +173,34 @@ impl Service {
             // At once: a node that waits to be added knows no leader, and the caller would wait for one.
             self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         }
-        match self.is_disabled(caller) {
-            Ok(true) => {
+        match self.refusal_of_leaver(caller) {
+            Ok(Some(refusal)) => {
                 tracing::warn!(by = %caller.identity, ?operation, address = %caller.source.address, "denied: the account is disabled");
-                Err(Disabled::refusal().into())
+                Err(refusal.into())
             }
             Err(error) if reads_state => Err(error.into()),
             _ => Ok(None),
         }
     }
 
-    fn is_disabled(&self, caller: &Caller) -> Result<bool, NodeError> {
+    fn refusal_of_leaver(&self, caller: &Caller) -> Result<Option<Refusal>, NodeError> {
         // Devices make most requests, and need no view of the state here.
-        Ok(caller.identity.role != Role::Agent
-            && stops_caller(&self.node.view()?, &caller.identity, &caller.source.credential)?)
+        if caller.identity.role == Role::Agent {
+            return Ok(None);
+        }
+        let (view, credential) = (self.node.view()?, &caller.source.credential);
+        if stops_caller(&view, &caller.identity, credential)? {
+            return Ok(Some(Disabled::refusal()));
+        }
+        let by_hand = caller.certificate.as_ref().filter(|_| *credential == Credential::IssuedByHand);
+        let Some(certificate) = by_hand else { return Ok(None) };
+        let former = FormerHolder::of(&view, &caller.identity)?;
+        Ok(former.filter(|former| certificate.not_before() <= former.until.0 / 1_000).map(|former| {
+            Refusal::Denied(format!(
+                "an account of this name has ended on {}: use a certificate that is valid from a later time",
+                former.until
+            ))
+        }))
     }
 
     /// The operation to authorise for something that a second person does. Root on this node is one too. It gets an operation

@@ -58,6 +58,7 @@ impl Service {
             });
             let steps = steps.collect();
             let (mut advice, wave) = (self.control_advice(caller).await, self.wave(caller).await);
+            advice.extend(self.lag_of_directory(caller).await);
             // As a warning, it would change the health of released clusters.
             let lack = self.lack_of_emergency_desk(caller, OtherServer::Provider).await;
             advice.extend(lack.map(|lack| format!("{}: run `{INVITE_EMERGENCY_DESK}`", lack.warning)));

@@ -68,6 +68,10 @@ impl Sessions {
     pub(crate) fn needing(self, other_server: Option<OtherServer>) -> Self {
         Self { other_server, ..self }
     }
+
+    pub(super) fn needs(&self, server: OtherServer) -> bool {
+        self.other_server == Some(server)
+    }
 }
 
 /// The token in a sign-in link: identity, session generation and expiry. Names would make the link longer.
@@ -128,9 +132,7 @@ impl Service {
 
     /// The fault that all desks depend on this `server`.
     pub(super) async fn lack_of_emergency_desk(&self, caller: &Caller, server: OtherServer) -> Option<Fault> {
-        if self.sessions.other_server != Some(server)
-            || matches!(caller.identity.role, Role::Agent | Role::SelfService)
-        {
+        if !self.sessions.needs(server) || matches!(caller.identity.role, Role::Agent | Role::SelfService) {
             return None;
         }
         let read = self.read_state(|view| {

@@ -61,6 +61,12 @@ impl PeerCertificate {
         self.judged.is_related.load(Ordering::Acquire)
     }
 
+    /// Its first valid second (Unix).
+    #[doc(hidden)]
+    pub fn not_before(&self) -> u64 {
+        leaf_facts(&self.judged.chain).map_or(0, |facts| facts.not_before)
+    }
+
     /// The id of its profile, if the cluster issued it to a person or a service.
     pub fn profile(&self) -> Option<DeviceId> {
         self.device_key.filter(|_| self.identity.role != Role::Agent).map(|key| DeviceId::of(&key))

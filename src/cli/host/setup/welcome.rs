@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::Serialize;
 use strongroom_client::{Client, ClientError};
 use strongroom_config::Config;
+use strongroom_domain::access::leavers::UNNAMED_ADMINISTRATOR;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{Identity, NodeId, Role, Timestamp};
 use strongroom_node::server::{Server, StopSignals};
@@ -76,7 +77,7 @@ pub(super) struct Welcome {
 impl Administrator {
     pub(super) fn new(name: Option<&str>, host: &Host, global: &Global) -> Result<Self, Failure> {
         let sudo = || std::env::var("SUDO_USER").ok().filter(|user| !["", "root"].contains(&user.as_str()));
-        let name = name.map(str::to_owned).or_else(sudo).unwrap_or("admin".to_owned());
+        let name = name.map(str::to_owned).or_else(sudo).unwrap_or(UNNAMED_ADMINISTRATOR.to_owned());
         let name = Identity::typed_name(&name).unwrap_or_default();
         Identity::new("any".parse()?, Role::Operator, &name).map_err(|invalid| {
             Failure::new(Exit::Invalid, format!("admin: {}", invalid.expected)).with_hint("give --admin NAME")

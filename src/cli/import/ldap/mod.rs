@@ -10,12 +10,13 @@ use std::sync::Arc;
 use clap::Args;
 use strongroom_config::{DirectorySettings, Loaded, Overrides};
 use strongroom_directory::{AccountState, Directory, DirectoryError, PEOPLE, PERSON_ATTRIBUTES, Search};
+use strongroom_domain::access::accounts::AccountStatus;
 use strongroom_domain::values::ids::{Invalid, Timestamp};
 use strongroom_protocol::clock::now;
 
 use self::export::Export;
 use super::FileArgs;
-use super::people::{LeaverLimit, PeopleCounts, PeopleImport};
+use super::people::{LeaverLimit, OF_DIRECTORY, PeopleCounts, PeopleImport};
 use super::run::{ImportRun, Purpose};
 use super::source::SourceFile;
 use crate::cli::host::INSTALLED_CONFIG;
@@ -62,6 +63,7 @@ impl LdapArgs {
             let rows = Box::pin(read_people(&directory, now())).await.map_err(failure)?;
             let mut import = PeopleImport::new(global, self.dry_run, self.limit, printer)?;
             Box::pin(import.store(rows)).await?;
+            import.note_whole_run().await?;
             people = Some(import.into_counts());
         }
         let (export, outcome) = Export::start(directory, self.verify);
@@ -118,7 +120,12 @@ async fn read_people(directory: &Directory, now: Timestamp) -> Result<Vec<Accoun
                 None => Err(lacks("does not show its userAccountControl to directory.user")),
                 Some(_) => Ok(names),
             };
-            rows.push(((0, names), Ok(state.map(|state| state == AccountState::Enabled))));
+            let status = state.map(|state| match state {
+                AccountState::Enabled => AccountStatus::ENABLED,
+                AccountState::Disabled => AccountStatus::DISABLED,
+                AccountState::Expired => AccountStatus::EXPIRED,
+            });
+            rows.push(((OF_DIRECTORY, names), Ok(status.unwrap_or_default())));
         }
         if rows.len() > PEOPLE_MAX {
             return Err(DirectoryError::Answer(format!("the domain has more than {PEOPLE_MAX} people")));

@@ -85,7 +85,7 @@ async fn disabled_and_expired_accounts_are_not_enabled() {
     let people = read_people(&directory(&controller), now()).await.unwrap();
     assert_eq!(
         Vec::from_iter(people.iter().map(|(_, state)| state.clone().unwrap())),
-        [Some(true), Some(false), Some(false)]
+        [AccountStatus::ENABLED, AccountStatus::DISABLED, AccountStatus::EXPIRED]
     );
     let ((_, names), _) = &people[0];
     let names = Vec::from_iter(names.iter().flatten().map(ToString::to_string));

@@ -1,13 +1,14 @@
-//! Importing accounts with their state. [`leavers`](crate::access::leavers) has the rules.
+//! Importing accounts with their state. [`accounts`](crate::access::accounts) and [`leavers`](crate::access::leavers) have the rules.
 
 use std::collections::BTreeSet;
 
 use super::invitations::{end_access, is_token_of};
 use super::people::{self, PEOPLE_PER_ENTRY_MAX};
+use crate::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes};
 use crate::access::control::request::UserChange;
 use crate::access::control::{self, LINK_WAITS};
-use crate::access::leavers::{Disabled, ImportedAccount, Stakes, stops_caller, stops_staff};
-use crate::access::people::{Person, STATED_NAMES_MAX};
+use crate::access::leavers::{Disabled, FormerHolder, stops_caller, stops_staff};
+use crate::access::people::Person;
 use crate::apply::control::endings;
 use crate::apply::control::leave::Leave;
 use crate::apply::{ApplyContext, ApplyError, check_count};
@@ -16,37 +17,52 @@ use crate::command::{ImportOutcome, Reply};
 use crate::latest::AddedEvent;
 use crate::policy::Operation;
 use crate::state::growth::{AddedRow as _, Grown};
+use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, State, StateError};
 use crate::values::ids::{Role, UserName, person_of};
 use crate::values::refusal::Refusal;
 
-/// Links the names of each account, and marks or unmarks its person. Repeating it changes nothing.
+/// Links the names of each account, and marks or unmarks its person. Repeating it changes nothing. Without accounts, it notes a
+/// [`DirectoryRun`].
 pub(crate) fn import<S: State>(
     context: &mut ApplyContext<'_, S>,
     accounts: &[ImportedAccount],
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::EscrowMany, "may not import people")?;
+    if accounts.is_empty() {
+        DirectoryRun { at: context.at }.put(context.state, ONLY_ROW);
+        return Ok(Reply::PeopleImported(Vec::new()));
+    }
     check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
     let (mut outcomes, mut linked, mut stakes) = (Vec::new(), Vec::new(), Stakes::default());
     let mut ended = BTreeSet::new();
     for account in accounts {
-        let (names, is_enabled) = (account.names_by_holder(context.state)?, account.is_enabled);
-        let mut outcome = people::link(context, &names, Some(account), &mut linked)?;
-        // The names of one account may have come to belong to several people.
-        for name in names.iter().take(STATED_NAMES_MAX) {
-            let holder = Person::named(context.state, name)?.filter(|holder| !holder.has_other_sid(&names));
-            let Some(person) = holder else { continue };
-            if Disabled::of(context.state, &person)?.is_some() != is_enabled {
+        let mut outcome = match doubt_about(context, account)? {
+            Some(refusal) => ImportOutcome::Refused(refusal),
+            None => {
+                people::link(context, &account.names_by_holder(context.state)?, Some(account), &mut linked)?
+            }
+        };
+        for (name, person) in account.holders(context.state)? {
+            let old = Disabled::of(context.state, &person)?;
+            let mark = account.mark_of(&person, old.as_ref(), context.at).unwrap_or_else(|_| old.clone());
+            if mark == old {
                 continue;
             }
-            if let Some(refusal) = refusal_of_switch(context, (account, &person), &mut stakes)? {
+            if mark.is_some() != old.is_some()
+                && let Some(refusal) =
+                    refusal_of_switch(context, (account, &person, mark.as_ref()), &mut stakes)?
+            {
                 outcome = ImportOutcome::Refused(refusal);
-            } else {
-                switch(context, &person, name, is_enabled);
-                ended.extend(stopped_staff(context, &names)?);
-                if outcome == ImportOutcome::KnownBefore {
-                    outcome = ImportOutcome::Noted;
-                }
+                continue;
+            }
+            switch(context, &person, name, mark);
+            ended.extend(stopped_staff(
+                context,
+                &Vec::from_iter(person.names.into_iter().map(|own| own.name)),
+            )?);
+            if outcome == ImportOutcome::KnownBefore {
+                outcome = ImportOutcome::Noted;
             }
         }
         outcomes.push(outcome);
@@ -60,6 +76,21 @@ pub(crate) fn import<S: State>(
     Ok(Reply::PeopleImported(outcomes))
 }
 
+/// The refusal of an account that may be a namesake of a leaver. A link would make it the leaver's.
+fn doubt_about<S: State>(
+    context: &ApplyContext<'_, S>,
+    account: &ImportedAccount,
+) -> Result<Option<Refusal>, StateError> {
+    for (_, holder) in account.holders(context.state)? {
+        if let Err(refusal) =
+            account.mark_of(&holder, Disabled::of(context.state, &holder)?.as_ref(), context.at)
+        {
+            return Ok(Some(refusal));
+        }
+    }
+    Ok(None)
+}
+
 /// Marks the holder of `name` again, after the cluster has lost the mark.
 pub(crate) fn disable<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -68,25 +99,39 @@ pub(crate) fn disable<S: State>(
     if let Some(person) = Person::named(context.state, name)?
         && Disabled::of(context.state, &person)?.is_none()
     {
-        switch(context, &person, name, false);
+        let mark = Disabled { since: context.at, status: AccountStatus::DISABLED, sid: None };
+        switch(context, &person, name, Some(mark));
     }
     Ok(())
 }
 
-/// Revokes the profiles that only the mark of `person` stops, before that person loses these `names`.
+/// Ends for good what only the mark of `person` stops, before that person loses these `names`.
 pub(crate) fn end_stopped_access<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &Person,
     names: &[UserName],
 ) -> Result<(), ApplyError> {
-    if Disabled::of(context.state, person)?.is_some() {
-        for name in stopped_staff(context, names)? {
-            end_access(context, &name, &|profile| person_of(&profile.name) == name, &|own| {
-                is_token_of(own, &name)
-            })?;
-        }
+    for name in end_stopped_certificates(context, person, names)? {
+        end_access(context, &name, &|profile| person_of(&profile.name) == name, &|own| {
+            is_token_of(own, &name)
+        })?;
     }
     Ok(())
+}
+
+/// As [`end_stopped_access`], without the profiles. Returns the account names of the staff whom it has ended.
+pub(crate) fn end_stopped_certificates<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    person: &Person,
+    names: &[UserName],
+) -> Result<BTreeSet<String>, StateError> {
+    let Some(mark) = Disabled::of(context.state, person)? else { return Ok(BTreeSet::new()) };
+    let staff = stopped_staff(context, names)?;
+    for name in names.iter().map(UserName::folded).chain(staff.iter().cloned()) {
+        FormerHolder { until: mark.since }.put(context.state, &FormerHolder::key(&name));
+    }
+    staff.iter().try_for_each(|name| people::end_sessions_and_requests(context, name))?;
+    Ok(staff)
 }
 
 /// The account names among `names` under which no member of staff can act.
@@ -105,11 +150,11 @@ fn stopped_staff<S: State>(
 /// users that one person may make in a day.
 fn refusal_of_switch<S: State>(
     context: &mut ApplyContext<'_, S>,
-    (account, person): (&ImportedAccount, &Person),
+    (account, person, mark): (&ImportedAccount, &Person, Option<&Disabled>),
     stakes: &mut Stakes,
 ) -> Result<Option<Refusal>, StateError> {
-    if !account.is_enabled {
-        Disabled { since: context.at }.put(context.state, &person.key());
+    if let Some(mark) = mark {
+        mark.clone().put(context.state, &person.key());
         let is_own = stops_caller(context.state, context.by(), &context.command.source.credential)?;
         Disabled::delete(context.state, &person.key());
         if is_own {
@@ -122,7 +167,7 @@ fn refusal_of_switch<S: State>(
     }
     let Some(machine) = stakes.of(context.state, &account.names)? else { return Ok(None) };
     let (mut change, name) = (UserChange::default(), account.names[0].clone());
-    let users = if account.is_enabled { &mut change.added } else { &mut change.ended };
+    let users = if mark.is_none() { &mut change.added } else { &mut change.ended };
     users.insert(name);
     match Leave::ask(context, &machine, &change, 1)? {
         Some(leave) => leave.use_up(context).map(|()| None),
@@ -130,11 +175,16 @@ fn refusal_of_switch<S: State>(
     }
 }
 
-fn switch<S: State>(context: &mut ApplyContext<'_, S>, person: &Person, name: &UserName, is_enabled: bool) {
-    if is_enabled {
-        Disabled::delete(context.state, &person.key());
-    } else {
-        Disabled { since: context.at }.put(context.state, &person.key());
+fn switch<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    person: &Person,
+    name: &UserName,
+    mark: Option<Disabled>,
+) {
+    let is_enabled = mark.is_none();
+    match mark {
+        Some(mark) => mark.put(context.state, &person.key()),
+        None => Disabled::delete(context.state, &person.key()),
     }
     context.audit(Grown::Added(AddedEvent::AccountSwitched { name: name.clone(), is_enabled }));
 }

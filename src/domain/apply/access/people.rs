@@ -2,11 +2,11 @@
 //! has the rules.
 
 use super::{denials, edit};
+use crate::access::accounts::ImportedAccount;
 use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::assignments::{Assignment, EndCause};
 use crate::access::control::LINK_WAITS;
 use crate::access::credential::SessionGeneration;
-use crate::access::leavers::ImportedAccount;
 use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
 use crate::apply::control::{endings, names, need};
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
@@ -79,7 +79,8 @@ pub(super) fn link<S: State>(
 ) -> Result<ImportOutcome, StateError> {
     let (person, refusal) = Person::after_row(context.state, names, account, context.at)?;
     if let Some(person) = &person {
-        if !names::may_link(context, context.state.row(&person.key())?.as_ref(), person)? {
+        let leaver = account.filter(|own| own.status.has_ended()).and_then(|own| own.names.first());
+        if !names::may_link(context, context.state.row(&person.key())?.as_ref(), person, leaver)? {
             return Ok(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
         }
         save(context, person)?;
@@ -200,7 +201,7 @@ pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, person: Person
 }
 
 /// The next holder of the name must inherit neither a session nor an approval.
-fn end_sessions_and_requests<S: State>(
+pub(super) fn end_sessions_and_requests<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &str,
 ) -> Result<(), StateError> {

@@ -65,7 +65,7 @@ impl Leave {
         if wish.granted(context)? {
             return Ok(free);
         }
-        let tally = tally_of(context, change.other.is_empty());
+        let tally = tally_of(context, change.other.is_empty() || !change.ended.is_empty());
         if room(context, &tally)? >= needed {
             return Ok(Some(Self { tally: Some(tally) }));
         }

@@ -17,7 +17,7 @@ use crate::machines::inventory::InventoryRecord;
 use crate::policy::patterns::{self, PatternSet, PatternTargets};
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::MachineId;
+use crate::values::ids::{MachineId, UserName};
 
 /// What a row calls a machine.
 #[derive(Clone, Copy)]
@@ -138,10 +138,13 @@ pub(crate) fn may_regroup<S: State>(
 
 /// Whether an import may turn the person `before` into `after`. That matters for each name that has a machine: the desk finds its
 /// user by the links, and a new link can end the guess that a name is the same in two domains.
+///
+/// The links of a `leaver` count as the end of a user, so that other links do not keep that end waiting.
 pub(crate) fn may_link<S: State>(
     context: &mut ApplyContext<'_, S>,
     before: Option<&Person>,
     after: &Person,
+    leaver: Option<&UserName>,
 ) -> Result<bool, StateError> {
     if !control::is_on(context.state)? {
         return Ok(true);
@@ -161,7 +164,8 @@ pub(crate) fn may_link<S: State>(
         rows.extend(context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, most)?);
     }
     // All of them are counted, or all are listed.
-    let change = other(format!("only these names are linked: {linked}"));
+    let mut change = other(format!("only these names are linked: {linked}"));
+    change.ended.extend(leaver.cloned());
     let leaves = rows.iter().map(|row| Leave::ask(context, &row.machine, &change, rows.len() as u64));
     let leaves = leaves.collect::<Result<Vec<_>, _>>()?;
     let may = leaves.iter().all(Option::is_some);

@@ -9,7 +9,7 @@ use crate::access::invitations::{
 use crate::access::people::{Person, UserNames};
 use crate::access::scope::Scope;
 use crate::apply::access::invitations::{self, end_access, is_token_of};
-use crate::apply::access::people;
+use crate::apply::access::{leavers, people};
 use crate::apply::control::endings;
 use crate::apply::machines::erase;
 use crate::apply::{ApplyContext, ApplyError};
@@ -160,6 +160,7 @@ pub(super) fn release<S: State>(
     let is_bound = |person: &Person| person.binding.as_ref().is_some_and(|binding| binding.at < at);
     let Some(person) = Person::named(context.state, name)?.filter(is_bound) else { return Ok(()) };
     let remaining = people::remaining_name(Some(&person), name);
+    leavers::end_stopped_certificates(context, &person, names)?;
     people::remove_names(context, person, names, remaining)?;
     context.audit(AuditEvent::PersonReleased { name: name.clone(), names: names.to_vec(), machines: 0 });
     Ok(())
@@ -187,7 +188,9 @@ pub(super) fn forget<S: State>(
     if changed > 0 || person.is_some() {
         context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
     }
-    person.map_or(Ok(()), |person| people::delete(context, person))
+    let Some(person) = person else { return Ok(()) };
+    leavers::end_stopped_certificates(context, &person, &names)?;
+    people::delete(context, person)
 }
 
 pub(super) fn cost_of_erasure<S: State>(

@@ -1,7 +1,7 @@
 //! Imports the accounts of a directory. A timer repeats all of them, so each message is tried on the replica first, and
 //! committed only if it changes something.
 
-use strongroom_domain::access::leavers::{ImportedAccount, Stakes};
+use strongroom_domain::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes};
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Answer, AnyAction, Command};
@@ -9,14 +9,21 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{Invalid, UserName};
+use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::values::ids::{Invalid, Role, Timestamp, UserName};
+use strongroom_domain::values::tally::HOUR_MS;
 use strongroom_protocol::proto::latest::{self, ImportAccountsRequest, ImportAccountsResponse};
 use strongroom_store::view::Transaction;
 
 use crate::raft::{Committed, NodeError, on_own_thread};
 use crate::service::authz::Caller;
 use crate::service::error::unexpected;
-use crate::service::{Service, ServiceError, machines, wire};
+use crate::service::sessions::OtherServer;
+use crate::service::{Service, ServiceError, machines, now, wire};
+
+/// After this long without a whole import of the directory, the status says so. A site may run it only once a day.
+const RUN_LATE_MS: u64 = 25 * HOUR_MS;
 
 /// What a command would do.
 struct Trial {
@@ -36,7 +43,7 @@ impl Service {
         self.authorize_change(caller, Operation::EscrowMany).await?;
         self.require_level(FeatureLevel::VERSION_0_3)?;
         let ImportAccountsRequest { accounts, dry_run } = request;
-        wire::check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
+        wire::check_count("accounts", accounts.len().max(1), PEOPLE_PER_ENTRY_MAX)?;
         let accounts = accounts.iter().map(account).collect::<Result<Vec<_>, _>>()?;
         let command = caller.bulk_command(AnyAction::Added(AddedAction::ImportAccounts(accounts.clone())));
         let Trial { answer, has_effect, ended } = self.try_accounts(command.clone(), accounts).await?;
@@ -58,6 +65,14 @@ impl Service {
         }
     }
 
+    /// The advice that the imports of the directory have stopped, if this node knows one.
+    pub(crate) async fn lag_of_directory(&self, caller: &Caller) -> Option<String> {
+        if !self.sessions.needs(OtherServer::Directory) || caller.identity.role == Role::Agent {
+            return None;
+        }
+        lag(&self.read_state(|view| Ok(DirectoryRun::read(view, ONLY_ROW)?)).await.ok()??, now())
+    }
+
     async fn try_accounts(
         &self,
         command: Command,
@@ -73,14 +88,36 @@ impl Service {
             let mut state = Transaction::over(view);
             let answer = state.apply(&command, LogPosition { index: last.index + 1, ..last })?;
             // Every change of a person is audited.
-            let has_effect = answer.denial.is_some() || lookup::heads(&state)?.audit != head;
+            let has_effect =
+                accounts.is_empty() || answer.denial.is_some() || lookup::heads(&state)?.audit != head;
             Ok::<_, NodeError>(Trial { answer, has_effect, ended })
         });
         trial.await
     }
 }
 
+fn lag(DirectoryRun { at }: &DirectoryRun, now: Timestamp) -> Option<String> {
+    (now.0.saturating_sub(at.0) > RUN_LATE_MS).then(|| {
+        format!(
+            "`import ldap` has failed or held leavers back since {at}, so they still get keys: read `journalctl -u strongroom-import`"
+        )
+    })
+}
+
 fn account(message: &latest::ImportedAccount) -> Result<ImportedAccount, Invalid> {
     let names = message.names.iter().map(|name| name.parse::<UserName>()).collect::<Result<_, _>>()?;
-    Ok(ImportedAccount { names, is_enabled: !message.disabled, is_of_directory: message.of_directory })
+    let status = AccountStatus { is_disabled: message.disabled, is_expired: message.expired };
+    Ok(ImportedAccount { names, status, is_of_directory: message.of_directory })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_names_an_import_of_the_directory_that_is_over_a_day_late() {
+        let after = |hours: u64| lag(&DirectoryRun { at: Timestamp(HOUR_MS) }, Timestamp(hours * HOUR_MS));
+        assert_eq!([0, 26].map(after), [None, None]);
+        assert!(after(27).is_some_and(|advice| advice.contains("since 1970-01-01")));
+    }
 }

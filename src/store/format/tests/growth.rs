@@ -302,18 +302,25 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
 
 #[test]
 fn the_accounts_of_a_directory_keep_their_bytes() {
-    use strongroom_domain::access::leavers::{Disabled, ImportedAccount};
+    use strongroom_domain::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount};
+    use strongroom_domain::access::leavers::{Disabled, FormerHolder};
     use strongroom_domain::values::ids::UserName;
 
     let name: UserName = r"CORP\ada".parse().unwrap();
-    let accounts =
-        vec![ImportedAccount { names: vec![name.clone()], is_enabled: false, is_of_directory: false }];
+    let accounts = vec![ImportedAccount {
+        names: vec![name.clone()],
+        status: AccountStatus::DISABLED,
+        is_of_directory: false,
+    }];
     let action: latest::AnyAction = Grown::Added(latest::AddedAction::ImportAccounts(accounts));
     let event: latest::Event =
         Grown::Added(latest::AddedEvent::AccountSwitched { name: name.clone(), is_enabled: false });
     let lost = Grown::<Action, _>::Added(strongroom_domain::salvage::Change::AccountDisabled { name });
     let mut written = Written(Vec::new());
-    Disabled { since: Timestamp(3) }.put(&mut written, &[1]);
+    let sid = "S-1-5-21-1-2-3-1001".parse().ok();
+    Disabled { since: Timestamp(3), status: AccountStatus::EXPIRED, sid }.put(&mut written, &[1]);
+    FormerHolder { until: Timestamp(3) }.put(&mut written, &[2]);
+    DirectoryRun { at: Timestamp(4) }.put(&mut written, &[]);
     check("accounts of a directory", &(action, event, lost, written.0));
 }
 

@@ -1,16 +1,24 @@
 //! Accounts that an import calls disabled.
 
 use super::*;
+use crate::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes};
 use crate::access::disclosure::reason_for;
 use crate::access::invitations::ProfileRecord;
-use crate::access::leavers::{Disabled, ImportedAccount, Stakes, stops_caller, stops_sign_in, stops_staff};
+use crate::access::leavers::{Disabled, FormerHolder, stops_caller, stops_sign_in, stops_staff};
 use crate::latest::Reason;
+use crate::state::growth::AddedRow as _;
 
 const UPN: &str = "ada@corp.example";
 const SID: &str = "S-1-5-21-1-2-3-1001";
 
 fn account(names: &[&str], is_enabled: bool) -> ImportedAccount {
-    ImportedAccount { names: names.iter().copied().map(user).collect(), is_enabled, is_of_directory: true }
+    let status = if is_enabled { AccountStatus::ENABLED } else { AccountStatus::DISABLED };
+    ImportedAccount { is_of_directory: true, ..row(names, status) }
+}
+
+/// A row of a table.
+fn row(names: &[&str], status: AccountStatus) -> ImportedAccount {
+    ImportedAccount { names: names.iter().copied().map(user).collect(), status, is_of_directory: false }
 }
 
 fn import_of(accounts: Vec<ImportedAccount>) -> AnyAction {
@@ -86,6 +94,126 @@ fn a_renamed_leaver_keeps_the_name_and_a_namesake_does_not_enable_her() {
     fleet.release(ADA, false);
     fleet.import_account(&namesake, true);
     assert!(!fleet.is_disabled(ADA) && fleet.gets(ADA).is_empty());
+}
+
+#[test]
+fn only_the_account_that_has_ended_enables_its_person_again() {
+    let (with_sid, without) = ([ADA, SID], [ADA]);
+    for (ended, other) in [(&with_sid[..], &without[..]), (&without, &with_sid)] {
+        let mut fleet = Fleet::staffed();
+        fleet.escrow(&named("PC-1"), 1, Some(ADA));
+        fleet.import_account(ended, false);
+        // The first run must leave no link by which the second one succeeds.
+        for _run in 0..2 {
+            let answer = fleet.answer(&directory(), import_of(vec![account(other, true)]));
+            assert!(format!("{answer:?}").contains("this may be another one"), "{answer:?}");
+            assert!(fleet.gets(ADA).is_empty());
+        }
+        fleet.import_account(ended, true);
+        assert_eq!(fleet.gets(ADA), [1]);
+    }
+}
+
+#[test]
+fn the_directory_takes_over_the_mark_of_a_table() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_account(&[ADA], false);
+    fleet.import_account(&[ADA, SID], false);
+    fleet.import_account(&[ADA], true);
+    assert!(fleet.is_disabled(ADA));
+    fleet.import_account(&[ADA, SID], true);
+    assert!(!fleet.is_disabled(ADA));
+}
+
+#[test]
+fn a_row_takes_back_only_the_cause_that_it_knows_of() {
+    let mut fleet = Fleet::staffed();
+    for (is_disabled, is_expired, has_ended) in [
+        (None, Some(true), true),
+        (Some(false), None, true),
+        (Some(true), None, true),
+        (None, Some(false), true),
+        (Some(false), None, false),
+        (None, Some(true), true),
+        (None, Some(false), false),
+    ] {
+        let status = AccountStatus { is_disabled, is_expired };
+        fleet.does(&directory(), import_of(vec![row(&[ADA], status)]));
+        assert_eq!(fleet.is_disabled(ADA), has_ended, "{status:?}");
+    }
+}
+
+#[test]
+fn the_successor_to_a_former_name_does_not_enable_its_former_holder() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_account(&[UPN, ADA], true);
+    fleet.import_account(&[UPN, r"CORP\lovelace"], true);
+    fleet.import_account(&[UPN, r"CORP\lovelace"], false);
+    fleet.import_account(&[ADA], true);
+    assert!(fleet.is_disabled(UPN));
+}
+
+#[test]
+fn a_further_holder_of_a_name_counts_as_ended() {
+    let mut fleet = with_ada();
+    fleet.import_account(&[UPN, ADA, SID], false);
+    assert!(fleet.signs_in("a", &["lovelace@corp.example"]));
+    let ends = |names| Stakes::default().are_ended_by(&fleet.replica.state, &account(names, false)).unwrap();
+    assert_eq!([&[ADA, SID][..], &[ADA, "lovelace@corp.example", SID]].map(ends), [false, true]);
+}
+
+#[test]
+fn a_disabled_account_admin_stops_only_a_person_of_that_name() {
+    let mut fleet = Fleet::staffed();
+    let admin = account(&[r"CORP\admin", SID], false);
+    assert!(!Stakes::default().are_ended_by(&fleet.replica.state, &admin).unwrap());
+    fleet.does(&directory(), import_of(vec![admin]));
+    assert!(!stops_staff(&fleet.replica.state, "admin").unwrap());
+    fleet.invite(&ann(), 1, person("admin", &[Role::Helpdesk]));
+    fleet.does(&holder(), redeem(1, 1, ""));
+    assert!(stops_staff(&fleet.replica.state, "admin").unwrap());
+}
+
+#[test]
+fn a_release_keeps_the_time_before_which_certificates_were_the_leavers() {
+    let mut fleet = with_ada();
+    fleet.import_person(&[BEN]);
+    fleet.import_account(&[UPN, ADA, SID], false);
+    let until = Disabled::of_names(&fleet.replica.state, [&user(ADA)]).unwrap().unwrap().since;
+    fleet.wait(1);
+    [ADA, BEN].into_iter().for_each(|name| drop(fleet.release(name, false)));
+    let former = |(role, name)| FormerHolder::of(&fleet.replica.state, &identity(role, name)).unwrap();
+    for hers in [(Role::Helpdesk, "Ada"), (Role::SelfService, "corp/ada")] {
+        assert_eq!(former(hers), Some(FormerHolder { until }));
+    }
+    assert_eq!(
+        [(Role::SelfService, "lab/ada"), (Role::Agent, "ada"), (Role::Helpdesk, "ben")].map(former),
+        [None, None, None]
+    );
+}
+
+#[test]
+fn a_new_leaver_does_not_wait_behind_the_links_of_others() {
+    let mut fleet = Fleet::staffed();
+    let names = Vec::from_iter((0..102).map(|number| format!(r"CORP\user{number}")));
+    for (number, name) in names.iter().enumerate() {
+        fleet.import_users(&format!("PC-{number}"), &[name.as_str()]);
+    }
+    fleet.does(&ann(), require(true));
+    fleet.waits(
+        &directory(),
+        import_of(names[1..].iter().map(|name| account(&[name.as_str()], true)).collect()),
+    );
+    fleet.import_account(&[names[0].as_str()], false);
+    assert!(fleet.is_disabled(&names[0]));
+}
+
+#[test]
+fn an_import_without_accounts_notes_a_whole_run() {
+    let mut fleet = with_ada();
+    assert_eq!(DirectoryRun::read(&fleet.replica.state, ONLY_ROW).unwrap(), None);
+    fleet.does(&directory(), import_of(Vec::new()));
+    assert!(DirectoryRun::read(&fleet.replica.state, ONLY_ROW).unwrap().is_some());
 }
 
 #[test]

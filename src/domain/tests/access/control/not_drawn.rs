@@ -1,7 +1,7 @@
 //! What the search for a way around the guards leaves out.
 
 /// The commands that Eve does not draw, and why they cannot help her.
-pub(super) const NOT_DRAWN: [(&str, &[&str]); 7] = [
+pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
     (
         "this lost change does what a command does that she draws, or only restricts",
         &[
@@ -48,9 +48,5 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 7] = [
     ),
     ("it needs a certificate or a list that a CA of the company has signed", &["EnrolComputer", "StoreList"]),
     ("it is about no key, user or guard", &["NoteSignIn", "Notify", "Drilled"]),
-    (
-        "it links names as an import of people does, which she draws; its mark changes no need for approval",
-        &["ImportAccounts"],
-    ),
     ("it repeats a report, which she draws", &["NoteContact", "ReportAgent"]),
 ];

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::not_drawn::NOT_DRAWN;
 use super::*;
+use crate::access::accounts::{AccountStatus, ImportedAccount};
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::invitations::Seat;
 use crate::access::labels::MachineLabel;
@@ -195,6 +196,18 @@ impl Search {
             identity(Role::SelfService, "corp/eve"),
             Credential::Account { subject, scope: Scope::ALL },
         );
+        let names = vec![name.clone(), second_name.clone()];
+        let people = if is_set {
+            let ends = self.numbers.is_multiple_of(2) && !names.contains(&user(EVE));
+            let status = if ends { AccountStatus::DISABLED } else { AccountStatus::ENABLED };
+            Grown::Added(AddedAction::ImportAccounts(vec![ImportedAccount {
+                names,
+                status,
+                is_of_directory: true,
+            }]))
+        } else {
+            access(AccessAction::ImportPeople(vec![names]))
+        };
         let source = id("host-fleet-7");
         let label = MachineLabel {
             unit: "corp.example/Sales".to_owned(),
@@ -316,7 +329,7 @@ impl Search {
                     sealings: Vec::new(),
                 }),
             ),
-            (&importer, access(AccessAction::ImportPeople(vec![vec![name.clone(), second_name.clone()]]))),
+            (&importer, people),
             (
                 &importer,
                 correct(Correction::UndoImport {

@@ -1,0 +1,196 @@
+//! The accounts in an import, and what they make of the [marks](super::leavers) of people.
+//!
+//! Doubt leaves a person disabled. So only the account that has set a mark lifts it, and only for the cause that its row knows of.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::invitations::{PROFILES_MAX, ProfileRecord};
+use super::leavers::{Disabled, is_built_in, is_nobodys};
+use super::people::{Person, STATED_NAMES_MAX, UserNames};
+use crate::machines::UserMachine;
+use crate::policy;
+use crate::state::growth::AddedRow;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{MachineId, Timestamp, UserName, person_of};
+use crate::values::refusal::Refusal;
+
+/// What a source says about an account. `None` is what it does not know.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccountStatus {
+    /// An administrator has disabled it.
+    pub is_disabled: Option<bool>,
+    /// Its time is over.
+    pub is_expired: Option<bool>,
+}
+
+impl AccountStatus {
+    /// Disabled, whether it has expired or not.
+    pub const DISABLED: Self = Self { is_disabled: Some(true), is_expired: None };
+    /// Expired, and not disabled.
+    pub const EXPIRED: Self = Self { is_disabled: Some(false), is_expired: Some(true) };
+    /// Neither.
+    pub const ENABLED: Self = Self { is_disabled: Some(false), is_expired: Some(false) };
+
+    /// Whether it is known to be disabled or expired.
+    pub fn has_ended(self) -> bool {
+        self.is_disabled == Some(true) || self.is_expired == Some(true)
+    }
+
+    fn or(self, earlier: Self) -> Self {
+        Self {
+            is_disabled: self.is_disabled.or(earlier.is_disabled),
+            is_expired: self.is_expired.or(earlier.is_expired),
+        }
+    }
+}
+
+/// One account of a directory.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ImportedAccount {
+    /// Its names, as in a row of a table of people.
+    pub names: Vec<UserName>,
+    /// What its row says.
+    pub status: AccountStatus,
+    /// The directory itself says so. It knows only the names in its own domains, so the person keeps the others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_directory: bool,
+}
+
+impl ImportedAccount {
+    /// The people who may be this account, each with the first of its names that they have. One account can have several: a
+    /// sign-in or a table may have known only a part of its names.
+    pub(crate) fn holders<R: Rows>(&self, rows: &R) -> Result<Vec<(&UserName, Person)>, StateError> {
+        let mut holders: Vec<(_, Person)> = Vec::new();
+        for name in self.names.iter().take(STATED_NAMES_MAX) {
+            let is_new = |holder: &Person| holders.iter().all(|(_, known)| known.id != holder.id);
+            let holder =
+                Person::named(rows, name)?.filter(|own| !own.has_other_sid(&self.names) && is_new(own));
+            holders.extend(holder.map(|holder| (name, holder)));
+        }
+        Ok(holders)
+    }
+
+    /// Its names, beginning with one that its person has already, such as that of a sign-in.
+    pub(crate) fn names_by_holder<R: Rows>(&self, rows: &R) -> Result<Vec<UserName>, StateError> {
+        let (mut names, first) = (self.names.clone(), self.holders(rows)?.into_iter().next());
+        if let Some(place) = first.and_then(|(held, _)| names.iter().position(|name| name == held)) {
+            names[..=place].rotate_right(1);
+        }
+        Ok(names)
+    }
+
+    /// The mark of `holder` after this row, which is imported at the time `at`.
+    ///
+    /// # Errors
+    /// [`Refusal`] if it would lift the mark `old`, and may be the account of a namesake.
+    pub(crate) fn mark_of(
+        &self,
+        holder: &Person,
+        old: Option<&Disabled>,
+        at: Timestamp,
+    ) -> Result<Option<Disabled>, Refusal> {
+        let sids = Vec::from_iter(self.names.iter().filter(|name| name.is_sid()));
+        let sid = old.and_then(|old| old.sid.as_ref()).or(sids.first().copied());
+        let mark = |since, status: AccountStatus| {
+            status.has_ended().then(|| Disabled { since, status, sid: sid.cloned() })
+        };
+        let Some(old) = old else { return Ok(mark(at, self.status)) };
+        let has = |name: &UserName| holder.names.iter().any(|own| own.name == *name && own.until.is_none());
+        let is_same = if sids.is_empty() {
+            old.sid.is_none() && self.names.iter().any(has)
+        } else {
+            sids.iter().any(|&own| has(own) || old.sid.as_ref() == Some(own))
+        };
+        let proof = if old.sid.is_some() {
+            "with the SID that it had then"
+        } else {
+            "with its present name and no SID"
+        };
+        match mark(old.since, self.status.or(old.status)) {
+            new if is_same => Ok(new),
+            Some(_) => Ok(Some(old.clone())),
+            None => Err(Refusal::Denied(format!(
+                "an account of this name has ended on {}, and this may be another one. If it is the same, import a row \
+                 {proof}; otherwise an officer runs `strongroom person release`",
+                old.since
+            ))),
+        }
+    }
+}
+
+/// The last import of a whole directory that has left no leaver out.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DirectoryRun {
+    /// When it ended.
+    pub at: Timestamp,
+}
+
+impl AddedRow for DirectoryRun {
+    const TABLE: u8 = 171;
+}
+
+/// Finds out who has something to lose. Most disabled accounts of a directory are of people whom the cluster has never met.
+#[derive(Debug, Default)]
+pub struct Stakes {
+    /// The account names of all profiles. They are read when they are first needed.
+    staff: Option<BTreeSet<String>>,
+}
+
+impl Stakes {
+    /// Whether importing `account` would end somebody who has a machine, a sign-in or a profile.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn are_ended_by<R: Rows>(&mut self, rows: &R, account: &ImportedAccount) -> Result<bool, StateError> {
+        if !account.status.has_ended() || account.names.iter().any(is_built_in) {
+            return Ok(false);
+        }
+        let described = Person::described_by(rows, &account.names_by_holder(rows)?)?;
+        let is_linked = described.is_none_or(|person| !person.has_other_sid(&account.names));
+        let mut ending = Vec::new();
+        for name in account.names.iter().take(STATED_NAMES_MAX) {
+            let ends = match Person::named(rows, name)? {
+                Some(holder) => {
+                    !holder.has_other_sid(&account.names) && Disabled::of(rows, &holder)?.is_none()
+                }
+                None => is_linked,
+            };
+            ending.extend(ends.then(|| name.clone()));
+        }
+        Ok(self.of(rows, &ending)?.is_some())
+    }
+
+    /// A machine of the people with these `names`, or [`MachineId::none`] if they have only a sign-in or a profile.
+    pub(crate) fn of<R: Rows>(
+        &mut self,
+        rows: &R,
+        names: &[UserName],
+    ) -> Result<Option<MachineId>, StateError> {
+        let (domains, mut all, mut has_signed_in) =
+            (policy::lookup::policy(rows)?.domains, BTreeSet::new(), false);
+        for name in names {
+            all.extend(UserNames::of(rows, &domains, name)?.iter().cloned());
+            has_signed_in |= Person::named(rows, name)?.is_some_and(|person| person.binding.is_some());
+        }
+        for name in &all {
+            if let Some(row) = rows.rows::<UserMachine>(&UserMachine::prefix(name), None, 1)?.pop() {
+                return Ok(Some(row.machine));
+            }
+        }
+        if self.staff.is_none() {
+            let mut staff = BTreeSet::new();
+            for profile in rows.rows::<ProfileRecord>(&[], None, PROFILES_MAX)? {
+                staff.extend((!is_nobodys(rows, &profile.name)?).then(|| person_of(&profile.name)));
+            }
+            self.staff = Some(staff);
+        }
+        let has_profile =
+            self.staff.iter().any(|staff| all.iter().any(|name| staff.contains(&person_of(name.name()))));
+        Ok((has_profile || has_signed_in).then(MachineId::none))
+    }
+}
