@@ -12,14 +12,15 @@ use rustls::{ClientConfig, RootCertStore};
 use strongroom_util::task::spawn_blocking;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, server};
+use zeroize::Zeroizing;
 
 use super::certificate::leaf_facts;
-use super::credentials::{Acceptor, key_pair};
+use super::credentials::{Acceptor, certificates, key_pair};
 use super::verifier::{Expected, PeerVerifier, provider};
 use super::watch::WarningLog;
 use super::{
     CertificateExpiry, CertificateKind, CredentialsProblem, ForeignAuthority, ForeignDevice, PeerCertificate,
-    Tls, TlsError, Urgency, calendar, files, unix_now,
+    Tls, TlsError, Urgency, calendar, files, pem, unix_now,
 };
 
 /// The server's side of the web port.
@@ -127,8 +128,17 @@ impl WebCertificate {
     }
 }
 
+/// The key's own certificate may be anywhere in the file: one that comes from a PFX file has them in any order.
 fn read(cert: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
-    key_pair((cert, &files::read(cert)?), (key, &files::read_private(key)?))
+    // The file may hold the key too.
+    let (content, secret) = (Zeroizing::new(files::read(cert)?), files::read_private(key)?);
+    let chain: Vec<Vec<u8>> = certificates(cert, &content)?.iter().map(|der| der.to_vec()).collect();
+    let with_first = |first: usize| {
+        let mut chain = chain.clone();
+        chain[..=first].rotate_right(1);
+        key_pair((cert, &pem(&chain)), (key, &secret))
+    };
+    with_first(0).or_else(|error| (1..chain.len()).find_map(|first| with_first(first).ok()).ok_or(error))
 }
 
 /// The client's side of ordinary HTTPS. It trusts the CAs in the file `ca`, or else those of the system.
