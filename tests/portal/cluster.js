@@ -60,6 +60,8 @@ export class Cluster {
   /** What `dev` has printed. */
   printed = "";
   ca = `${this.dir}/ca/ca.crt`;
+  /** The program that `launch` starts. */
+  program = program;
 
   async start(nodes = 3) {
     process.on("exit", () => this.children.map((child) => child.kill("SIGKILL")));
@@ -110,7 +112,8 @@ export class Cluster {
     for (const node of ids.map((id) => this.nodes[id - 1])) {
       await this.kill(node.id);
       const log = fs.openSync(node.log, "a");
-      const child = spawn(program, ["server", "--config", node.config, ...flags], { stdio: ["ignore", log, log] });
+      const words = ["server", "--config", node.config, ...flags];
+      const child = spawn(this.program, words, { stdio: ["ignore", log, log] });
       this.children.push(child);
       node.pid = child.pid ?? 0;
     }

@@ -65,7 +65,7 @@ use crate::service::gate::Gate;
 use crate::service::report::census::Censuses;
 use crate::service::revocation::RevocationLists;
 use crate::service::sessions::Sessions;
-use crate::service::{NodeStreams, Service, now};
+use crate::service::{NodeStreams, Service, now, settings};
 use crate::telemetry;
 use crate::web::{self, WebSetup};
 
@@ -346,6 +346,7 @@ impl Server {
             lists: RevocationLists::new(web.as_ref().and_then(|(_, setup)| setup.device_ca.clone())),
             last_survey: Default::default(),
             plain_identity: identity::plain_file(config).map(Arc::from),
+            settings: Arc::new(settings::summary(config, directory)),
         };
         let proxies = config.listen.trusted_proxies.clone();
         Ok(Self { service, api, peer, admin, web, limits: config.limits.clone(), proxies })

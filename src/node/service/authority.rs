@@ -294,6 +294,12 @@ impl Service {
         })
     }
 
+    /// The addresses and the CAs of the nodes, for somebody who installs devices.
+    pub(crate) fn directory_for_devices(&self, caller: &Caller) -> Result<Directory, ServiceError> {
+        self.authorize(caller, Operation::ReadCompliance)?;
+        self.own_directory()
+    }
+
     /// Writes the certificate to its file, unless it is the `stored` one.
     async fn store_credential(&self, stored: &mut Credential) -> Result<(), String> {
         let Some(file) = self.own.file.clone() else { return Ok(()) };

@@ -20,7 +20,7 @@ use super::remedy::INVITE_EMERGENCY_DESK;
 use super::remedy::{Concern, Remedy, RemedyStep};
 use super::serving::ResponseStream;
 use super::sessions::OtherServer;
-use super::{Service, ServiceError, health, now, places, wire};
+use super::{Service, ServiceError, health, now, places, settings, wire};
 use crate::raft::RotationOrder;
 use crate::raft::admission::feature_level::{held_back, supported_by};
 use crate::raft::consensus::AuthorityChange;
@@ -46,7 +46,7 @@ impl Service {
         &self,
         caller: &Caller,
     ) -> Result<latest::StatusResponse, ServiceError> {
-        let (status, concerns, additions) = self.whole_status(caller).await?;
+        let (status, concerns, mut additions) = self.whole_status(caller).await?;
         if caller.identity.role != Role::SelfService {
             let steps = concerns.into_iter().flat_map(|Concern { warning, steps }| {
                 let step = move |RemedyStep { advice, command }| WarningStep {
@@ -59,6 +59,7 @@ impl Service {
             let steps = steps.collect();
             let (mut advice, wave) = (self.control_advice(caller).await, self.wave(caller).await);
             advice.extend(self.lag_of_directory(caller).await);
+            advice.append(&mut additions.advice);
             // As a warning, it would change the health of released clusters.
             let lack = self.lack_of_emergency_desk(caller, OtherServer::Provider).await;
             advice.extend(lack.map(|lack| format!("{}: run `{INVITE_EMERGENCY_DESK}`", lack.warning)));
@@ -144,8 +145,8 @@ impl Service {
         self.request_membership_change(request, caller.clone(), async { Ok(()) })
     }
 
-    /// The status of the cluster, and what to do about each of its warnings. An end user learns only whether the cluster
-    /// works.
+    /// The status of the cluster, what to do about each of its warnings, and advice whose sentences have their commands
+    /// in them. An end user learns only whether the cluster works.
     ///
     /// # Errors
     /// As [`Service::authorize`].
@@ -153,10 +154,12 @@ impl Service {
         &self,
         caller: &Caller,
         _request: StatusRequest,
-    ) -> Result<(StatusResponse, Vec<Concern>), ServiceError> {
-        let (status, concerns, _) = self.whole_status(caller).await?;
-        let is_end_user = caller.identity.role == Role::SelfService;
-        Ok(if is_end_user { (without_nodes(status), Vec::new()) } else { (status, concerns) })
+    ) -> Result<(StatusResponse, Vec<Concern>, Vec<String>), ServiceError> {
+        let (status, concerns, additions) = self.whole_status(caller).await?;
+        if caller.identity.role == Role::SelfService {
+            return Ok((without_nodes(status), Vec::new(), Vec::new()));
+        }
+        Ok((status, concerns, [self.control_advice(caller).await, additions.advice].concat()))
     }
 
     async fn whole_status(
@@ -172,7 +175,7 @@ impl Service {
             let options = self.node.options();
             members.insert(options.id, (options.member.clone(), false));
         }
-        let answers = join_all(members.keys().map(|id| self.ask_to_describe(*id))).await;
+        let answers = self.ask_all_to_describe(members.keys().copied().collect()).await;
         let listed = members.iter().zip(&answers);
         let nodes: Vec<_> = listed
             .map(|((id, (member, voter)), answer)| self.node_status(*id, member, *voter, answer.as_ref()))
@@ -219,7 +222,11 @@ impl Service {
         };
         concerns.extend(health::judge(&mut status, now().0 / 1_000));
         let uses_cluster_ca = self.own.file.is_some();
-        let additions = StatusAdditions { round_trips, failing_duties, ..StatusAdditions::default() };
+        let advice = match caller.identity.role {
+            Role::Agent | Role::SelfService => Vec::new(),
+            _ => settings::advice(&settings::summaries(&answers)),
+        };
+        let additions = StatusAdditions { round_trips, failing_duties, advice, ..StatusAdditions::default() };
         Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect(), additions))
     }
 
@@ -302,6 +309,7 @@ impl Service {
                 .collect(),
             objections: self.node.membership.objections().collect(),
             failing_duties: self.failing_duties(),
+            settings: Some(self.settings.as_ref().clone()),
         })
     }
 
@@ -343,6 +351,11 @@ impl Service {
             return Some(0);
         }
         self.node.peers().into_iter().find(|peer| peer.id == id)?.last_contact.map(wire::millis)
+    }
+
+    /// The answer of each of these members, in their order.
+    pub(super) async fn ask_all_to_describe(&self, ids: Vec<NodeId>) -> Vec<Option<DescribeResponse>> {
+        join_all(ids.into_iter().map(|id| self.ask_to_describe(id))).await
     }
 
     async fn ask_to_describe(&self, id: NodeId) -> Option<DescribeResponse> {

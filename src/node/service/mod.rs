@@ -12,6 +12,7 @@ mod backup;
 pub mod bindings;
 pub mod chain;
 pub mod checkin;
+pub(crate) mod checklist;
 pub mod cluster;
 pub mod compliance;
 mod control;
@@ -49,6 +50,7 @@ mod salvage;
 pub mod search;
 mod serving;
 pub mod sessions;
+pub(crate) mod settings;
 mod sign_ins;
 pub mod wire;
 
@@ -67,6 +69,7 @@ use strongroom_domain::reports::waiting::WaitingExemptions;
 use strongroom_domain::values::ids::NodeId;
 pub use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
 use strongroom_protocol::proto::Freshness;
+use strongroom_protocol::proto::peer::SettingsSummary;
 use strongroom_protocol::signed::group::GroupSigner;
 use strongroom_protocol::tls::Tls;
 use strongroom_protocol::tls::ca::DeviceAuthority;
@@ -129,6 +132,8 @@ pub struct Service {
     pub last_survey: relay::LastSurvey,
     /// The plain file with the node's identity, as found at the start, unless the configuration accepts it.
     pub plain_identity: Option<Arc<Path>>,
+    /// What this node tells the others about its settings.
+    pub(crate) settings: Arc<SettingsSummary>,
 }
 
 impl Service {

@@ -79,7 +79,7 @@ impl Remedy {
         Fault { warning, remedy: self }
     }
 
-    fn steps(self, uses_cluster_ca: bool) -> Vec<RemedyStep> {
+    pub fn steps(self, uses_cluster_ca: bool) -> Vec<RemedyStep> {
         let step = |advice: &str, command: &str| RemedyStep {
             advice: format!("{advice}:"),
             command: command.to_owned(),

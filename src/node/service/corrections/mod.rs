@@ -184,7 +184,7 @@ fn read_day(text: &str) -> Result<Option<Timestamp>, Invalid> {
     (!text.is_empty()).then(|| time().map_err(wrong)).transpose()
 }
 
-fn newest_imports<R: Rows>(rows: &R) -> Result<Vec<ImportLog>, StateError> {
+pub(super) fn newest_imports<R: Rows>(rows: &R) -> Result<Vec<ImportLog>, StateError> {
     let (mut newest, mut after): (Vec<ImportLog>, _) = (Vec::new(), None);
     loop {
         let page: Vec<ImportLog> = rows.rows(&[], after.as_deref(), PAGE_ROWS)?;

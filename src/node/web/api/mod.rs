@@ -77,6 +77,7 @@ pub(super) fn router() -> Router<Arc<Web>> {
         .routes(routes!(oversight::audit_chain))
         .routes(routes!(oversight::audit_evidence))
         .routes(routes!(oversight::describe_cluster))
+        .routes(routes!(oversight::show_checklist))
         .routes(routes!(receivers::test_receivers))
         .routes(routes!(receivers::forget_receiver))
         .routes(routes!(oversight::show_policy, oversight::set_policy))

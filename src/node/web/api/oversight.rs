@@ -14,6 +14,7 @@ use utoipa::{IntoParams, PartialSchema as _, ToSchema};
 use super::{ApiCall, ApiResult, json_bytes, json_response};
 use crate::service::ServiceError;
 use crate::service::chain::ChainState;
+use crate::service::checklist::Checklist;
 use crate::web::oversight::audit::{self, TrailAnswer};
 use crate::web::oversight::cluster::{self, ClusterAnswer};
 use crate::web::oversight::fleet::{self, FleetAnswer, FleetFilter};
@@ -204,6 +205,13 @@ pub(super) async fn audit_evidence(call: ApiCall) -> ApiResult {
 #[utoipa::path(get, path = "/api/v1/cluster", responses((status = OK, description = "The cluster.", body = ClusterAnswer)))]
 pub(super) async fn describe_cluster(call: ApiCall) -> ApiResult {
     call.document(cluster::describe(call.overseer())).await
+}
+
+/// The steps from an empty cluster to a recovered key, and which of them are done
+#[utoipa::path(get, path = "/api/v1/cluster/checklist",
+    responses((status = OK, description = "The checklist.", body = Checklist)))]
+pub(super) async fn show_checklist(call: ApiCall) -> ApiResult {
+    call.document(cluster::checklist(call.overseer())).await
 }
 
 /// A policy

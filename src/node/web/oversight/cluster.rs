@@ -6,6 +6,7 @@ use strongroom_protocol::proto::{BackupStatus, NodeStatus, StatusRequest};
 use utoipa::ToSchema;
 
 use super::{Overseer, UtcTime};
+use crate::service::checklist::Checklist;
 use crate::service::remedy::{Concern, advice};
 use crate::service::{ServiceError, now};
 
@@ -53,10 +54,13 @@ pub struct RunningMember {
     pub keys_opened: Option<u64>,
 }
 
+pub async fn checklist(by: Overseer<'_>) -> Result<Checklist, ServiceError> {
+    by.service().checklist(&by.caller(Operation::ReadAssignments)).await
+}
+
 pub async fn describe(by: Overseer<'_>) -> Result<ClusterAnswer, ServiceError> {
     let caller = by.caller(Operation::Status);
-    let (status, warnings) = by.service().status_with_concerns(&caller, StatusRequest {}).await?;
-    let of_control = by.service().control_advice(&caller).await;
+    let (status, warnings, sentences) = by.service().status_with_concerns(&caller, StatusRequest {}).await?;
     let committed = status.nodes.iter().map(|node| node.committed).max().unwrap_or(0);
     let away = status.nodes.iter().filter(|node| node.voter && !node.reachable).count();
     let member = |node: NodeStatus| MemberAnswer {
@@ -74,8 +78,7 @@ pub async fn describe(by: Overseer<'_>) -> Result<ClusterAnswer, ServiceError> {
             keys_opened: node.opened_all_at_ms.map(|_| node.keys_opened),
         }),
     };
-    // Each of these sentences has its command in it.
-    let sentences = of_control.into_iter().map(|warning| Concern { warning, steps: Vec::new() });
+    let sentences = sentences.into_iter().map(|warning| Concern { warning, steps: Vec::new() });
     Ok(ClusterAnswer {
         advice: advice(&status.nodes).into_iter().chain(sentences).collect(),
         failure_tolerance: (status.failure_tolerance as usize)

@@ -25,7 +25,11 @@ pub(super) async fn download(
     })
     .boxed();
     let first = pieces.try_next().await?;
-    let kind = if name.ends_with(".csv") { "text/csv; charset=utf-8" } else { "application/x-ndjson" };
+    let kind = match name.rsplit('.').next() {
+        Some("csv") => "text/csv; charset=utf-8",
+        Some("jsonl") => "application/x-ndjson",
+        _ => "application/octet-stream",
+    };
     let headers =
         [(CONTENT_TYPE, kind.to_owned()), (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\""))];
     Ok((headers, Body::from_stream(iter(first.map(Ok)).chain(pieces))).into_response())

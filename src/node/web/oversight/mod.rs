@@ -7,12 +7,14 @@ pub mod access;
 pub mod audit;
 pub mod cluster;
 pub mod control;
+pub mod deploy;
 mod download;
 pub mod enrolment;
 pub mod evidence;
 pub mod fleet;
 pub mod invitations;
 pub mod machine;
+pub mod migration;
 pub mod rules;
 pub mod words;
 

@@ -106,6 +106,11 @@ const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
     GET "/enrolment", OVERSEERS, enrolment::page;
     POST "/enrolment", OFFICERS, enrolment::change;
     GET "/cluster", OVERSEERS, cluster::page;
+    GET "/cluster/checklist", OVERSEERS, oversight::first_hour::checklist;
+    GET "/computers/add", OVERSEERS, oversight::first_hour::add_computers;
+    GET "/computers/add/{id}", OVERSEERS, oversight::first_hour::send_file;
+    GET "/computers/migration", OVERSEERS, oversight::first_hour::migration;
+    GET "/computers/migration/export", OVERSEERS, oversight::first_hour::export_migration;
     GET "/language", ANYONE, language::switch;
     GET "/signin/certificate", ANYONE, sign_in::by_certificate;
     GET "/signin/link", ANYONE, sign_in::by_link;
@@ -149,6 +154,7 @@ pub(super) fn router() -> Router<Arc<Web>> {
 async fn home(v: &PageRequest) -> PageResult {
     match v.pages().first() {
         Some(("/", _)) => search::page(v).await,
+        Some(_) if v.begins_with_checklist()? => Ok(redirect("/cluster/checklist")),
         Some((path, _)) => Ok(redirect(path)),
         None => Err(ServiceError::permission_denied("no page")),
     }

@@ -21,6 +21,7 @@ macro_rules! files {
 
 /// The texts that pages name by their keys.
 const PAGE_TEXTS: &str = files! {
+    "first_hour",
     "access", "approvals", "ask", "audit", "cluster", "common", "confirm", "enrolment", "evidence", "exemptions",
     "fleet", "key", "machine", "many", "policy", "search", "sign_in"
 };

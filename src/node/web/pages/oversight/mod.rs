@@ -9,6 +9,7 @@ mod confirm;
 pub mod enrolment;
 pub mod evidence;
 pub mod exemptions;
+pub mod first_hour;
 pub mod fleet;
 mod group_lines;
 pub mod guarded;

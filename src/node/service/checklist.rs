@@ -1,0 +1,128 @@
+//! The steps from an empty cluster to a recovered key. Nothing is stored for them: each is worked out from the state.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use strongroom_domain::access::control::{self, second};
+use strongroom_domain::access::disclosure::tallies::RevealTally;
+use strongroom_domain::access::invitations::{PROFILES_MAX, ProfileRecord};
+use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::machines::reported::LastContact;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::values::ids::{NodeId, Role};
+use strongroom_protocol::proto::peer::SettingsSummary;
+use utoipa::ToSchema;
+
+use super::authz::Caller;
+use super::corrections::newest_imports;
+use super::remedy::Remedy;
+use super::{Service, ServiceError, settings};
+
+/// Fewest voters that survive the loss of one.
+const VOTERS_MIN: usize = 3;
+/// Fewest officers with whom nobody needs root as a second person.
+const OFFICERS_MIN: usize = 2;
+
+const INSTALL_PFX: &str = "openssl pkcs12 -in portal.pfx -nodes -out /etc/strongroom/portal.pem \
+    && chown strongroom /etc/strongroom/portal.pem \
+    && sed -i '/^\\[web\\]/a cert = \"portal.pem\"\\nkey = \"portal.pem\"' /etc/strongroom/node.toml \
+    && strongroom server --dry-run && systemctl restart strongroom";
+const DIRECTORY_SECTION: &str = r#"[directory]
+controllers = ["dc1.corp.example"]
+user = "svc-keys@corp.example"
+password_file = "directory-password"
+ca = "corp-ca.crt"
+roles = { helpdesk = "Service desk", self_service = "*" }"#;
+
+#[derive(Serialize, ToSchema)]
+pub struct Checklist {
+    /// In the order in which to take them.
+    pub steps: Vec<ChecklistStep>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct ChecklistStep {
+    pub step: ChecklistStepKind,
+    pub done: bool,
+    /// The running nodes that lack the setting, if the step is one.
+    pub missing_at: Vec<u64>,
+    /// The command or the lines of node.toml; null if the portal has a page for the step.
+    pub command: Option<String>,
+}
+
+#[derive(Clone, Copy, Serialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ChecklistStepKind {
+    Nodes,
+    Certificate,
+    SignIn,
+    SecondAdministrator,
+    Backup,
+    Import,
+    Computer,
+    Recovery,
+}
+
+impl Service {
+    /// Returns the checklist. It takes the permission to list the profiles, because it counts the officers.
+    pub(crate) async fn checklist(&self, caller: &Caller) -> Result<Checklist, ServiceError> {
+        use ChecklistStepKind as Kind;
+        self.authorize(caller, Operation::ReadAssignments)?;
+        let members = self.node.members();
+        let answers = self.ask_all_to_describe(members.keys().copied().collect()).await;
+        let summaries = settings::summaries(&answers);
+        let uses_cluster_ca = self.own.file.is_some();
+        let has_officer_group = summaries.iter().any(|(_, summary)| summary.has_officer_group);
+        let read = self.read_state(move |view| {
+            Ok((
+                control::is_on(view)? && (has_officer_group || has_enough_officers(view, uses_cluster_ca)?),
+                newest_imports(view)?.iter().any(|import| import.keys > 0 && import.undone_at.is_none()),
+                !view.rows::<LastContact>(&[], None, 1)?.is_empty(),
+            ))
+        });
+        let (is_controlled, has_import, has_contact) = read.await?;
+
+        let step = |step, done| ChecklistStep { step, done, missing_at: Vec::new(), command: None };
+        let setting = |step, lacks: fn(&SettingsSummary) -> bool, command: &str| {
+            let missing_at: Vec<NodeId> =
+                summaries.iter().filter(|(_, summary)| lacks(summary)).map(|(node, _)| *node).collect();
+            ChecklistStep { step, done: missing_at.is_empty(), missing_at, command: Some(command.to_owned()) }
+        };
+        let voters = members.values().filter(|(_, is_voter)| *is_voter).count();
+        let add_node = Remedy::AddVoter.steps(uses_cluster_ca).pop().map(|step| step.command);
+        let steps = vec![
+            ChecklistStep { command: add_node, ..step(Kind::Nodes, voters >= VOTERS_MIN) },
+            setting(Kind::Certificate, |summary| summary.lacks_browser_certificate, INSTALL_PFX),
+            setting(Kind::SignIn, |summary| summary.lacks_sign_in, DIRECTORY_SECTION),
+            step(Kind::SecondAdministrator, is_controlled),
+            step(Kind::Backup, self.backup_status()?.0.is_some()),
+            step(Kind::Import, has_import),
+            step(Kind::Computer, has_contact),
+            step(Kind::Recovery, self.has_revealed()?),
+        ];
+        Ok(Checklist { steps })
+    }
+
+    /// Whether this replica knows any machine.
+    pub(crate) fn has_machines(&self) -> Result<bool, ServiceError> {
+        Ok(!self.node.view()?.rows::<MachineRecord>(&[], None, 1)?.is_empty())
+    }
+
+    /// Whether a key was ever revealed. The first reveal makes this row, and it is never deleted.
+    pub(crate) fn has_revealed(&self) -> Result<bool, ServiceError> {
+        Ok(self.node.view()?.row::<RevealTally>(&RevealTally::row_key(None))?.is_some())
+    }
+}
+
+/// The profile that `setup` has left is no second person. The cluster cannot count the officers of another CA.
+fn has_enough_officers<R: Rows>(rows: &R, uses_cluster_ca: bool) -> Result<bool, StateError> {
+    let of_setup: Vec<_> = second::profiles_of_setup(rows)?.iter().map(ProfileRecord::id).collect();
+    let profiles: Vec<ProfileRecord> = rows.rows(&[], None, PROFILES_MAX)?;
+    let officers: BTreeSet<_> = profiles
+        .iter()
+        .filter(|profile| profile.roles.contains(&Role::Officer) && !of_setup.contains(&profile.id()))
+        .map(|profile| profile.name.to_lowercase())
+        .collect();
+    Ok(officers.len() >= OFFICERS_MIN || (!uses_cluster_ca && profiles.is_empty()))
+}
