@@ -2,7 +2,6 @@
 //!
 //! The position is committed after the messages before it were delivered. A crash in between repeats them.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,19 +16,16 @@ use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep};
 
 use super::message::Message;
-use super::output::{Blame, Output};
+use super::output::Output;
+use super::queue::{Queue, pause_after};
 use super::{Receiver, audience};
 use crate::duties::{Failure, Next};
 use crate::raft::{Node, NodeError, on_own_thread, unexpected};
 
 /// The shortest pause between two looks at the trail.
 const POLL: Duration = Duration::from_millis(500);
-/// The pause doubles with each failure, up to this.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// After this long, a slow batch commits its position. That bounds what a new leader repeats.
+/// After this long, sending stops to commit the position and to read on. That bounds what a new leader repeats.
 const COMMIT_EVERY: Duration = Duration::from_secs(2);
-/// Attempts after which a user's mailbox that is busy or full no longer holds up other mail.
-const BUSY_TRIES_MAX: u32 = 20;
 /// Between two checks of the files at a node that has nothing to send.
 const CHECK_FILES_EVERY: Duration = Duration::from_secs(60);
 /// A batch ends with the record that takes it over this size.
@@ -39,7 +35,9 @@ pub(super) struct Courier {
     node: Node,
     receiver: Arc<Receiver>,
     /// It outlives a failure, so that a retry repeats no message that was delivered.
-    batch: Option<Batch>,
+    queue: Queue,
+    /// Whether the last step left records to read or messages to send at once.
+    has_more: bool,
     /// When the files were last found usable.
     files_checked: Option<Instant>,
 }
@@ -47,46 +45,49 @@ pub(super) struct Courier {
 /// The messages for a stretch of the trail.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// The replicated position.
-    after: u64,
     /// The last record of the stretch.
     pub last: u64,
-    pub unsent: VecDeque<Message>,
-    /// What was given up, and is not committed yet.
+    pub unsent: Vec<Message>,
+    /// The records that have expired.
     pub given_up: Option<GivenUp>,
-    /// Attempts that have failed since the last message was sent.
-    failures: u32,
 }
 
 impl Courier {
     pub fn new(node: Node, receiver: Arc<Receiver>) -> Self {
-        Self { node, receiver, batch: None, files_checked: None }
+        let queue = Queue::new(receiver.settings.clone());
+        Self { node, receiver, queue, has_more: false, files_checked: None }
     }
 
     pub async fn run(mut self) {
-        let (mut pause, mut schedule) = (POLL, self.node.on_change(POLL).or_after(CHECK_FILES_EVERY));
-        while schedule.run(self.turn(&mut pause)).await {}
+        let (mut failures, mut schedule) = (0, self.node.on_change(POLL).or_after(CHECK_FILES_EVERY));
+        while schedule.run(self.turn(&mut failures)).await {}
     }
 
-    /// Takes a step. After a fault of the receiver it doubles `pause`, and waits for it or for another leader.
-    async fn turn(&mut self, pause: &mut Duration) -> Result<Next, Failure> {
+    /// Takes a step. A fault of the settings adds to `failures`, and it then waits for a pause or for another leader.
+    async fn turn(&mut self, failures: &mut u32) -> Result<Next, Failure> {
         let led = self.leads();
+        self.has_more = false;
         // A fault of consensus says nothing about the receiver.
         let outcome = self.step().await?;
-        self.report(outcome.clone().err());
-        if let Err(why) = outcome {
-            *pause = (*pause * 2).min(PAUSE_MAX);
+        let fault = outcome.clone().err().or_else(|| self.queue.fault());
+        self.report(fault.clone());
+        if outcome.is_ok() {
+            *failures = 0;
+        } else {
+            *failures = failures.saturating_add(1);
             // The schedule adds the rest.
-            let end = Instant::now() + (*pause - POLL);
+            let end = Instant::now() + pause_after(*failures).saturating_sub(POLL);
             while Instant::now() < end && self.leads() == led {
                 sleep(POLL).await;
             }
+        }
+        Ok(if self.has_more {
+            Next::After(Duration::ZERO)
+        } else if let Some(why) = fault {
             // The status warns of that fault.
             return Err(Failure::excused(why));
-        }
-        *pause = POLL;
-        Ok(if self.batch.as_ref().is_some_and(|own| !own.unsent.is_empty()) {
-            Next::After(Duration::ZERO)
+        } else if !self.queue.is_empty() {
+            Next::After(POLL)
         } else if !(led && self.leads()) && self.node.leader() == Some(self.node.options().id) {
             // A leader that regains its quorum is no change.
             Next::After(POLL)
@@ -95,7 +96,7 @@ impl Courier {
         })
     }
 
-    /// Does what is due. The inner error is a fault of the receiver or of its settings.
+    /// Does what is due. The inner error is a fault of the settings or of their files.
     async fn step(&mut self) -> Result<Result<(), String>, NodeError> {
         if self.node.cluster()?.is_none() {
             return Ok(Ok(()));
@@ -109,6 +110,7 @@ impl Courier {
             Ok((ReceiverRecord::read(&view, &name)?, lookup::heads(&view)?.audit.sequence))
         });
         let (Some(ReceiverRecord { position, .. }), newest) = read.await? else {
+            self.queue.reset(0);
             // A follower does this too: then the cluster warns if its leader lacks the receiver.
             return Ok(match self.commit(NotifyAction::Register(self.receiver.name.clone())).await? {
                 Reply::Refused(refusal) => Err(refusal.to_string()),
@@ -116,78 +118,57 @@ impl Courier {
             });
         };
         let leads = self.leads();
-        self.batch.take_if(|batch| !leads || batch.after != position);
+        if !leads || self.queue.after != position {
+            self.queue.reset(position);
+        }
         if !leads || position >= newest {
             return Ok(self.check_files().await);
         }
-        let mut batch = match self.batch.take() {
-            Some(batch) => batch,
-            None => {
-                let (node, receiver) = (self.node.clone(), self.receiver.clone());
-                match on_own_thread(move || Ok(Batch::read(&node.view()?, &receiver.settings, position)?))
-                    .await?
-                {
-                    Ok(batch) => batch,
-                    Err(why) => return Ok(Err(why)),
+        let can_read = |queue: &Queue| queue.last < newest && queue.has_room();
+        if can_read(&self.queue) {
+            let (node, receiver, after) = (self.node.clone(), self.receiver.clone(), self.queue.last);
+            match on_own_thread(move || Ok(Batch::read(&node.view()?, &receiver.settings, after)?)).await? {
+                Ok(Batch { last, unsent, given_up }) => {
+                    self.queue.extend(unsent, last);
+                    if let Some(expired) = given_up {
+                        self.queue.give_up(expired);
+                    }
                 }
+                Err(why) => return Ok(Err(why)),
             }
-        };
-        let sent =
-            if batch.unsent.is_empty() { self.check_files().await } else { self.send(&mut batch).await };
-        let advanced = self.advance(&mut batch).await;
-        self.batch = Some(batch).filter(|batch| batch.after < batch.last);
+        }
+        let is_due = |queue: &Queue| queue.next(Instant::now()).is_some();
+        let sent = if is_due(&self.queue) { self.send().await } else { self.check_files().await };
+        let advanced = self.advance().await;
+        self.has_more = sent.is_ok() && (is_due(&self.queue) || can_read(&self.queue));
         if sent.is_ok() { advanced.map(Ok) } else { Ok(sent) }
     }
 
-    /// Sends the next messages, until it is time to commit.
-    async fn send(&self, batch: &mut Batch) -> Result<(), String> {
+    /// Sends the messages that are due, until it is time to commit.
+    async fn send(&mut self) -> Result<(), String> {
+        // If the files are unusable, the fault must not end while no message is due.
+        self.files_checked = None;
         let (began, output) = (Instant::now(), Output::open_in_background(self.receiver.clone()).await?);
-        loop {
-            // A slow receiver gets fewer at once after each failure, or it would never take them in time.
-            let count = (batch.unsent.len() >> batch.failures.min(16))
-                .clamp(1, output.batch_max())
-                .min(batch.unsent.len());
-            let next = &batch.unsent.make_contiguous()[..count];
-            let Some(first) = next.first().cloned() else { return Ok(()) };
-            if let Err(failure) = output.send(next).await {
-                batch.failures = batch.failures.saturating_add(1);
-                let settings = &self.receiver.settings;
-                let is_lost = match failure.blame {
-                    Blame::Receiver => false,
-                    Blame::Busy if !first.is_for_user || batch.failures < BUSY_TRIES_MAX => false,
-                    Blame::Mailbox => true,
-                    // A receiver that rejects the notice too would reject everything, and must lose nothing.
-                    Blame::Busy | Blame::Message => {
-                        let other = settings.to.iter().find(|to| Some(*to) != first.mailbox.as_ref());
-                        output
-                            .send(&[first.undelivered(other.or(settings.from.as_ref()).cloned())])
-                            .await
-                            .is_ok()
-                    }
-                };
-                if !is_lost {
-                    return Err(failure.why);
-                }
-                let why = format!("audit record {}: {}", first.sequence, failure.why);
+        self.files_checked = Some(began);
+        while let Some(attempt) = self.queue.next(Instant::now()) {
+            let result = output.send(&attempt.messages).await;
+            if let Some(why) = self.queue.settle(attempt, result, Instant::now()) {
                 tracing::error!(receiver = self.receiver.name, why, "a notification was given up");
-                let count = batch.given_up.as_ref().map_or(0, |before| before.count) + 1;
-                batch.given_up = Some(GivenUp { count, why });
             }
-            batch.unsent.drain(..count);
-            batch.failures = 0;
             if began.elapsed() >= COMMIT_EVERY || !self.leads() {
-                return Ok(());
+                break;
             }
         }
+        Ok(())
     }
 
     /// Commits the position before the first record that still has a message to send.
-    async fn advance(&self, batch: &mut Batch) -> Result<(), NodeError> {
-        let to = batch.unsent.front().map_or(batch.last, |next| next.sequence - 1);
-        if to > batch.after {
-            let (receiver, given_up) = (self.receiver.name.clone(), batch.given_up.clone());
+    async fn advance(&mut self) -> Result<(), NodeError> {
+        let to = self.queue.done();
+        if to > self.queue.after {
+            let (receiver, given_up) = (self.receiver.name.clone(), self.queue.given_up.clone());
             match self.commit(NotifyAction::Advance { receiver, to, given_up }).await? {
-                Reply::Noted => (batch.after, batch.given_up) = (to, None),
+                Reply::Noted => (self.queue.after, self.queue.given_up) = (to, None),
                 other => return Err(unexpected(other)),
             }
         }
@@ -235,15 +216,14 @@ impl Batch {
         if after < expired {
             let why = format!("audit records {} to {expired} expired before they were sent", after + 1);
             let given_up = Some(GivenUp { count: expired - after, why });
-            return Ok(Ok(Self { after, last: expired, unsent: VecDeque::new(), given_up, failures: 0 }));
+            return Ok(Ok(Self { last: expired, unsent: Vec::new(), given_up }));
         }
         let policy = lookup::policy(rows)?;
         // Otherwise a misspelt or renamed group would silence the receiver.
         if let Some(group) = settings.groups.iter().find(|group| !policy.groups.contains_key(*group)) {
             return Ok(Err(format!("the policy has no group {group}")));
         }
-        let (mut batch, mut bytes) =
-            (Self { after, last: after, unsent: VecDeque::new(), given_up: None, failures: 0 }, 0);
+        let (mut batch, mut bytes) = (Self { last: after, unsent: Vec::new(), given_up: None }, 0);
         for record in AuditRecord::after(rows, after, lookup::AUDIT_PAGE_MAX)? {
             let messages = audience::messages(rows, &policy, settings, &record)?;
             bytes += messages.iter().map(|message| message.line.len()).sum::<usize>();

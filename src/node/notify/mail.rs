@@ -1,24 +1,53 @@
 //! Mail in plain text by SMTP. Each address gets a mail of its own, so one that is refused does not affect the others.
 
 use std::net::IpAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
 use strongroom_config::{Channel, HostAndPort, ReceiverSettings};
 use strongroom_util::error::chain;
+use strongroom_util::mutex::lock;
+use tokio::time::Instant;
 
 use super::Sender;
 use super::message::Message;
 use super::output::{Blame, SendFailure};
 use crate::https::read_secret;
 
+/// The pause before a refused password is tried again. A directory usually forgets failed sign-ins after 10 to 30
+/// minutes without one, so these attempts do not add up to a lockout.
+const PASSWORD_PAUSE: Duration = Duration::from_secs(3_600);
+/// The replies that refuse a sign-in for good (RFC 4954, section 6).
+const SIGN_IN_REFUSALS: [u16; 2] = [534, 535];
+
 pub(super) struct Mail {
     transport: AsyncSmtpTransport<Tokio1Executor>,
     from: Address,
     sender: Sender,
+    /// The hash of `USER:PASSWORD`, if the node signs in.
+    secret_hash: Option<Vec<u8>>,
+    refused: Arc<Mutex<Option<RefusedPassword>>>,
+}
+
+/// The last sign-in, if the server refused it.
+pub(super) struct RefusedPassword {
+    pub secret_hash: Vec<u8>,
+    pub at: Instant,
+    pub why: String,
+}
+
+impl RefusedPassword {
+    /// Whether the node must not sign in with this secret yet.
+    pub fn bars(&self, secret_hash: &[u8], now: Instant) -> bool {
+        self.secret_hash == secret_hash && now < self.at + PASSWORD_PAUSE
+    }
 }
 
 impl Mail {
@@ -26,6 +55,7 @@ impl Mail {
         (host, port): &HostAndPort,
         settings: &ReceiverSettings,
         sender: Sender,
+        refused: Arc<Mutex<Option<RefusedPassword>>>,
     ) -> Result<Self, String> {
         let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         let tls = match settings.channel {
@@ -33,18 +63,26 @@ impl Mail {
             _ if is_local && settings.ca.is_none() => Tls::None,
             _ => Tls::Required(tls_parameters(host, settings)?),
         };
-        let mut transport =
-            AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host).port(*port).tls(tls);
+        let mut transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host)
+            .port(*port)
+            .tls(tls)
+            .hello_name(greeting(&sender.host));
+        let mut secret_hash = None;
         if let Some(secret) = read_secret(settings.secret_file.as_deref()).map_err(|error| chain(&error))? {
             let (user, password) = secret.split_once(':').ok_or("secret_file: USER:PASSWORD")?;
             transport = transport.credentials(Credentials::new(user.to_owned(), password.to_owned()));
+            secret_hash = Some(digest(&SHA256, secret.as_bytes()).as_ref().to_vec());
         }
         let from =
             settings.from.as_deref().and_then(|from| from.parse().ok()).ok_or("from: a mail address")?;
-        Ok(Self { transport: transport.build(), from, sender })
+        Ok(Self { transport: transport.build(), from, sender, secret_hash, refused })
     }
 
     pub async fn send(&self, message: &Message) -> Result<(), SendFailure> {
+        // A test is how a person says that the account is unlocked.
+        if let Some(why) = self.refusal().filter(|_| message.event != "test") {
+            return Err(SendFailure::new(Blame::Receiver, &why));
+        }
         let failure = |blame, code: u16, why: &str| {
             let why = format!("mail to {}: {why}", message.mailbox.as_deref().unwrap_or_default());
             if !message.is_for_user {
@@ -60,10 +98,36 @@ impl Mail {
         };
         let mail =
             compose(&self.from, &self.sender, message).map_err(|why| failure(Blame::Mailbox, 0, &why))?;
-        self.transport.send(mail).await.map(drop).map_err(|error| {
-            let (code, why) = (error.status().map_or(0, u16::from), error.to_string());
-            failure(blame(code, &why), code, &why)
-        })
+        let Err(error) = self.transport.send(mail).await else {
+            *lock(&self.refused) = None;
+            return Ok(());
+        };
+        let (code, why) = (error.status().map_or(0, u16::from), error.to_string());
+        let Some(secret_hash) = self.secret_hash.clone().filter(|_| SIGN_IN_REFUSALS.contains(&code)) else {
+            return Err(failure(blame(code, &why), code, &why));
+        };
+        let why = format!(
+            "the server refused the password, so this node tries it only once an hour; correct secret_file, or \
+             repair the account and run `strongroom notify test` at this node: {why}"
+        );
+        let failure = SendFailure::new(Blame::Receiver, &why);
+        *lock(&self.refused) = Some(RefusedPassword { secret_hash, at: Instant::now(), why });
+        Err(failure)
+    }
+
+    /// Why the node must not sign in now.
+    fn refusal(&self) -> Option<String> {
+        let (refused, secret_hash) = (lock(&self.refused), self.secret_hash.as_ref()?);
+        refused.as_ref().filter(|last| last.bars(secret_hash, Instant::now())).map(|last| last.why.clone())
+    }
+}
+
+/// The name in `EHLO`. Strict relays refuse the library's default, `[127.0.0.1]`.
+pub(super) fn greeting(host: &str) -> ClientId {
+    match host.trim_matches(['[', ']']).parse() {
+        Ok(IpAddr::V4(address)) => ClientId::Ipv4(address),
+        Ok(IpAddr::V6(address)) => ClientId::Ipv6(address),
+        Err(_) => ClientId::Domain(host.to_owned()),
     }
 }
 
@@ -80,9 +144,12 @@ fn tls_parameters(host: &str, settings: &ReceiverSettings) -> Result<TlsParamete
 
 /// Only the enhanced status (RFC 3463) tells an unknown mailbox from a server that relays nothing for us.
 pub(super) fn blame(code: u16, answer: &str) -> Blame {
-    const OF_MAILBOX: [&str; 7] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", "5.2.1", "5.2.2"];
+    const OF_MAILBOX: [&str; 7] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", "5.2.1", "5.4.1"];
+    // Exchange Online answers 5.4.1 for an unknown recipient, but also for a domain that it does not serve.
+    let is_unknown = answer.split_whitespace().any(|word| OF_MAILBOX.contains(&word))
+        && !answer.to_ascii_lowercase().contains("relay access denied");
     match code {
-        550..=554 if answer.split_whitespace().any(|word| OF_MAILBOX.contains(&word)) => Blame::Mailbox,
+        550..=554 if is_unknown => Blame::Mailbox,
         450..=452 => Blame::Busy,
         501 | 550..=556 => Blame::Message,
         _ => Blame::Receiver,

@@ -5,7 +5,8 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `courier` | the task of one receiver: reads, sends, retries, and moves the position |
+//! | `courier` | the task of one receiver: reads, sends, and moves the position |
+//! | `queue` | the messages that wait for one receiver: their order, pace and retries |
 //! | `audience` | decides who is told about a record |
 //! | `message` | a record as a line for programs, and as words for people |
 //! | `output` | the result of sending; `webhook`, `syslog` and `mail` are the ways |
@@ -17,6 +18,7 @@ mod courier;
 mod mail;
 mod message;
 mod output;
+mod queue;
 mod syslog;
 mod webhook;
 
@@ -33,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::backlog::Backlog;
 use self::courier::Courier;
+use self::mail::RefusedPassword;
 use self::message::Message;
 use self::output::Output;
 use crate::raft::{Node, NodeError};
@@ -50,12 +53,15 @@ struct Receiver {
     sender: Sender,
     /// Why this node cannot deliver to it.
     fault: Mutex<Option<String>>,
+    refused_password: Arc<Mutex<Option<RefusedPassword>>>,
 }
 
 /// What messages say about their origin.
 #[derive(Debug, Clone)]
 struct Sender {
     cluster: ClusterName,
+    /// The name or IP address under which clients reach this node.
+    host: String,
     /// The URL of the portal, without a path.
     portal: Option<String>,
     help_contact: Option<String>,
@@ -64,17 +70,22 @@ struct Sender {
 impl Notifier {
     /// Reads no file and calls no receiver: a node must start whatever is wrong with one.
     pub fn new(config: &Config) -> Self {
+        let api = config.advertise.api.as_str();
         let sender = Sender {
             cluster: config.cluster.clone(),
+            host: api.rsplit_once(':').map_or(api, |(host, _)| host).to_owned(),
             portal: config.web.as_ref().map(|web| format!("https://{}", web.advertise)),
             help_contact: config.web.as_ref().and_then(|web| web.help_contact.clone()),
         };
         let receivers = config.notify.iter().map(|(name, settings)| {
-            let (settings, sender) = (settings.clone(), sender.clone());
-            (
-                name.clone(),
-                Arc::new(Receiver { name: name.clone(), settings, sender, fault: Mutex::default() }),
-            )
+            let receiver = Receiver {
+                name: name.clone(),
+                settings: settings.clone(),
+                sender: sender.clone(),
+                fault: Mutex::default(),
+                refused_password: Arc::default(),
+            };
+            (name.clone(), Arc::new(receiver))
         });
         Self { receivers: receivers.collect() }
     }

@@ -31,6 +31,8 @@ pub(super) struct SendFailure {
     pub blame: Blame,
     /// For logs and the status. It never has a URL, which may be a secret.
     pub why: String,
+    /// How long the receiver wants to get nothing.
+    pub retry_after: Duration,
 }
 
 /// What is at fault, which decides whether another attempt can help.
@@ -49,7 +51,7 @@ pub(super) enum Blame {
 impl SendFailure {
     /// `why` may quote the receiver.
     pub fn new(blame: Blame, why: &str) -> Self {
-        Self { blame, why: plain(why) }
+        Self { blame, why: plain(why), retry_after: Duration::ZERO }
     }
 }
 
@@ -62,10 +64,10 @@ impl From<std::io::Error> for SendFailure {
 impl Output {
     /// Reads the files of `receiver`. That is done for each batch, so new ones need no restart.
     pub fn open(receiver: &Receiver) -> Result<Self, String> {
-        let Receiver { settings, sender, .. } = receiver;
+        let Receiver { settings, sender, refused_password, .. } = receiver;
         Ok(match &settings.channel {
             Channel::Smtp(server) | Channel::Smtps(server) => {
-                Self::Mail(Box::new(Mail::open(server, settings, sender.clone())?))
+                Self::Mail(Box::new(Mail::open(server, settings, sender.clone(), refused_password.clone())?))
             }
             Channel::Syslog(server) => {
                 Self::Syslog(Box::new(Syslog::new(server.clone(), connector(settings)?, sender.clone())))
@@ -81,11 +83,6 @@ impl Output {
         spawn_blocking(move || Self::open(&receiver)).await.map_err(|error| error.to_string())?
     }
 
-    /// Most messages for one call of [`Output::send`].
-    pub fn batch_max(&self) -> usize {
-        if matches!(self, Self::Syslog(_)) { usize::MAX } else { 1 }
-    }
-
     /// Delivers `messages`. After a failure, any of them may have arrived.
     pub async fn send(&self, messages: &[Message]) -> Result<(), SendFailure> {
         let sending = Box::pin(async {
@@ -96,8 +93,9 @@ impl Output {
                 _ => Err(SendFailure::new(Blame::Receiver, "it takes one message at a time")),
             }
         });
-        let late =
-            |_| SendFailure::new(Blame::Receiver, &format!("no answer within {} s", SEND_TIMEOUT.as_secs()));
+        // A mail server may hang on one address, such as while it looks that up elsewhere.
+        let blame = if matches!(self, Self::Mail(_)) { Blame::Busy } else { Blame::Receiver };
+        let late = |_| SendFailure::new(blame, &format!("no answer within {} s", SEND_TIMEOUT.as_secs()));
         timeout(SEND_TIMEOUT, sending).await.map_err(late)?
     }
 }

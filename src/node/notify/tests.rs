@@ -1,5 +1,7 @@
 //! The formats with hostile text, and the choice of messages. `tests/portal` has the tests with real receivers.
 
+use std::time::{Duration, SystemTime};
+
 use serde_json::Value;
 use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
 use strongroom_domain::audit::notify::NotifyAction;
@@ -37,7 +39,7 @@ fn hostile() -> Message {
 
 fn sender() -> Sender {
     let portal = Some("https://keys.corp.example".to_owned());
-    Sender { cluster: "acme".parse().expect("a name"), portal, help_contact: None }
+    Sender { cluster: "acme".parse().expect("a name"), host: "host-1".to_owned(), portal, help_contact: None }
 }
 
 fn wanting(event: &str) -> ReceiverSettings {
@@ -161,12 +163,45 @@ fn text_of_users_reaches_no_header_of_a_mail() {
 fn only_an_unknown_mailbox_is_given_up_at_once() {
     for (code, answer, blame) in [
         (550, "5.1.1 User unknown", Blame::Mailbox),
+        (550, "5.4.1 Recipient address rejected: Access denied. AS(201806281)", Blame::Mailbox),
+        (550, "5.4.1 Relay Access Denied", Blame::Message),
+        (554, "5.2.2 Mailbox full", Blame::Message),
         (550, "5.7.54 Unable to relay", Blame::Message),
         (553, "5.1.8 Sender address rejected", Blame::Message),
         (535, "5.7.8 Authentication failed", Blame::Receiver),
         (452, "4.2.2 Mailbox full", Blame::Busy),
     ] {
         assert_eq!(mail::blame(code, answer), blame, "{answer}");
+    }
+}
+
+#[test]
+fn a_refused_password_is_tried_again_after_an_hour_and_a_new_one_at_once() {
+    let at = tokio::time::Instant::now();
+    let refused = mail::RefusedPassword { secret_hash: vec![1], at, why: String::new() };
+    let bars = |hash: u8, minutes: u64| refused.bars(&[hash], at + Duration::from_secs(60 * minutes));
+    assert_eq!([bars(1, 0), bars(1, 59), bars(1, 60), bars(2, 0)], [true, true, false, false]);
+}
+
+#[test]
+fn a_node_greets_a_mail_server_with_its_name_or_address() {
+    let greetings =
+        ["host-1.corp.example", "192.0.2.7", "[2001:db8::7]"].map(|host| mail::greeting(host).to_string());
+    assert_eq!(greetings, ["host-1.corp.example", "[192.0.2.7]", "[IPv6:2001:db8::7]"]);
+}
+
+#[test]
+fn retry_after_is_read_as_seconds_or_as_a_date_and_is_bounded() {
+    let now = SystemTime::UNIX_EPOCH + Duration::from_secs(60);
+    for (text, seconds) in [
+        ("120", Some(120)),
+        ("Thu, 01 Jan 1970 00:05:00 GMT", Some(240)),
+        ("Thu, 01 Jan 1970 00:00:00 GMT", None),
+        ("18446744073709551615", Some(3_600)),
+        ("-1", None),
+        ("soon", None),
+    ] {
+        assert_eq!(webhook::retry_after(text, now), seconds.map(Duration::from_secs), "{text}");
     }
 }
 

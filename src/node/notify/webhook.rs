@@ -2,9 +2,10 @@
 
 use std::ops::RangeInclusive;
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::hmac;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{Request, StatusCode};
 use data_encoding::BASE64;
 use serde_json::{Value, json};
@@ -21,9 +22,11 @@ use crate::raft::now;
 
 /// The lengths of a signing secret that the specification allows, in bytes.
 const SECRET_BYTES: RangeInclusive<usize> = 24..=64;
-/// The statuses that blame the message. All others may end without a change to it.
+/// The statuses that blame the message, unless they come with `Retry-After`. All others may end without a change to it.
 const REJECTIONS: [StatusCode; 3] =
     [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE, StatusCode::UNPROCESSABLE_ENTITY];
+/// A longer `Retry-After` counts as this, so that one wrong answer cannot silence a receiver for days.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 const OPEN_PORTAL: &str = "Open the portal";
 
 pub(super) struct Webhook {
@@ -61,14 +64,23 @@ impl Webhook {
                 .header("webhook-signature", signatures(&self.keys, &message.id, seconds, &body));
         }
         // The body of the answer is left out: some servers repeat the URL in it.
-        let status = https::send_through(self.proxy.clone(), &self.tls, request, body).await?.status();
-        let blame = if REJECTIONS.contains(&status) { Blame::Message } else { Blame::Receiver };
+        let answer = https::send_through(self.proxy.clone(), &self.tls, request, body).await?;
+        let status = answer.status();
         if status.is_success() {
-            Ok(())
-        } else {
-            Err(SendFailure::new(blame, &format!("it answered {status}")))
+            return Ok(());
         }
+        let header = answer.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+        let retry_after = header.and_then(|text| retry_after(text, SystemTime::now())).unwrap_or_default();
+        let is_rejected = REJECTIONS.contains(&status) && retry_after.is_zero();
+        let blame = if is_rejected { Blame::Message } else { Blame::Receiver };
+        Err(SendFailure { retry_after, ..SendFailure::new(blame, &format!("it answered {status}")) })
     }
+}
+
+/// The wait that a `Retry-After` asks for, in seconds or as a date (RFC 9110, section 10.2.3).
+pub(super) fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
+    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(now).ok();
+    Some(text.parse().ok().map(Duration::from_secs).or_else(until_date)?.min(RETRY_AFTER_MAX))
 }
 
 pub(super) fn signing_key(secret: &str) -> Option<hmac::Key> {
