@@ -7,6 +7,7 @@ import { once } from "node:events";
 import fs from "node:fs";
 import https from "node:https";
 import net from "node:net";
+import readline from "node:readline";
 import { buffer } from "node:stream/consumers";
 import { eventually, listen, run } from "./cluster.js";
 
@@ -41,6 +42,9 @@ export class Webhook {
   /** The status for a body; 0 for no answer.
    * @type {(body: string) => number} */
   answer = () => 204;
+  /** The headers of every answer.
+   * @type {Record<string, string>} */
+  headers = {};
 
   /** Returns the settings of a receiver `hook`.
    * @param {{ca: string, cert: string, key: string}} tls */
@@ -53,7 +57,7 @@ export class Webhook {
         const signature = `v1,${createHmac("sha256", this.secret).update(signed).digest("base64")}`;
         const status = call.headers["webhook-signature"] === signature ? this.answer(body) : 401;
         if (status === 204) this.taken.push(JSON.parse(body));
-        if (status) reply.writeHead(status).end();
+        if (status) reply.writeHead(status, this.headers).end();
       },
     );
     fs.writeFileSync(`${ca}.secret`, `whsec_${this.secret.toString("base64")}\n`, { mode: 0o600 });
@@ -62,6 +66,61 @@ export class Webhook {
       "notify.hook.ca": ca,
       "notify.hook.secret_file": `${ca}.secret`,
     };
+  }
+}
+
+/** An SMTP server without TLS that asks for a password, and whose answers a test chooses. */
+export class MailServer {
+  password = "right";
+  /** The password of each sign-in.
+   * @type {string[]} */
+  signIns = [];
+  /** The answer for each address that gets no mail.
+   * @type {Record<string, string>} */
+  refusals = {};
+  /** The address of each mail that it took.
+   * @type {string[]} */
+  taken = [];
+  /** The name in the last `EHLO`. */
+  greeted = "";
+
+  /** Returns its URL. */
+  async start() {
+    return `smtp://127.0.0.1:${await listen(net.createServer((socket) => this.talk(socket)))}`;
+  }
+
+  /** @param {net.Socket} socket */
+  talk(socket) {
+    let [to, isInData] = ["", false];
+    const answer = (/** @type {string} */ line) => {
+      const [verb, word, secret] = line.split(" ");
+      if (isInData) {
+        if (line !== ".") return null;
+        isInData = false;
+        this.taken.push(to);
+      } else if (verb === "EHLO") {
+        this.greeted = word;
+        return "250-mail\r\n250 AUTH PLAIN";
+      } else if (verb === "AUTH") {
+        const password = Buffer.from(secret, "base64").toString().split("\0")[2];
+        this.signIns.push(password);
+        return password === this.password ? "235 2.7.0 Welcome" : "535 5.7.139 Authentication unsuccessful";
+      } else if (verb === "RCPT") {
+        to = word.slice("TO:<".length, -1);
+        return this.refusals[to] ?? "250 2.1.5 OK";
+      } else if (verb === "DATA") {
+        isInData = true;
+        return "354 Go on";
+      }
+      return verb === "QUIT" ? "221 Bye" : "250 OK";
+    };
+    const lines = readline.createInterface({ input: socket, crlfDelay: Infinity });
+    lines.on("error", () => socket.destroy());
+    lines.on("line", (line) => {
+      const text = answer(line);
+      if (text) socket.write(`${text}\r\n`);
+    });
+    socket.write("220 mail\r\n");
   }
 }
 
