@@ -102,6 +102,8 @@ pub const NO_AGENT_RECORDS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, rights hang on the name of a machine. A name has one device, one report and one system volume, and the user
 /// who was seen last never lapses. A refusal does not say why a user gets no key.
 pub(crate) const RIGHTS_BY_NAME: LegacyRule = before(FeatureLevel::VERSION_0_3);
+/// Up to level 12, a person asks for at most 100 exemptions within an hour.
+pub(crate) const NO_LISTS_OF_EXEMPTIONS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, the policy's `users` has one setting.
 pub(crate) const ONE_SETTING_OF_USERS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, a refusal calls the command `key accept` by its older name.

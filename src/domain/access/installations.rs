@@ -256,6 +256,12 @@ impl Rights {
         }
     }
 
+    /// Whether the device that sent the stored report has been revoked since.
+    #[doc(hidden)]
+    pub fn is_reporter_revoked(&self) -> bool {
+        self.reporter.and_then(|(device, _)| self.usage.of(device)).is_some_and(|own| own.is_revoked)
+    }
+
     /// Notes that an officer has revoked a device.
     pub(crate) fn note_revoked(&mut self, id: DeviceId) {
         self.usage

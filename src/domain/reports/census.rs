@@ -180,16 +180,18 @@ impl latest::MachineLine {
     fn of(judged: JudgedMachine<'_>) -> Self {
         let kinds =
             latest::FindingKind::by_urgency().filter(|kind| judged.kinds().any(|own| own == *kind)).collect();
+        let error = judged.error_text().map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned);
+        let Description { name, model, .. } = judged.description.unwrap_or_default();
         let released = MachineLine {
             machine: judged.bundle.machine.id.clone(),
-            name: judged.description.map(|known| known.name).unwrap_or_default(),
+            name,
             verdict: judged.verdict,
             findings: judged.findings.into_iter().filter_map(latest::Finding::into_released).collect(),
             users: judged.bundle.machine.users.clone(),
             reported_at: judged.state_at.reported_at,
             told_later: judged.state_at.told_later,
         };
-        Self { released, kinds, user_names: judged.bundle.user_names() }
+        Self { released, kinds, user_names: judged.bundle.user_names(), model, error }
     }
 
     /// As [`MachineLine::matches`], by any name of a user.

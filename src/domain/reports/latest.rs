@@ -158,6 +158,10 @@ pub struct MachineLine {
     pub kinds: Vec<FindingKind>,
     /// Every name by which its users are found.
     pub user_names: Vec<UserName>,
+    /// Its model; may be empty.
+    pub model: String,
+    /// What its agent says of the error in its newest report.
+    pub error: Option<String>,
 }
 
 impl Deref for MachineLine {

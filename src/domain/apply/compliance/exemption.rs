@@ -5,6 +5,7 @@ use crate::apply::{ApplyContext, ApplyError, REASON_MAX_BYTES, requests};
 use crate::audit::AuditEvent;
 use crate::command::{DecideExemption, Reply, RequestExemption};
 use crate::compliance::{Exemption, ExemptionGrant, ExemptionRejection, ExemptionRequest, ExemptionRuling};
+use crate::legacy;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, State};
@@ -14,6 +15,8 @@ use crate::values::tally::HOUR_MS;
 
 /// Most exemptions that one person may ask for within an hour: each leaves an audit record.
 pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 100;
+/// The same from feature level 13 on, so that a person can ask for a whole list of machines.
+const REQUESTS_WITH_LISTS_PER_HOUR_MAX: u32 = 2_000;
 
 /// Stores a request for an officer. It replaces one that waits; a grant stays in force.
 pub(crate) fn apply<S: State>(
@@ -55,10 +58,12 @@ pub(crate) fn apply<S: State>(
 fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
     let person = context.by().person();
     let mut tally = lookup::exemption_requests(context.state, &person)?;
-    if tally.slots.within(HOUR_MS, context.at) >= u64::from(EXEMPTION_REQUESTS_PER_HOUR_MAX) {
-        let free_at = tally.slots.free_at(HOUR_MS, context.at, EXEMPTION_REQUESTS_PER_HOUR_MAX);
+    let has_lists = !legacy::NO_LISTS_OF_EXEMPTIONS.holds(context.state)?;
+    let limit = if has_lists { REQUESTS_WITH_LISTS_PER_HOUR_MAX } else { EXEMPTION_REQUESTS_PER_HOUR_MAX };
+    if tally.slots.within(HOUR_MS, context.at) >= u64::from(limit) {
+        let free_at = tally.slots.free_at(HOUR_MS, context.at, limit);
         let why = format!(
-            "{EXEMPTION_REQUESTS_PER_HOUR_MAX} exemptions were asked for by you within an hour; the next one can be at {free_at}"
+            "{limit} exemptions were asked for by you within an hour; the next one can be at {free_at}"
         );
         return Err(Refusal::Denied(why).into());
     }

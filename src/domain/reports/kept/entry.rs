@@ -25,7 +25,7 @@ pub(super) type Day = u32;
 /// For how many days the marks of a machine are kept: the length of its history, plus the weeks of a trend.
 pub(super) const KEPT_DAYS: Day = (HISTORY_MAX_DAYS + TREND_WEEKS * 7) as Day;
 /// The columns that filters read, in the order that they have in reports.
-const IDENTITY: [&str; 4] = ["machine", "computer_name", "domain", "users"];
+pub(super) const IDENTITY: [&str; 4] = ["machine", "computer_name", "domain", "users"];
 /// Ends a cell. No stored text has control characters.
 const CELL_END: u8 = 0x1f;
 
@@ -207,7 +207,7 @@ fn joined(cells: impl IntoIterator<Item = Cell>) -> Vec<u8> {
     text
 }
 
-fn cells(text: &[u8]) -> impl Iterator<Item = &str> {
+pub(super) fn cells(text: &[u8]) -> impl Iterator<Item = &str> {
     let mut rest = std::str::from_utf8(text).unwrap_or_default();
     std::iter::from_fn(move || {
         let (cell, behind) = rest.split_at(rest.bytes().position(|byte| byte == CELL_END)?);

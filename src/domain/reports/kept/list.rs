@@ -11,7 +11,7 @@ use crate::reports::census::{LineOrder, name_key};
 use crate::values::ids::MachineId;
 
 /// Most segments that are unpacked only to count the machines that pass a filter on names: some 50,000 machines.
-const COUNTED_SEGMENTS_MAX: usize = 800;
+pub(super) const COUNTED_SEGMENTS_MAX: usize = 800;
 
 /// A page of the list.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Selection<'_> {
         let matches = if before.is_empty() && !has_more {
             Some(behind.len() as u64)
         } else {
-            let is_quick = !self.filter.is_on_names() || self.segments().count() <= COUNTED_SEGMENTS_MAX;
+            let is_quick = !self.is_on_texts() || self.segments().count() <= COUNTED_SEGMENTS_MAX;
             is_quick.then(|| self.passing().total())
         };
         ListPage {

@@ -13,10 +13,12 @@
 //! | `bloom` | which names a segment may have |
 //! | `totals` | the figures |
 //! | `select`, `list`, `rows` | filters; pages in any order; reports |
+//! | `details` | models and the errors of agents |
 //! | `changes`, `keeper` | the rows that have changed; the steps that update the census |
 
 mod bloom;
 mod changes;
+mod details;
 mod entry;
 mod keeper;
 mod list;
@@ -36,6 +38,8 @@ use serde::{Deserialize, Serialize};
 
 use self::bloom::{substring_bits, whole_name_bits};
 pub use self::changes::ChangedRows;
+#[doc(hidden)]
+pub use self::details::{DetailCounts, DetailFilter};
 use self::entry::{Day, Entry, KEPT_DAYS, NewEntry, Rules, TextKind, day_of, end_of};
 pub use self::keeper::{CensusKeeper, STEP_MACHINES};
 pub use self::list::ListPage;

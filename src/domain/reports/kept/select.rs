@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 
 use super::KeptCensus;
 use super::bloom::{substring_bits, whole_name_bits};
+use super::details::DetailFilter;
 use super::entry::{TextKind, day_of, identity_cells};
 use super::mark::{Mark, MarkFilter};
 use super::segment::{Segment, Texts};
@@ -26,6 +27,7 @@ pub struct Selection<'a> {
     within: Option<Vec<bool>>,
     pub(super) filter: &'a MachineFilter,
     mark_filter: MarkFilter,
+    details: DetailFilter,
     /// The bits that a segment's Bloom filter must have for any of its machines to pass.
     wanted_bits: Vec<usize>,
     /// A text that a segment's identity cells must contain for any of its machines to pass, in lower case.
@@ -55,6 +57,7 @@ impl KeptCensus {
             within: self.totals.within(scope),
             filter,
             mark_filter: MarkFilter::of(filter, &filter.kinds()),
+            details: DetailFilter::default(),
             wanted_bits: whole
                 .chain(parts().flat_map(|part| substring_bits(TextKind::Identity, part.as_bytes())))
                 .collect(),
@@ -75,6 +78,18 @@ impl Selection<'_> {
         Self { mark_filter: MarkFilter::of(self.filter, findings), ..self }
     }
 
+    /// Selects by these details too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_details(self, details: DetailFilter) -> Self {
+        Self { details, ..self }
+    }
+
+    /// Whether the texts of single machines must be read to know which pass.
+    pub(super) fn is_on_texts(&self) -> bool {
+        self.filter.is_on_names() || !self.details.is_empty()
+    }
+
     /// The time that it describes.
     pub fn at(&self) -> Timestamp {
         self.past.unwrap_or(self.census.at)
@@ -86,10 +101,10 @@ impl Selection<'_> {
         (Overview::of(&passing.statuses).rows(), passing.total())
     }
 
-    /// The figures of the machines that pass the filter. Only a filter on names reads single machines.
+    /// The figures of the machines that pass the filter. Only a filter on texts reads single machines.
     pub(super) fn passing(&self) -> Figures {
         let mut figures = Figures::default();
-        if !self.filter.is_on_names() {
+        if !self.is_on_texts() {
             let counts =
                 self.counts().iter().filter(|((combination, mark), _)| self.admits(*combination, *mark));
             counts.for_each(|((_, mark), machines)| figures.add(*mark, machines.unsigned_abs()));
@@ -124,10 +139,16 @@ impl Selection<'_> {
             .filter(|identity| self.wanted_text.is_empty() || has_wanted(identity))
     }
 
-    /// Whether each machine of a segment is in the scope, and has a mark that passes.
+    /// Whether each machine of a segment is in the scope, and has a mark and details that pass.
     pub(super) fn admitted(&self, place: usize) -> impl Iterator<Item = bool> {
-        let machines = self.census.segments[place].combinations.iter().zip(self.marks(place));
-        machines.map(|(combination, mark)| self.admits(*combination, *mark))
+        let segment = &self.census.segments[place];
+        let texts = (!self.details.is_empty()).then(|| segment.packed(TextKind::Details).unpack());
+        let by_details: Vec<bool> =
+            texts.iter().flat_map(Texts::iter).map(|details| self.details.admits_kept(details)).collect();
+        let machines = segment.combinations.iter().zip(self.marks(place)).enumerate();
+        machines.map(move |(number, (combination, mark))| {
+            self.admits(*combination, *mark) && by_details.get(number) != Some(&false)
+        })
     }
 
     pub(super) fn marks(&self, place: usize) -> &[Mark] {
