@@ -132,6 +132,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
         &[
             "compliance get PC-0142",
             "compliance exempt list --waiting",
+            "machine list --status non-compliant --model Latitude",
             "report enterprise",
             "report enterprise --details --status non-compliant --format csv",
             "report computer PC-0142",

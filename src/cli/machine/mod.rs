@@ -1,5 +1,6 @@
 //! `strongroom machine`: the users, devices and names of a machine, and the end of its life.
 
+mod all;
 mod list;
 mod many;
 pub(super) mod text;
@@ -11,6 +12,7 @@ use strongroom_client::Client;
 use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::{AssignmentFacts, ChangeMachineRequest, Departure};
 
+use self::all::ListArgs;
 use self::list::TargetColumn;
 pub(super) use self::list::names_in_file;
 use self::many::Machines;
@@ -25,6 +27,10 @@ pub(super) enum MachineCommand {
     Device(DeviceCommand),
     /// List the users who have lapsed, or who do not get every current key of their machine.
     Lapsed,
+    /// List the machines in use, each with its status, its model and its problems.
+    ///
+    /// With --output json, the list is input for the commands that take --from.
+    List(ListArgs),
     /// List the machines that are retired or lost.
     Departed,
     /// Mark machines as lost or stolen.
@@ -156,6 +162,7 @@ impl MachineCommand {
         let (machines, change, target, reason) = match self {
             Self::Departed => return departed(&client, printer).await,
             Self::Lapsed => return lapsed(&client, printer).await,
+            Self::List(args) => return args.run(&client, printer).await,
             Self::Show { machine } => {
                 return print(&client.show_machine_with_reasons(machine.as_str()).await?, false, printer);
             }

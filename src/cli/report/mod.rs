@@ -237,7 +237,7 @@ impl ReportCommand {
 }
 
 impl Machines {
-    fn filter(self) -> proto::ReportFilter {
+    pub(super) fn filter(self) -> proto::ReportFilter {
         let Self { status, finding, machine, domain, group, user, after } = self;
         proto::ReportFilter {
             statuses: status.iter().map(ToString::to_string).collect(),

@@ -1,0 +1,103 @@
+//! `strongroom machine list`: the machines in use, each with what is wrong with it.
+
+use serde::Serialize;
+use serde_json::json;
+use strongroom_client::Client;
+use strongroom_domain::reports::kept::DetailFilter;
+use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
+use strongroom_protocol::proto::ReportRequest;
+use strongroom_protocol::proto::csv::LIST_JOIN;
+
+use crate::cli::output::{cell, table};
+use crate::cli::report::Machines;
+use crate::cli::{Failure, Printer};
+
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct ListArgs {
+    #[command(flatten)]
+    machines: Machines,
+    /// Only machines whose model has this text.
+    #[arg(long, value_name = "TEXT")]
+    model: Option<String>,
+    /// Only machines that are not exempt, and whose agent reports exactly this sentence.
+    #[arg(long, value_name = "SENTENCE")]
+    error: Option<String>,
+}
+
+#[derive(Serialize)]
+struct ListedMachine {
+    machine: String,
+    status: String,
+    model: String,
+    error: Option<String>,
+    findings: Vec<String>,
+    reasons: Vec<String>,
+}
+
+impl ListArgs {
+    /// The command filters by the details itself, so that it also works with nodes of earlier releases.
+    pub(super) async fn run(self, client: &Client, printer: Printer) -> Result<(), Failure> {
+        let details = DetailFilter::new(&self.model.unwrap_or_default(), &self.error.unwrap_or_default());
+        let request = ReportRequest {
+            report: ReportKind::EnterpriseDetails.to_string(),
+            filter: Some(self.machines.filter()),
+            ..ReportRequest::default()
+        };
+        let (mut report, mut machines) = (client.report(&request).await?, Vec::new());
+        let columns: Vec<String> = report.header().columns.iter().map(|column| column.name.clone()).collect();
+        while let Some(batch) = report.next_batch().await? {
+            for row in &batch.rows {
+                let text = |name: &str| {
+                    columns
+                        .iter()
+                        .zip(&row.cells)
+                        .find(|(column, _)| *column == name)
+                        .map_or("", |(_, cell)| cell.as_str())
+                };
+                if details.admits([text("status"), text("model"), text("error")]) {
+                    machines.push(ListedMachine::of(text));
+                }
+            }
+        }
+        printer.result(&json!({ "machines": machines }), || match machines.as_slice() {
+            [] => "no machine matches".to_owned(),
+            all => table(
+                &["MACHINE", "STATUS", "MODEL", "PROBLEM"],
+                &[],
+                all.iter().map(ListedMachine::row).collect(),
+            ),
+        })
+    }
+}
+
+impl ListedMachine {
+    fn of<'a>(text: impl Fn(&str) -> &'a str) -> Self {
+        let list = |name| {
+            text(name).split(LIST_SEPARATOR).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+        };
+        Self {
+            machine: text("machine").to_owned(),
+            status: text("status").to_owned(),
+            model: text("model").to_owned(),
+            error: Some(text("error").trim().to_owned()).filter(|error| !error.is_empty()),
+            findings: list("findings"),
+            reasons: list("reasons"),
+        }
+    }
+
+    fn row(&self) -> Vec<String> {
+        let mut problems: Vec<&str> = Vec::new();
+        for problem in self.error.iter().chain(&self.findings).chain(&self.reasons) {
+            if !problems.contains(&problem.as_str()) {
+                problems.push(problem);
+            }
+        }
+        let or_dash = |text: &str| cell(Some(text).filter(|text| !text.is_empty()));
+        vec![
+            self.machine.clone(),
+            self.status.clone(),
+            or_dash(&self.model),
+            or_dash(&problems.join(LIST_JOIN)),
+        ]
+    }
+}
