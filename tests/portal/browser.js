@@ -67,6 +67,14 @@ export async function press(page, name) {
   await Promise.all([page.waitForEvent("load"), control.first().click()]);
 }
 
+/** Chooses an entry in the menu of a computer.
+ * @param {Page} page
+ * @param {string} name */
+export async function act(page, name) {
+  await page.getByText("Actions", { exact: true }).click();
+  await press(page, name);
+}
+
 /** Presses the button of a destructive action, and confirms it.
  * @param {Page} page
  * @param {string} name */

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { ask, confirm, hides, inspect, open, press, says, signedIn } from "./browser.js";
+import { act, ask, confirm, hides, inspect, open, press, says, signedIn } from "./browser.js";
 import { BROKEN, Cluster, key } from "./cluster.js";
 
 const cluster = new Cluster();
@@ -153,10 +153,12 @@ test("a destructive action does nothing until it is confirmed, also without scri
   const page = await signedIn(cluster, "officer", { javaScriptEnabled: false });
   const isRetired = async () => Boolean((await cluster.ok("officer", access(7))).departure);
   await page.goto(`/computer?name=${key(7).machine}`);
+  await act(page, "Retire");
   await press(page, "Retire");
   await says(page, `Retire ${key(7).machine}?`);
   await press(page, "Cancel");
   assert.equal(await isRetired(), false, BROKEN);
+  await act(page, "Retire");
   await page.getByLabel("Why it is no longer used").fill("Sold");
   await confirm(page, "Retire");
   await says(page, "The computer is retired.", "Sold");

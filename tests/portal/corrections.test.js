@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { confirm, inspect, press, says, search, signedIn } from "./browser.js";
+import { act, confirm, inspect, press, says, search, signedIn } from "./browser.js";
 import { BROKEN, Cluster, key } from "./cluster.js";
 
 /** @typedef {ReturnType<typeof key>} Key */
@@ -222,19 +222,22 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   const pc = key(10);
   await fromDevice(pc);
   const page = await pageOf("officer", pc);
-  await press(page, "Ask for new keys");
+  await act(page, "Ask for new keys");
   await says(page, "New keys are due since");
   assert.equal((await cluster.ok("importer", `/api/v1/machines/${pc.machine}/rotation`)).keys[0].key_id, pc.key_id);
+  await act(page, "Retire");
   await page.getByLabel("Why it is no longer used").fill("Sold to a dealer");
   await confirm(page, "Retire");
   await says(page, "Retired on", "Sold to a dealer");
   assert.deepEqual((await shown(pc)).keys[0].users, []);
-  await press(page, "It is in use again");
+  await act(page, "It is in use again");
   assert.deepEqual((await shown(pc)).keys[0].users, [pc.user]);
+  await act(page, "Mark as lost");
   await page.getByLabel("How it was lost or stolen").fill("Left on a train");
   await press(page, "Mark as lost");
   await says(page, "Lost or stolen on", "Left on a train", "It was encrypted");
   assert.equal(await secretOf(pc), undefined, BROKEN);
+  await act(page, "Retire");
   await confirm(page, "Retire");
   await inspect(page, "computer-lost-and-retired");
   await says(page, "New key requested");

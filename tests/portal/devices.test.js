@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
-import { inspect, says, signedIn } from "./browser.js";
+import { act, inspect, press, says, signedIn } from "./browser.js";
 import { BROKEN, Cluster, key, run } from "./cluster.js";
 
 const cluster = new Cluster();
@@ -109,10 +109,12 @@ test("an officer chooses between a renamed computer and the one that has its old
 
   const page = await signedIn(cluster, "officer");
   await page.goto(`/computer?name=${machine}`);
+  await act(page, "Assign a user");
+  await page.getByLabel("User name").fill("CORP\\kim");
+  await press(page, "Find");
   await page.locator("#meant").selectOption("LT-7");
-  await page.locator("#target").fill("CORP\\kim");
   await inspect(page, "machine-two-computers");
-  await page.locator('button[value="add-user"]').click();
+  await press(page, "Assign this name anyway");
   await says(page, "CORP\\kim gets the key");
   const { keys } = await cluster.ok("auditor", `/api/v1/machines/${machine}/access`);
   const given = keys.filter((/** @type {{users: string[]}} */ own) => own.users.includes("CORP\\kim"));

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
-import { confirm, inspect, press, says, signedIn } from "./browser.js";
+import { act, confirm, inspect, press, says, signedIn } from "./browser.js";
 import { BROKEN, Cluster, eventually, key, run } from "./cluster.js";
 
 /** @typedef {import("./browser.js").Page} Page */
@@ -248,6 +248,7 @@ test("an operator asks for an exemption, and an officer approves and ends it", a
   const [operator, officer] = [await signedIn(cluster, "operator"), await signedIn(cluster, "officer")];
   const day = daysAgo(-30).slice(0, 10);
   await press(operator, "PC-0058");
+  await act(operator, "Ask for an exemption");
   await press(operator, "Ask an officer");
   assert.match(await operator.getByRole("alert").innerText(), /Reason/);
   await operator.getByLabel("Why it cannot").fill(HOSTILE);
@@ -356,12 +357,14 @@ test("only an officer changes the users and devices of a computer, and releases 
 
   const page = await signedIn(cluster, "officer");
   await page.goto(path);
-  await page.getByLabel("Another user").fill("guest");
-  await press(page, "Assign");
-  assert.match(await page.getByRole("alert").innerText(), /DOMAIN/);
-  assert.doesNotMatch(await page.getByRole("alert").innerText(), /shell/);
-  await page.getByLabel("Another user").fill("CORP\\guest");
-  await press(page, "Assign");
+  await act(page, "Assign a user");
+  await page.getByLabel("User name").fill("guest");
+  await press(page, "Find");
+  await says(page, "type the whole name with its domain");
+  assert.equal(await page.getByRole("button", { name: "Assign" }).count(), 0);
+  await page.getByLabel("User name").fill("CORP\\guest");
+  await press(page, "Find");
+  await press(page, "Assign this name anyway");
   assert.equal(await secretFor("CORP\\guest"), key(30).secret);
   await confirm(page, "Remove CORP\\guest");
   assert.equal(await secretFor("CORP\\guest"), undefined, BROKEN);

@@ -120,7 +120,7 @@ test("a limited desk has its own computers, figures and keys", async () => {
   const officer = await signedIn(cluster, "officer");
   await officer.goto("/computers");
   await inspect(officer, "groups");
-  await press(officer, "paris");
+  await Promise.all([officer.waitForEvent("load"), officer.getByRole("link", { name: "paris", exact: true }).click()]);
   await says(officer, SHARED.machine);
   await officer.goto("/access");
   await officer.getByLabel("Account name").fill("pia");

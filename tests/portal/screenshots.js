@@ -36,7 +36,7 @@ async function takePictures(page) {
 
   await page.goto("/computers");
   await page.getByText("in all, as of").waitFor();
-  await save("fleet", 1030);
+  await save("fleet", 640);
   await page.goto("/computer?name=BER-LT-0052");
   await save("computer", 1035);
   await page.goto("/audit");

@@ -79,7 +79,8 @@ fn checked(document: &str, trust: &TrustAnchors) -> Result<Value, Failure> {
     let report: Value = serde_json::from_str(file.report).map_err(|error| refused(error.to_string()))?;
     let records = &report["records"];
     let lists = ["reveals", "exemptions", "policy", "access", "backups"].map(|name| (name, &records[name]));
-    let lists = lists.into_iter().chain([("exempt", &report["exempt"])]);
+    let lists =
+        lists.into_iter().chain(["exempt", "failing", "role_holders"].map(|name| (name, &report[name])));
     let truncated: Vec<_> =
         lists.filter(|(_, list)| list["truncated"] == true).map(|(name, _)| name).collect();
     Ok(json!({

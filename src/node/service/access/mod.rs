@@ -2,6 +2,7 @@
 
 mod accounts;
 pub(super) mod facts;
+mod known;
 mod reasons;
 
 use strongroom_domain::access::changes::{AccessAction, MachineChange};

@@ -10,12 +10,13 @@ use strongroom_domain::compliance::Status;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::latest::{
-    Bundle, CompliancePolicy, Figures, FindingKind, MachineLine, MachinePortrait,
+    Bundle, CompliancePolicy, Figures, FindingKind, MachineLine, MachinePortrait, Rights,
 };
+use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::census::{LineOrder, TREND_WEEKS};
 pub use strongroom_domain::reports::kept::KeptCensus;
-use strongroom_domain::reports::kept::ListPage;
+use strongroom_domain::reports::kept::{DetailCounts, DetailFilter, ListPage};
 use strongroom_domain::reports::{MachineFilter, MachineQuery, lookup};
 use strongroom_domain::state::StateError;
 use strongroom_domain::values::ids::{MachineId, Timestamp};
@@ -44,6 +45,8 @@ pub struct FleetQuery {
     pub filter: MachineFilter,
     /// One of these findings, if there are any.
     pub findings: Vec<FindingKind>,
+    /// Their model, and the error of their agent. It must be empty for the past.
+    pub details: DetailFilter,
     /// The only group in the figures and the list; empty for all machines of the caller.
     pub group: String,
     /// Their order.
@@ -68,6 +71,8 @@ pub struct FleetPart {
     pub course: Vec<(Timestamp, BTreeMap<Status, u64>)>,
     /// The figures of each group that the caller reaches.
     pub groups: BTreeMap<String, Figures>,
+    /// The models and errors of the machines in the figures; none for the past.
+    pub details: DetailCounts,
     /// The page of the list.
     pub page: ListPage,
     /// The lines of its machines.
@@ -101,7 +106,8 @@ impl Service {
         let members = self.authorize_within(caller, Operation::ReadCompliance)?;
         let (role, node) = (caller.identity.role, self.node.clone());
         let policy = lookup::policy(&node.view()?)?;
-        let FleetQuery { past, mut filter, findings, group, order, after, limit, patience } = request;
+        let FleetQuery { past, mut filter, findings, details, group, order, after, limit, patience } =
+            request;
         let scope = members.scope().clone().narrowed(&group, &policy)?;
         filter.domains = policy.domains;
         let Some(kept) = self.whole_census(patience).await? else { return Ok(None) };
@@ -119,7 +125,9 @@ impl Service {
         };
         let slot = self.streams.lists.take()?;
         let list = move || {
-            let (selection, _slot) = (census.select(day, &scope, &filter).with_findings(&findings), slot);
+            let _slot = slot;
+            let selection =
+                census.select(day, &scope, &filter).with_findings(&findings).with_details(details);
             let mut page = selection.page(order, &after, limit);
             let mut lines = read_lines(&node.view()?, &members, &page.machines, past)?;
             // A census that lacks changes may list others.
@@ -140,7 +148,11 @@ impl Service {
             }
             let (at, figures, course) = (selection.at(), selection.all_figures(), selection.trend());
             let groups = selection.all_by_group(members.scope());
-            Ok(Some(FleetPart { census: census.clone(), at, figures, course, groups, page, lines }))
+            let details = match past {
+                None => census.select(None, &scope, &MachineFilter::default()).count_details(),
+                Some(_) => DetailCounts::default(),
+            };
+            Ok(Some(FleetPart { census: census.clone(), at, figures, course, groups, details, page, lines }))
         };
         Ok(on_own_thread(list).await?)
     }
@@ -184,6 +196,11 @@ impl Service {
         let secret = lookup::key(&view, known.key.id)?.map(|key| SecretRecord::read(&view, key.fingerprint));
         let secret = secret.transpose()?.filter(|secret| !secret.keys.is_empty());
         Ok(secret.map_or(known.history.disclosed_at, |secret| secret.seen_at))
+    }
+
+    /// Whether the device that sent the last report of `machine` is revoked, so that no report follows.
+    pub(crate) fn is_reporter_revoked(&self, machine: &MachineRecord) -> Result<bool, ServiceError> {
+        Ok(Rights::read(&self.node.view()?, machine, now())?.is_reporter_revoked())
     }
 
     /// The node's census, as current as `effort` makes it.
@@ -276,7 +293,7 @@ impl Service {
 }
 
 /// The lines of those `machines` that still exist, and are still among the `members`.
-fn read_lines(
+pub(in crate::service) fn read_lines(
     view: &View,
     members: &Members,
     machines: &[MachineId],

@@ -7,9 +7,10 @@ use strongroom_domain::access::MachineAccess;
 use strongroom_domain::compliance::{self, FindingKind};
 use strongroom_domain::latest::{CompliancePolicy, MachineLine, MayChange};
 use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::machines::reported::words::Protector;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
-use strongroom_domain::policy::patterns::{PatternSet, PatternTargets};
+use strongroom_domain::policy::patterns::{PatternSet, PatternTargets, is_of_people};
 use strongroom_domain::reports::{MachineQuery, lookup};
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::values::ids::MachineId;
@@ -42,6 +43,10 @@ pub enum PolicyEffect {
     MayChange(Option<MayChange>),
     /// It gets the compliance settings of this group, or those for all machines.
     Group(Option<String>),
+    /// Its agent asks for a PIN from now on, or no longer.
+    Pin(bool),
+    /// It is in this new group.
+    InNewGroup(String),
 }
 
 /// For each effect, the number of machines and the first of them.
@@ -59,6 +64,13 @@ impl PolicyEffects {
         let [was, is] = policies.map(|policy| policy.enforces(targets));
         if was != is {
             self.count(PolicyEffect::Enforcement(is), machine);
+        }
+        let [was, is] = policies.map(|policy| {
+            let has = |protector| policy.for_machine(|| targets.clone()).os_protectors.contains(&protector);
+            policy.enforces(targets) && has(Protector::TpmPin) && !has(Protector::Tpm)
+        });
+        if was != is {
+            self.count(PolicyEffect::Pin(is), machine);
         }
         let [was, is] = policies.map(|policy| policy.may_change(targets));
         if was != is {
@@ -146,11 +158,17 @@ impl Service {
         let mut unmatched: BTreeMap<_, _> =
             new.patterns().map(|text| (text.clone(), PatternSet::new([text]))).collect();
         let guarded = [&old, &new].map(|policy| PatternSet::new(policy.approval_patterns()));
-        let rules = Arc::new((PatternSet::new(new.patterns()), guarded, old, new, compliance));
+        let added = new.machine_groups().filter(|(group, _)| !old.groups.contains_key(*group));
+        let added: Vec<_> = added
+            .map(|(group, patterns)| {
+                (group.clone(), PatternSet::new(patterns.iter().filter(|own| !is_of_people(own))))
+            })
+            .collect();
+        let rules = Arc::new((PatternSet::new(new.patterns()), guarded, old, new, compliance, added));
         loop {
             let rules = rules.clone();
             let read = move |view: &View| {
-                let (any, [was_guarded, is_guarded], old, new, compliance) = &*rules;
+                let (any, [was_guarded, is_guarded], old, new, compliance, added) = &*rules;
                 let page: Vec<MachineRecord> = view.rows(&[], after.as_deref(), PAGE_MACHINES)?;
                 for machine in &page {
                     let access = MachineAccess::read(view, machine, now())?;
@@ -163,9 +181,15 @@ impl Service {
                     if was != is {
                         effects.count(PolicyEffect::Approval(is), &machine.id);
                     }
-                    if !compliance[0].groups.is_empty() {
+                    if !compliance[0].groups.is_empty() || !added.is_empty() {
                         let targets = PatternTargets::read_without_reports(view, &machine.id)?;
                         effects.count_settings(compliance.each_ref(), &machine.id, &targets);
+                        let is_in_use = access.life.retirement().is_none();
+                        for (group, _) in
+                            added.iter().filter(|(_, members)| is_in_use && members.matches(&targets))
+                        {
+                            effects.count(PolicyEffect::InNewGroup(group.clone()), &machine.id);
+                        }
                     }
                 }
                 Ok((effects, unmatched, page.last().map(|last| last.id.row_key())))

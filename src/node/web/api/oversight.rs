@@ -88,6 +88,8 @@ impl IntoParams for FleetFilters {
             r"A user of the machine: DOMAIN\NAME, NAME@DOMAIN, or NAME in any domain.",
             "Reasons against compliance as in reports, separated by commas.",
             "A group of machines in the policy.",
+            "A part of the model. Not together with a past `at`.",
+            "The whole sentence of an agent about an error; exempt machines do not pass. Not together with a past `at`.",
         ];
         described(fleet::FILTERS, descriptions)
     }
@@ -123,7 +125,7 @@ impl IntoParams for TrailFilters {
     ),
     responses((status = OK, description = "The fleet.", body = FleetAnswer)))]
 pub(super) async fn list_fleet(call: ApiCall) -> ApiResult {
-    let names = and::<9>(&fleet::FILTERS, &["sort", "after"]);
+    let names = and::<11>(&fleet::FILTERS, &["sort", "after"]);
     let values = call.parameters(names)?;
     let value = by_name(names, &values);
     call.overseer().announce_long_answer(Operation::ReadCompliance);

@@ -1,6 +1,7 @@
 //! The users and devices of a computer, and the names of a person.
 
 use strongroom_domain::policy::Operation;
+use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::proto::latest::{
     ChangeKeyRequest, ChangeMachineRequest, MachineFacts, PersonFacts, ReleasePersonRequest,
     ShowMachineRequest, ShowPersonRequest,
@@ -34,6 +35,10 @@ pub async fn person(by: Overseer<'_>, name: &str) -> Result<PersonFacts, Service
     let caller = by.caller(Operation::ReadAssignments);
     let request = ShowPersonRequest { name: name.to_owned() };
     by.service().show_person(&caller, request).await
+}
+
+pub async fn known_people(by: Overseer<'_>, typed: &str) -> Result<Vec<UserName>, ServiceError> {
+    by.service().known_people(&by.caller(Operation::ChangeAssignments), typed).await
 }
 
 pub async fn release_person(

@@ -1,5 +1,6 @@
 //! All computers: the figures, a page of the list, and the list as CSV.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use strongroom_domain::latest::{Figures, FindingKind, MachineLine};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::ReportKind;
 use strongroom_domain::reports::census::{LineOrder, UNPROTECTED};
+use strongroom_domain::reports::kept::DetailFilter;
 use strongroom_domain::reports::query::ANY_DOMAIN;
 use strongroom_domain::values::ids::{Invalid, MachineId, UserName};
 use strongroom_domain::values::secrets::check_is_none;
@@ -19,7 +21,7 @@ use strongroom_protocol::proto::report_chunk::Part;
 use strongroom_protocol::proto::{ReportFilter, ReportRequest};
 use utoipa::ToSchema;
 
-use super::download::{csv_heading, download};
+use super::download::{csv_heading, csv_rows, download};
 use super::words::Reader;
 use super::{Overseer, UtcTime, given, past};
 use crate::service::report::census::{FleetPart, FleetQuery};
@@ -27,9 +29,18 @@ use crate::service::report::machine_filter;
 use crate::service::{ServiceError, now};
 
 /// The parameters that select computers.
-pub const FILTERS: [&str; 7] = ["at", "name", "status", "finding", "user", "reason", "group"];
+pub const FILTERS: [&str; 9] =
+    ["at", "name", "status", "finding", "user", "reason", "group", "model", "error"];
 /// Computers on a page.
 const PAGE_LINES: usize = 50;
+/// Most computers that one action applies to. Their names must fit into one form.
+pub const LIST_MACHINES_MAX: usize = 1_000;
+/// Longest wait for the first count of the fleet, before an action.
+const LIST_PATIENCE: Duration = Duration::from_secs(30);
+/// Most sentences of agents in an answer.
+const ERRORS_MAX: usize = 10;
+/// Most models in an answer.
+const MODELS_MAX: usize = 100;
 
 /// The values of [`FILTERS`]. An empty one selects everything.
 #[derive(Clone, Copy, Default)]
@@ -41,13 +52,36 @@ pub struct FleetFilter<'a> {
     user: &'a str,
     reason: &'a str,
     group: &'a str,
+    model: &'a str,
+    error: &'a str,
 }
 
 impl<'a> FleetFilter<'a> {
     /// Asks `value` for each parameter.
     pub fn read(value: impl Fn(&str) -> &'a str) -> Self {
-        let [at, name, status, finding, user, reason, group] = FILTERS.map(value);
-        Self { at, name, status, finding, user, reason, group }
+        let [at, name, status, finding, user, reason, group, model, error] = FILTERS.map(value);
+        Self { at, name, status, finding, user, reason, group, model, error }
+    }
+
+    fn details(self) -> Result<DetailFilter, Invalid> {
+        check_is_none("model", self.model)?;
+        check_is_none("error", self.error)?;
+        let details = DetailFilter::new(self.model, self.error);
+        if !details.is_empty() && past(self.at)?.is_some() {
+            return Err(Invalid::new(
+                "at",
+                "left out beside a model or an error: only their present is known",
+            ));
+        }
+        Ok(details)
+    }
+
+    /// Asks for the first `limit` computers in `order`.
+    fn query(self, order: LineOrder, limit: usize, patience: Duration) -> Result<FleetQuery, Invalid> {
+        let (message, details) = (read_filter(self)?, self.details()?);
+        let (filter, findings) = machine_filter(&message)?;
+        let (past, group) = (past(self.at)?, message.group);
+        Ok(FleetQuery { past, filter, findings, details, group, order, after: Vec::new(), limit, patience })
     }
 }
 
@@ -66,6 +100,12 @@ pub struct FleetAnswer {
     /// The machines that do not comply because a volume is not encrypted, or its protection is off.
     #[schema(value_type = BTreeMap<String, u64>)]
     pub unprotected: BTreeMap<ReasonKind, u64>,
+    /// The ten most common sentences of agents about an error. Exempt machines do not count. Empty for the past.
+    pub errors: Vec<TextCount>,
+    /// The hundred most common models. Empty for the past.
+    pub models: Vec<TextCount>,
+    /// `errors` and `models` count only the first machines of a fleet of more than 50,000.
+    pub partly_counted: bool,
     /// One for the end of the same day in each of the twelve weeks before, and then one for this time.
     pub course: Vec<StatusCounts>,
     /// The groups of the policy that have machines and that the caller reaches.
@@ -87,6 +127,21 @@ pub struct FindingCount {
     pub machines: u64,
     /// The days after which the policy counts it.
     pub after_days: Option<u32>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct TextCount {
+    pub text: String,
+    pub machines: u64,
+}
+
+impl TextCount {
+    fn most_common(counts: BTreeMap<String, u64>, limit: usize) -> Vec<Self> {
+        let mut all: Vec<_> = counts.into_iter().map(|(text, machines)| Self { text, machines }).collect();
+        all.sort_by_key(|count| Reverse(count.machines));
+        all.truncate(limit);
+        all
+    }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -121,6 +176,10 @@ pub struct MachineSummary {
     pub machine: MachineId,
     /// The name that its users know; may be empty.
     pub name: String,
+    /// May be empty.
+    pub model: String,
+    /// What its agent says of the error in its newest report.
+    pub error: Option<String>,
     #[schema(value_type = String)]
     pub status: compliance::Status,
     /// The end of its exemption or grace period.
@@ -144,6 +203,8 @@ impl MachineSummary {
         Self {
             machine: line.machine.clone(),
             name: line.name.clone(),
+            model: line.model.clone(),
+            error: line.error.clone(),
             status: line.verdict.status,
             status_until: line.verdict.until.map(UtcTime),
             reasons: line.verdict.reasons.iter().map(|reason| reader.reason(reason)).collect(),
@@ -164,25 +225,16 @@ pub async fn list(
     after: &str,
     patience: Duration,
 ) -> Result<Option<FleetAnswer>, ServiceError> {
-    let (filter, order) = (read_filter(filters)?, given(sort, str::parse)?.unwrap_or(LineOrder::Urgency));
-    let (of_machines, findings) = machine_filter(&filter)?;
-    let query = FleetQuery {
-        past: past(filters.at)?,
-        filter: of_machines,
-        findings,
-        group: filter.group,
-        order,
-        after: BASE64URL_NOPAD
-            .decode(after.as_bytes())
-            .map_err(|_| Invalid::new("after", "`next` of the page before"))?,
-        limit: PAGE_LINES,
-        patience,
-    };
+    let order = given(sort, str::parse)?.unwrap_or(LineOrder::Urgency);
+    let after = BASE64URL_NOPAD
+        .decode(after.as_bytes())
+        .map_err(|_| Invalid::new("after", "`next` of the page before"))?;
+    let query = FleetQuery { after, ..filters.query(order, PAGE_LINES, patience)? };
     let Some(part) = by.service().fleet(&by.caller(Operation::ReadCompliance), query).await? else {
         return Ok(None);
     };
     let outdated = part.why_outdated().map(str::to_owned);
-    let FleetPart { census, at, figures, course, groups, page, lines } = part;
+    let FleetPart { census, at, figures, course, groups, details, page, lines } = part;
     let count = |finding: FindingKind| FindingCount {
         finding,
         machines: figures.findings.get(&finding).copied().unwrap_or(0),
@@ -202,6 +254,9 @@ pub async fn list(
         unprotected: UNPROTECTED
             .map(|kind| (kind, figures.unprotected.get(&kind).copied().unwrap_or(0)))
             .into(),
+        errors: TextCount::most_common(details.errors, ERRORS_MAX),
+        models: TextCount::most_common(details.models, MODELS_MAX),
+        partly_counted: details.is_partial,
         course: course.map(|(at, machines)| StatusCounts { at: UtcTime(at), machines }).collect(),
         groups: groups.into_iter().map(GroupFigures::of).collect(),
         machines: lines.iter().map(|line| MachineSummary::of(line, by.reader)).collect(),
@@ -209,6 +264,17 @@ pub async fn list(
         previous: page.previous.map(|key| BASE64URL_NOPAD.encode(&key)),
         matches: page.matches,
     }))
+}
+
+/// The ids of the first [`LIST_MACHINES_MAX`] computers that pass the filters, and whether more do.
+pub async fn matching(
+    by: Overseer<'_>,
+    filters: FleetFilter<'_>,
+) -> Result<(Vec<String>, bool), ServiceError> {
+    let query = filters.query(LineOrder::Name, LIST_MACHINES_MAX, LIST_PATIENCE)?;
+    let part = by.service().fleet(&by.caller(Operation::ReadCompliance), query).await?;
+    let part = part.ok_or_else(|| ServiceError::unavailable("the fleet is being counted"))?;
+    Ok((part.lines.iter().map(|line| line.machine.to_string()).collect(), part.page.next.is_some()))
 }
 
 /// A fresh `report enterprise --details` of the selected computers.
@@ -223,19 +289,25 @@ pub async fn export_report(
     (kind, name): (ReportKind, &str),
     filters: FleetFilter<'_>,
 ) -> Result<Response, ServiceError> {
+    let details = filters.details()?;
     let message = ReportRequest {
         report: kind.to_string(),
         filter: Some(read_filter(filters)?),
         as_of_ms: past(filters.at)?.map(|at| at.0),
-        csv: true,
+        // A report has no filter on details, so its rows are filtered here.
+        csv: details.is_empty(),
         ..ReportRequest::default()
     };
     let chunks = by.service().report(&by.caller(Operation::ReadCompliance), message).await?;
-    let pieces = chunks.map_ok(|chunk| match chunk.part {
+    let pieces = chunks.map_ok(move |chunk| match chunk.part {
         Some(Part::Header(header)) => {
             (csv_heading(header.columns.into_iter().map(|column| column.name).collect()), false)
         }
-        Some(Part::Rows(batch)) => (batch.csv, false),
+        Some(Part::Rows(batch)) if details.is_empty() => (batch.csv, false),
+        Some(Part::Rows(batch)) => (
+            csv_rows(batch.rows.into_iter().map(|row| row.cells).filter(|row| details.admits_row(row))),
+            false,
+        ),
         Some(Part::Totals(_)) => (Vec::new(), true),
         None => (Vec::new(), false),
     });
@@ -244,7 +316,7 @@ pub async fn export_report(
 
 /// A name without wildcards is looked for anywhere in the names of computers.
 fn read_filter(
-    FleetFilter { at: _, name, status, finding, user, reason, group }: FleetFilter<'_>,
+    FleetFilter { name, status, finding, user, reason, group, .. }: FleetFilter<'_>,
 ) -> Result<ReportFilter, Invalid> {
     check_is_none("name", name)?;
     let list = |text: &str| text.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();

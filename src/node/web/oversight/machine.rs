@@ -39,6 +39,8 @@ pub struct MachineAnswer {
     pub serial: Option<String>,
     /// Its last report, escrow or other request; null if there was none, and for the past.
     pub last_contact: Option<UtcTime>,
+    /// The device that sent its last report is revoked, so its status may no longer be true. False for the past.
+    pub is_revoked: bool,
     pub volumes: Vec<VolumeAnswer>,
     /// Up to 100: those that are not replaced first, and then the newest.
     pub keys: Vec<KeptKeyAnswer>,
@@ -108,6 +110,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
         os: description.os,
         serial: bundle.access.as_ref().and_then(|access| access.serial.clone()).map(String::from),
         last_contact: bundle.contact.as_ref().filter(|_| past.is_none()).map(|contact| UtcTime(contact.at)),
+        is_revoked: past.is_none() && by.service().is_reporter_revoked(&bundle.machine)?,
         volumes: state
             .iter()
             .flat_map(|state| &state.volumes)

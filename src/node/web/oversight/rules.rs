@@ -119,6 +119,9 @@ impl PolicyKind {
             PolicyEffect::MayChange(None) => reader.phrase("may-change-unset", &[]),
             PolicyEffect::Group(Some(group)) => reader.phrase("group", &[("group", &group)]),
             PolicyEffect::Group(None) => reader.phrase("no-group", &[]),
+            PolicyEffect::Pin(true) => reader.phrase("pin", &[]),
+            PolicyEffect::Pin(false) => reader.phrase("no-pin", &[]),
+            PolicyEffect::InNewGroup(group) => reader.phrase("new-group", &[("group", &group)]),
             PolicyEffect::Unmatched(pattern) => reader.phrase("unmatched", &[("pattern", &pattern)]),
         };
         let answer =

@@ -34,8 +34,8 @@ use futures_util::future::BoxFuture;
 use strongroom_domain::values::ids::Role;
 
 use self::oversight::{
-    access, audit, cluster, enrolment, evidence, exemptions, fleet, guarded, machine, many_keys, person,
-    rules,
+    access, audit, cluster, enrolment, evidence, exemptions, fleet, guarded, lists, machine, many_keys,
+    person, rules,
 };
 use self::page_request::PageRequest;
 use super::Web;
@@ -55,6 +55,8 @@ const OVERSEERS: &[Role] = &[Role::Officer, Role::Auditor, Role::Operator];
 const STAFF: &[Role] =
     &[Role::HelpdeskAdvanced, Role::Helpdesk, Role::Officer, Role::Auditor, Role::Operator];
 const SEE_USERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Officer, Role::Auditor, Role::Operator];
+/// Those who change computers, or ask for their exemption.
+const CHANGERS: &[Role] = &[Role::HelpdeskAdvanced, Role::Helpdesk, Role::Officer, Role::Operator];
 /// No session is needed.
 const ANYONE: &[Role] = &[];
 
@@ -85,6 +87,7 @@ const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
     GET "/approvals/{id}", APPROVERS, guarded::page;
     POST "/approvals/{id}", OFFICERS, guarded::save_policy;
     GET "/computers", STAFF, fleet::page;
+    POST "/computers", CHANGERS, lists::act;
     GET "/computers/export", STAFF, fleet::export;
     GET "/computer", STAFF, machine::page;
     POST "/computer", STAFF, machine::request_exemption;

@@ -23,7 +23,7 @@ macro_rules! files {
 const PAGE_TEXTS: &str = files! {
     "first_hour",
     "access", "approvals", "ask", "audit", "cluster", "common", "confirm", "enrolment", "evidence", "exemptions",
-    "fleet", "key", "machine", "many", "policy", "search", "sign_in"
+    "fleet", "key", "machine", "many", "modes", "policy", "problems", "search", "sign_in"
 };
 /// The texts for [`Language::word`].
 const WORDS: &str = files!("words", "words_audit", "words_reasons");

@@ -53,14 +53,6 @@ impl<'a> AccessPage<'a> {
         self.v.word("actor_role", role)
     }
 
-    fn rights(&self, roles: &[String], groups: &[String]) -> Text {
-        let roles = roles.iter().map(|role| self.role_name(role).pattern).collect::<Vec<_>>().join(", ");
-        match groups {
-            [] => Text::quote(roles),
-            _ => self.v.t("access.for_groups").with("roles", roles).with("groups", groups.join(", ")),
-        }
-    }
-
     fn has_group(&self, group: &str) -> bool {
         chosen_groups(self.v).iter().any(|chosen| chosen == group)
     }
@@ -146,4 +138,16 @@ async fn invite(v: &PageRequest) -> PageResult {
 
 fn chosen_groups(v: &PageRequest) -> Vec<String> {
     v.fields.iter().filter(|(name, _)| name == "group").map(|(_, group)| group.clone()).collect()
+}
+
+impl PageRequest {
+    /// The roles of a profile, with the groups to which they are limited.
+    pub(super) fn rights(&self, roles: &[String], groups: &[String]) -> Text {
+        let roles =
+            roles.iter().map(|role| self.word("actor_role", role).pattern).collect::<Vec<_>>().join(", ");
+        match groups {
+            [] => Text::quote(roles),
+            _ => self.t("access.for_groups").with("roles", roles).with("groups", groups.join(", ")),
+        }
+    }
 }

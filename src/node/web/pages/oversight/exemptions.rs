@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 
 use askama::Template;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::waiting::WAITING_REPORTED_MAX;
 use strongroom_protocol::proto::{Exemption, ListExemptionsResponse};
 
-use super::{answer, confirm, or_problem};
+use super::{answer, confirm, exemption_lists, or_problem};
 use crate::service::ServiceError;
 use crate::web::oversight::fleet::MachineSummary;
 use crate::web::oversight::{machine, rules, words};
@@ -35,13 +36,19 @@ struct ExemptionRequests<'a> {
     v: &'a PageRequest,
     /// Each request with the state of its computer, which an exemption would cover up.
     requests: Vec<(Exemption, MachineSummary)>,
+    /// The first request of each list, and how many it has.
+    lists: Vec<(Exemption, usize)>,
+    /// More requests wait than were read, so a list may be longer.
+    is_cut: bool,
+    /// Some of those that were read have no card.
+    has_more: bool,
     may_decide: bool,
     /// That page reloads by itself, so it has no field for another last day.
     is_beside_approvals: bool,
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
-    show(v, None).await
+    if v.field("list").is_empty() { show(v, None).await } else { exemption_lists::page(v).await }
 }
 
 pub(in crate::web::pages) async fn export(v: &PageRequest) -> PageResult {
@@ -49,6 +56,9 @@ pub(in crate::web::pages) async fn export(v: &PageRequest) -> PageResult {
 }
 
 pub(in crate::web::pages) async fn decide(v: &PageRequest) -> PageResult {
+    if !v.field("requests").is_empty() {
+        return exemption_lists::decide(v).await;
+    }
     if let Some(question) = confirm::ask(v, v.field("decision")) {
         return question;
     }
@@ -78,17 +88,21 @@ pub(in crate::web::pages) async fn beside_approvals(
     if requests.is_empty() {
         return Ok(None);
     }
-    let has_more = requests.len() > BESIDE_APPROVALS_MAX;
-    requests.truncate(BESIDE_APPROVALS_MAX);
-    let list = ExemptionRequests::of(v, requests, true).await?;
-    Ok(Some((list.render().map_err(unrendered)?, has_more)))
+    let is_cut = requests.len() >= WAITING_REPORTED_MAX;
+    let list = ExemptionRequests::of(v, (requests, is_cut), true).await?;
+    Ok(Some((list.render().map_err(unrendered)?, list.has_more || is_cut)))
 }
 
 async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
     let by = v.overseer()?;
     let ListExemptionsResponse { exemptions: requests, next: more_waiting, .. } =
         rules::exemptions(by, "", v.field("waiting"), true).await?;
-    let waiting = ExemptionRequests::of(v, requests, false).await?;
+    let waiting = ExemptionRequests::of(
+        v,
+        (requests, !more_waiting.is_empty() || !v.field("waiting").is_empty()),
+        false,
+    )
+    .await?;
     let mut decided = rules::exemptions(by, "", v.field("after"), false).await?;
     decided.exemptions.retain(|exemption| exemption.state != "requested");
     decided.exemptions.sort_by_key(|exemption| Reverse(exemption.decided_at_ms));
@@ -99,17 +113,38 @@ async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
 impl<'a> ExemptionRequests<'a> {
     async fn of(
         v: &'a PageRequest,
-        waiting: Vec<Exemption>,
+        (mut waiting, is_cut): (Vec<Exemption>, bool),
         is_beside_approvals: bool,
     ) -> Result<Self, ServiceError> {
         let (by, mut requests) = (v.overseer()?, Vec::new());
+        let lists = exemption_lists::take_from(&mut waiting);
+        let has_more = is_beside_approvals && waiting.len() > BESIDE_APPROVALS_MAX;
+        if has_more {
+            waiting.truncate(BESIDE_APPROVALS_MAX);
+        }
         for request in waiting {
             // The computer may have been purged or renamed since the list was read.
             if let Ok(machine) = or_problem(machine::summary(by, &request.machine).await)? {
                 requests.push((request, machine));
             }
         }
-        Ok(Self { v, requests, may_decide: by.may(Operation::DecideExemption), is_beside_approvals })
+        Ok(Self {
+            v,
+            requests,
+            lists,
+            is_cut,
+            has_more,
+            may_decide: by.may(Operation::DecideExemption),
+            is_beside_approvals,
+        })
+    }
+
+    fn list_title(&self, count: &usize) -> Text {
+        self.v.t(if self.is_cut { "lists.at_least" } else { "lists.count" }).with("count", count)
+    }
+
+    fn list_link(&self, first: &Exemption) -> String {
+        self.v.link("/exemptions", &[], ("list", &first.machine))
     }
 
     /// As the field of the form has it; empty for no end.

@@ -7,6 +7,7 @@ use strongroom_domain::compliance::{FindingKind, ReasonKind, Status};
 use strongroom_domain::reports::census::LineOrder;
 use strongroom_protocol::proto::latest::RevealWave;
 
+use super::lists::ListTask;
 use super::pictures::{FleetPart, FleetPictures};
 use super::{answer, or_problem};
 use crate::service::ServiceError;
@@ -28,6 +29,8 @@ struct FleetPage<'a> {
     counted: Option<(FleetPictures, FleetAnswer)>,
     /// What the help desk is going through. It is about all computers and today, so other views lack it.
     wave: Option<RevealWave>,
+    /// What the visitor can do to the computers of the list.
+    tasks: Vec<ListTask>,
     problem: Option<&'a ServiceError>,
 }
 
@@ -43,7 +46,8 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
         ("", "") => v.service().wave(&v.http.caller(v.identity(STAFF)?)).await,
         _ => None,
     };
-    let page = FleetPage { v, counted, wave, problem: problem.as_ref() };
+    let tasks = if v.field("at").is_empty() { ListTask::all_of(by) } else { Vec::new() };
+    let page = FleetPage { v, counted, wave, tasks, problem: problem.as_ref() };
     let response = answer(&page, page.problem)?;
     Ok(if page.counted.is_some() { response } else { with_header(response, "refresh", "3") })
 }
@@ -62,7 +66,8 @@ struct Concern {
 }
 
 impl FleetPage<'_> {
-    /// What can lose data comes first, then what leaves it open, and then the rest.
+    /// What can lose data comes first, then what leaves it open, and then the rest. The statuses come last, so that no
+    /// computer which is not known to be well is missing.
     fn concerns(&self, fleet: &FleetAnswer) -> Vec<Concern> {
         let v = self.v;
         let findings = fleet.findings.iter().map(|found| Concern {
@@ -84,12 +89,38 @@ impl FleetPage<'_> {
             title: v.word("reason", reason),
             why: v.word("reason_why", reason),
         });
-        let mut all: Vec<_> = findings.chain(unprotected).filter(|concern| concern.machines > 0).collect();
+        let errors = fleet.errors.iter().map(|error| Concern {
+            machines: error.machines,
+            class: "bad",
+            link: self.only("error", &error.text),
+            title: Text::quote(&error.text),
+            why: v.t(if fleet.partly_counted { "problems.agent_says_partly" } else { "problems.agent_says" }),
+        });
+        let statuses = [
+            (Status::NonCompliant, "warn", "problems.why_non_compliant"),
+            (Status::Unknown, "none", "problems.why_unknown"),
+            (Status::NotEnforced, "none", "problems.why_not_enforced"),
+        ];
+        let statuses = statuses.map(|(status, class, why)| Concern {
+            machines: fleet.course.last().and_then(|now| now.machines.get(&status)).copied().unwrap_or(0),
+            class,
+            link: self.only("status", status.as_str()),
+            title: v.word("status", status),
+            why: v.t(why),
+        });
+        let mut all: Vec<_> = findings.chain(errors).chain(unprotected).chain(statuses).collect();
+        all.retain(|concern| concern.machines > 0);
         all.sort_by_key(|concern| concern.class != "bad");
         all
     }
 
-    /// The findings of a computer, and the reasons that no finding says already.
+    /// What stands in the place of an empty "Needs attention", if that is known to be true.
+    fn all_well(&self, fleet: &FleetAnswer) -> Option<Text> {
+        let is_known = self.wave.is_none() && fleet.outdated.is_none() && !fleet.partly_counted;
+        is_known.then(|| self.v.t(if fleet.total == 0 { "problems.no_computers" } else { "fleet.all_well" }))
+    }
+
+    /// The sentence of a computer's agent, its findings, and the reasons that no finding says already.
     fn problems(&self, line: &MachineSummary) -> Vec<Text> {
         let is_said = |kind: &ReasonKind| match kind {
             ReasonKind::RecoveryKeyMissing => line.findings.contains(&FindingKind::RecoveryKeyMissing.into()),
@@ -98,16 +129,25 @@ impl FleetPage<'_> {
         };
         let reasons = line.reasons.iter().zip(&line.reason_kinds).filter(|(_, kind)| !is_said(kind));
         let findings = line.findings.iter().map(|kind| self.v.word("finding", kind));
-        findings.chain(reasons.map(|(reason, _)| Text::quote(reason))).collect()
+        line.error
+            .iter()
+            .map(Text::quote)
+            .chain(findings)
+            .chain(reasons.map(|(reason, _)| Text::quote(reason)))
+            .collect()
     }
 
     /// The filters of the list in words, which a phone shows in place of their fields.
     fn chosen(&self) -> Vec<Text> {
         let v = self.v;
-        let values = |name: &'static str| {
-            v.echo(name).split(',').filter(|value| !value.is_empty()).map(move |value| v.word(name, value))
+        let values = |name: &'static str| match (name, v.echo(name)) {
+            ("at" | "group", _) | (_, "") => Vec::new(),
+            ("status" | "finding" | "reason", list) => {
+                list.split(',').map(|value| v.word(name, value)).collect()
+            }
+            (_, text) => vec![Text::quote(text)],
         };
-        FILTERS.into_iter().filter(|name| !["at", "group"].contains(name)).flat_map(values).collect()
+        FILTERS.into_iter().flat_map(values).collect()
     }
 
     fn share(&self, part: &FleetPart, pictures: &FleetPictures) -> String {
@@ -150,6 +190,13 @@ impl FleetPage<'_> {
 
     fn may_find_people(&self) -> bool {
         self.v.identity(SEE_USERS).is_ok()
+    }
+
+    fn all_matches(&self, fleet: &FleetAnswer) -> Text {
+        match fleet.matches {
+            Some(count) => self.v.t("lists.all").with("count", self.v.count(count)),
+            None => self.v.t("lists.all_uncounted"),
+        }
     }
 
     fn csv(&self) -> String {

@@ -1,8 +1,9 @@
 //! The page of one computer.
 
 use askama::Template;
+use strongroom_domain::compliance::{ReasonKind, Status};
 use strongroom_domain::policy::Operation;
-use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::latest::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
 
 use super::assignments::AssignmentRow;
@@ -29,6 +30,8 @@ struct MachinePage<'a> {
     /// Its records, for auditors.
     trail: Option<Result<TrailAnswer, ServiceError>>,
     may_request: bool,
+    /// The people who match the name in the form that assigns a user; `None` until it is sent.
+    people: Option<Vec<UserName>>,
     problem: Option<ServiceError>,
 }
 
@@ -84,6 +87,7 @@ async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
         exemptions: Vec::new(),
         trail: None,
         may_request,
+        people: None,
         problem,
     };
     match or_problem(machine::describe(by, v.field("name"), at).await)? {
@@ -96,6 +100,12 @@ async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
             if by.may(Operation::ReadAudit) {
                 let filter = audit::TrailFilter { machine: id, until: at, ..Default::default() };
                 page.trail = Some(audit::list(by, filter, "").await);
+            }
+            if may_change && !v.field("who").is_empty() {
+                match or_problem(access::known_people(by, v.echo("who")).await)? {
+                    Ok(people) => page.people = Some(people),
+                    Err(problem) => page.problem = Some(problem),
+                }
             }
             page.machine = Some(machine);
         }
@@ -137,6 +147,64 @@ impl MachinePage<'_> {
             ("machine.approval", approval),
         ];
         facts.into_iter().filter_map(|(label, value)| Some((v.t(label), value?))).collect()
+    }
+
+    /// Whether the page begins with what is wrong.
+    fn has_problems(&self, machine: &MachineAnswer) -> bool {
+        let summary = &machine.summary;
+        machine.is_revoked
+            || !self.errors(machine).is_empty()
+            || !summary.findings.is_empty()
+            || !summary.reasons.is_empty()
+    }
+
+    /// The sentences of its agent, with their codes where the agent has sent all of them.
+    fn errors(&self, machine: &MachineAnswer) -> Vec<(String, Text)> {
+        let all = machine.agent.iter().flat_map(|agent| &agent.errors);
+        let all: Vec<_> =
+            all.map(|error| (self.v.reader().error(error.code), Text::quote(&error.text))).collect();
+        let only = machine.summary.error.iter().map(|text| (String::new(), Text::quote(text)));
+        if all.is_empty() { only.collect() } else { all }
+    }
+
+    /// What to do about the errors and the reasons. A finding says that itself.
+    fn remedies(&self, machine: &MachineAnswer) -> Vec<Text> {
+        use ReasonKind::*;
+        let summary = &machine.summary;
+        if machine.as_of.is_some() || matches!(summary.status, Status::Exempt | Status::TemporarilyExempt) {
+            return Vec::new();
+        }
+        let has_errors = !self.errors(machine).is_empty();
+        let of_reasons = summary.reason_kinds.iter().filter_map(|kind| match kind {
+            NoReport | Stale => Some("problems.fix_silent"),
+            NotEnforced | ExemptByDevice => Some("problems.fix_not_enforced"),
+            NotEncrypted | ProtectorMissing => (!has_errors).then_some("problems.fix_not_encrypted"),
+            ProtectionOff => Some("problems.fix_protection_off"),
+            WeakCipher => Some("problems.fix_weak_cipher"),
+            NoOsVolume | StateUnknown => Some("problems.fix_unknown"),
+            DeviceReason => Some("problems.fix_error"),
+            RecoveryKeyMissing | ReportDropped => None,
+        });
+        let first = [(machine.is_revoked, "problems.fix_revoked"), (has_errors, "problems.fix_error")];
+        let mut keys: Vec<_> =
+            first.into_iter().filter(|(applies, _)| *applies).map(|(_, key)| key).collect();
+        for key in of_reasons {
+            if !keys.contains(&key) {
+                keys.push(key);
+            }
+        }
+        keys.into_iter().map(|key| self.v.t(key)).collect()
+    }
+
+    /// The page with the form of one entry of the menu.
+    fn task_link(&self, machine: &MachineAnswer, task: &str) -> String {
+        format!("{}&task={task}", self.v.machine_link(&machine.summary.machine))
+    }
+
+    /// The typed name, if it is a whole one that nobody has.
+    fn unknown_user(&self, people: &[UserName]) -> Option<UserName> {
+        let typed = self.v.echo("who").parse::<UserName>().ok()?;
+        people.iter().all(|known| known.folded() != typed.folded()).then_some(typed)
     }
 
     fn recover_link(&self, machine: &MachineAnswer) -> Option<String> {
@@ -200,8 +268,10 @@ impl MachinePage<'_> {
 
     /// Advice and commands that store the key of the first disk without one.
     fn rescue(&self, machine: &MachineAnswer) -> Vec<(Text, String)> {
-        let Some(VolumeAnswer { volume, .. }) =
-            machine.volumes.iter().find(|volume| volume.recoverable == Some(false))
+        let Some(VolumeAnswer { volume, .. }) = machine
+            .volumes
+            .iter()
+            .find(|volume| volume.recoverable == Some(false) && machine.as_of.is_none())
         else {
             return Vec::new();
         };

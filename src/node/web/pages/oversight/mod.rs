@@ -8,13 +8,16 @@ pub mod cluster;
 mod confirm;
 pub mod enrolment;
 pub mod evidence;
+mod exemption_lists;
 pub mod exemptions;
 pub mod first_hour;
 pub mod fleet;
 mod group_lines;
 pub mod guarded;
+pub mod lists;
 pub mod machine;
 pub mod many_keys;
+mod modes;
 pub mod person;
 mod pictures;
 pub mod rules;
@@ -35,6 +38,7 @@ use super::texts::Text;
 use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;
 use crate::web::form_encoded;
+use crate::web::oversight::fleet::MachineSummary;
 use crate::web::oversight::words::Reader;
 use crate::web::oversight::{Overseer, UtcTime};
 
@@ -90,6 +94,11 @@ impl PageRequest {
     /// The day of a time alone.
     fn date_of(&self, at: impl Borrow<UtcTime>) -> Text {
         self.dated("control.date", at)
+    }
+
+    /// Whether a computer meets the policy, and still has a finding or an error. It is not simply called compliant.
+    fn is_well_only_by_policy(&self, line: &MachineSummary) -> bool {
+        line.status == compliance::Status::Compliant && (!line.findings.is_empty() || line.error.is_some())
     }
 
     fn status_class(&self, status: impl Borrow<compliance::Status>) -> &'static str {

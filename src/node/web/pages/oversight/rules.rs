@@ -7,6 +7,7 @@ use strongroom_domain::policy::document::Policy;
 use strongroom_domain::values::ids::Invalid;
 use strongroom_domain::values::secrets::SecretKind;
 
+use super::modes::{self, EncryptionMode, ModeRow};
 use super::settings::{RuleSetting, SettingControl, SettingSection, sections_of, settings_of};
 use super::{answer, or_problem};
 use crate::service::ServiceError;
@@ -24,10 +25,13 @@ const CHANGED_MEANWHILE: &str = "somebody has changed the policy meanwhile";
 #[template(path = "oversight/rules.html", config = "web/askama.toml")]
 struct RulesPage<'a> {
     v: &'a PageRequest,
+    modes: Vec<ModeRow>,
     /// Who may see what, in a few sentences.
     summary: Vec<Text>,
     policies: Vec<(PolicyKind, PolicyAnswer, Vec<SettingSection>)>,
     may_change: bool,
+    /// That of one of the page's own short forms.
+    problem: Option<ServiceError>,
 }
 
 #[derive(Template)]
@@ -56,6 +60,10 @@ struct RulesPreview<'a> {
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
+    show(v, None).await
+}
+
+async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
     let (by, mut policies) = (v.overseer()?, Vec::new());
     let mut summary = Vec::new();
     for kind in PolicyKind::ALL {
@@ -65,7 +73,9 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
         }
         policies.push((kind, stored, sections_of(kind)));
     }
-    answer(&RulesPage { v, summary, policies, may_change: by.may(Operation::SetPolicy) }, None)
+    let modes = modes::rows(v, &policies[0].1.policy, &policies[1].1.policy).await?;
+    let page = RulesPage { v, modes, summary, policies, may_change: by.may(Operation::SetPolicy), problem };
+    answer(&page, page.problem.as_ref())
 }
 
 fn who_sees_what(v: &PageRequest, policy: &Policy) -> Vec<Text> {
@@ -105,6 +115,9 @@ pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
         "edit" if v.is_post() && !is_of(v, &stored) => Some(changed_meanwhile()),
         _ => None,
     };
+    if is_short(v) {
+        return show(v, problem).await;
+    }
     // Entries that began with another version would undo the change of somebody else.
     let keeps_entries = v.is_post() && is_of(v, &stored);
     let form = RulesForm {
@@ -119,7 +132,9 @@ pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
 }
 
 async fn take_step(v: &PageRequest, kind: PolicyKind, stored: &PolicyAnswer) -> PageResult {
-    let (by, policy) = (v.overseer()?, typed_policy(v, kind, stored.policy.clone())?);
+    let (by, mut policy) = (v.overseer()?, stored.policy.clone());
+    let short_change = is_short(v).then(|| modes::change(v, kind, &mut policy)).transpose()?;
+    let policy = if is_short(v) { policy } else { typed_policy(v, kind, policy)? };
     let (text, saves) = (policy.to_string(), v.field("step") == "save");
     let saved = || Ok(redirect(&format!("/rules?saved={}", kind.name())));
     // A repeated form finds its own change in force.
@@ -141,15 +156,25 @@ async fn take_step(v: &PageRequest, kind: PolicyKind, stored: &PolicyAnswer) -> 
     let changed = settings_of(kind)
         .into_iter()
         .filter(|setting| setting.entries(&policy) != setting.entries(&stored.policy));
-    let changes = changed
-        .map(|setting| [setting.label(v), setting.in_words(v, &stored.policy), setting.in_words(v, &policy)])
-        .collect();
+    let changes = match short_change {
+        Some(change) => (policy != stored.policy).then_some(change).into_iter().collect(),
+        None => changed
+            .map(|setting| {
+                [setting.label(v), setting.in_words(v, &stored.policy), setting.in_words(v, &policy)]
+            })
+            .collect(),
+    };
     let effects = match or_problem(kind.preview(by, &text).await) {
         Ok(counted) => Ok(counted?),
         Err(fault) => Err(fault),
     };
     let needs_approval = kind == PolicyKind::Reveals && v.is_controlled()?;
     answer(&RulesPreview { v, kind, changes, effects, needs_approval }, None)
+}
+
+/// Whether the form is one of those at the top of the page of the policy, and not one with all settings.
+fn is_short(v: &PageRequest) -> bool {
+    v.field("short") == "yes"
 }
 
 fn changed_meanwhile() -> ServiceError {
@@ -178,6 +203,29 @@ impl PolicyKind {
             Self::Reveals => "policy.reveals",
             Self::Compliance => "policy.compliance",
         }
+    }
+}
+
+impl RulesPage<'_> {
+    fn version_of(&self, name: &str) -> u64 {
+        self.policies.iter().find(|(kind, ..)| kind.name() == name).map_or(0, |(_, stored, _)| stored.version)
+    }
+
+    fn is_chosen(&self, row: &ModeRow, mode: &str) -> bool {
+        !row.follows_all && row.mode.map(EncryptionMode::name) == Some(mode)
+    }
+
+    /// What the visitor has typed into the form of a new group.
+    fn typed(&self, name: &str) -> &str {
+        if self.v.path() == "/rules/reveals" { self.v.echo(name) } else { "" }
+    }
+}
+
+impl RulesPreview<'_> {
+    /// What the chosen mode does.
+    fn mode_effect(&self) -> Option<Text> {
+        let mode = EncryptionMode::ALL.into_iter().find(|mode| mode.name() == self.v.field("mode"))?;
+        Some(self.v.t(mode.effect()))
     }
 }
 

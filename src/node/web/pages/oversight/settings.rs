@@ -293,6 +293,7 @@ impl RuleSetting {
                 v.t("setting.hint_names").code("example", r"CORP\tech-*")
             }
             SettingControl::Lines => v.t("setting.hint_lines"),
+            _ if self.path == "required.os" => v.t("modes.hint_required"),
             _ => v.t("setting.hint_empty").nested("value", &self.if_empty(v)?),
         })
     }

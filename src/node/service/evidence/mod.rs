@@ -2,18 +2,23 @@
 //!
 //! Like every reading of the trail it is not audited, and works without a quorum. The report says whether it had one.
 
+mod lists;
+
 use std::collections::BTreeMap;
 
 use futures_util::stream;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::scope::Scope;
+use strongroom_domain::access::scope::{Members, Scope};
 use strongroom_domain::audit::context::PolicyVersion;
-use strongroom_domain::audit::evidence::{BoundedList, HeldExemption, Period, PeriodRecords, TextTime};
+use strongroom_domain::audit::evidence::{
+    BoundedList, HeldExemption, LIST_ENTRIES_MAX, Period, PeriodRecords, TextTime,
+};
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::cluster::backup::backup_records;
 use strongroom_domain::compliance::{Exemption, Status};
 use strongroom_domain::latest::FindingKind;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::census::LineOrder;
 use strongroom_domain::reports::{MachineFilter, lookup};
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::values::ids::Timestamp;
@@ -21,15 +26,19 @@ use strongroom_protocol::proto::{CheckpointsRequest, EvidenceRequest, EvidenceRe
 use strongroom_protocol::signed::evidence::EvidenceFile;
 use strongroom_store::view::View;
 
+pub use self::lists::{FailingMachine, RoleHolder};
 use super::audit::overtaken;
 use super::authz::{Caller, stopping};
 use super::chain::ChainState;
+use super::report::census::read_lines;
 use super::report::upkeep::Effort;
 use super::{ResponseStream, Service, ServiceError, now};
 use crate::raft::{NodeError, on_own_thread};
 
 /// Exemptions that are read at a time.
 const PAGE_ROWS: usize = 1_000;
+/// Machines that are read through one view.
+const PAGE_MACHINES: usize = 250;
 
 /// The report in an [`EvidenceFile`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,6 +57,12 @@ pub struct EvidenceReport {
     pub chain: ChainState,
     /// The fleet at the end of the period.
     pub fleet: FleetFigures,
+    /// The machines that did not comply at the end of the period, by name.
+    #[serde(default)]
+    pub failing: BoundedList<FailingMachine>,
+    /// The people with a profile from an invitation, as of now.
+    #[serde(default)]
+    pub role_holders: BoundedList<RoleHolder>,
     /// The exemptions that held at the end of the period.
     pub exempt: BoundedList<HeldExemption>,
     /// What happened in the period.
@@ -96,7 +111,8 @@ impl Service {
         asked_at: Timestamp,
     ) -> Result<EvidenceResponse, ServiceError> {
         let quorum = self.catch_up().await;
-        let fleet = self.figures_at((period.until.0 < asked_at).then(|| period.end())).await?;
+        let (fleet, failing) = self.fleet_at((period.until.0 < asked_at).then(|| period.end())).await?;
+        let role_holders = self.role_holders(caller).await?;
         let exempt = self.exempt_at(period.end()).await?;
         let (records, expired_until) = self.records_of(period).await?;
         // After the records were read, so that the check covers all of them.
@@ -114,6 +130,8 @@ impl Service {
             expired_until,
             chain,
             fleet,
+            failing,
+            role_holders,
             exempt,
             records,
             last_backups,
@@ -125,19 +143,37 @@ impl Service {
             .map_err(|error| ServiceError::internal(strongroom_util::error::chain(&error)))
     }
 
-    /// The figures at the time `past`, or else now.
-    async fn figures_at(&self, past: Option<Timestamp>) -> Result<FleetFigures, ServiceError> {
+    /// The figures and the failing machines at the time `past`, or else now.
+    async fn fleet_at(
+        &self,
+        past: Option<Timestamp>,
+    ) -> Result<(FleetFigures, BoundedList<FailingMachine>), ServiceError> {
         let kept = self.census(Effort::Report).await?;
         let is_kept = kept.is_current && past.is_none_or(|past| kept.has_past(past));
         let (census, day) = if is_kept { (kept, past) } else { (self.count(past).await?, None) };
+        let node = self.node.clone();
         let sum_up = move || {
             let figures = census.select(day, &Scope::ALL, &MachineFilter::default()).all_figures();
-            Ok(FleetFigures {
+            let filter = MachineFilter { statuses: vec![Status::NonCompliant], ..MachineFilter::default() };
+            let page = census.select(day, &Scope::ALL, &filter).page(LineOrder::Name, &[], LIST_ENTRIES_MAX);
+            let mut failing = BoundedList::default();
+            for machines in page.machines.chunks(PAGE_MACHINES) {
+                let lines = read_lines(&node.view()?, &Members::default(), machines, past)?;
+                lines
+                    .iter()
+                    .filter(|line| line.matches(&filter))
+                    .for_each(|line| failing.push(FailingMachine::of(line)));
+            }
+            // The list also counts as cut if a machine has changed since it was counted.
+            failing.total = figures.statuses.get(&Status::NonCompliant).copied().unwrap_or(0);
+            failing.truncated |= (failing.entries.len() as u64) < failing.total;
+            let fleet = FleetFigures {
                 total: figures.total(),
                 statuses: figures.statuses,
                 findings: figures.findings,
                 policy: serde_json::from_str(&census.policy().to_json()).unwrap_or_default(),
-            })
+            };
+            Ok((fleet, failing))
         };
         Ok(on_own_thread(sum_up).await?)
     }
