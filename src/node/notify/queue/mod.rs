@@ -16,8 +16,7 @@ use super::output::{Blame, SendFailure};
 /// The pause after a first failure. It doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// Failures in a row after which the mail of a busy mailbox counts as rejected: about a quarter of an hour. Until then
-/// the position stands still, so this also bounds what a new leader repeats.
+/// Failures in a row after which the mail of a busy mailbox counts as rejected: about a quarter of an hour.
 const BUSY_TRIES_MAX: u32 = 35;
 /// Slack allows an incoming webhook one message a second.
 const SLACK_PACE: Duration = Duration::from_secs(1);
@@ -42,12 +41,16 @@ pub(super) struct Queue {
     rejected: Option<(usize, String)>,
     /// The pace of a chat, or a `Retry-After`, allows nothing before this.
     quiet_until: Option<Instant>,
+    /// How many attempts have succeeded.
+    accepted: u64,
 }
 
 struct Retry {
     at: Instant,
     /// How many in a row.
     failures: u32,
+    /// [`Queue::accepted`] at the first of them.
+    accepted: u64,
     why: String,
 }
 
@@ -69,6 +72,7 @@ impl Queue {
             retries: BTreeMap::new(),
             rejected: None,
             quiet_until: None,
+            accepted: 0,
         }
     }
 
@@ -112,11 +116,14 @@ impl Queue {
 
     /// The attempt that is due at `now`.
     pub fn next(&self, now: Instant) -> Option<Attempt> {
+        if self.quiet_until > Some(now) {
+            return None;
+        }
         if let Some((index, _)) = self.rejected {
             return Some(Attempt { index, messages: vec![self.notice(&self.unsent[index])] });
         }
         let retry_at = |mailbox: &Option<String>| self.retries.get(mailbox).map(|retry| retry.at);
-        if retry_at(&None).max(self.quiet_until) > Some(now) {
+        if retry_at(&None) > Some(now) {
             return None;
         }
         let due =
@@ -144,13 +151,20 @@ impl Queue {
         let rejected = self.rejected.take().map(|(_, why)| why);
         let retry_after = result.as_ref().err().map_or(Duration::ZERO, |failure| failure.retry_after);
         self.quiet_until = Some(now + self.pace().max(retry_after));
+        // The position stands still at a failing mail, and a new leader repeats all after it. So it must not fail for ever.
+        let fails_alone = self.retries.get(&mailbox).is_some_and(|retry| retry.accepted < self.accepted);
+        self.accepted += u64::from(result.is_ok());
         let lost = match (result, rejected) {
             (Ok(()), None) => {
                 self.retries.remove(&mailbox);
                 None
             }
-            // A mail server that looks up the address of the notice does not reject everything either.
-            (Ok(()) | Err(SendFailure { blame: Blame::Mailbox, .. }), Some(why)) => Some(why),
+            (Ok(()), Some(why)) => Some(why),
+            (Err(failure), Some(why))
+                if fails_alone || (is_for_user && matches!(failure.blame, Blame::Mailbox)) =>
+            {
+                Some(why)
+            }
             // A receiver that rejects the notice too would reject everything, and must lose nothing.
             (Err(_), Some(why)) => {
                 self.postpone(mailbox, why, now);
@@ -163,7 +177,7 @@ impl Queue {
                     self.postpone(None, why, now);
                     return None;
                 }
-                Blame::Busy if self.failures(&mailbox) < BUSY_TRIES_MAX => {
+                Blame::Busy if self.failures(&mailbox) < BUSY_TRIES_MAX || !(is_for_user || fails_alone) => {
                     self.postpone(mailbox, why, now);
                     return None;
                 }
@@ -189,7 +203,8 @@ impl Queue {
             self.retries.remove(&None);
         }
         let failures = self.failures(&mailbox).saturating_add(1);
-        self.retries.insert(mailbox, Retry { at: now + pause_after(failures), failures, why });
+        let accepted = self.retries.get(&mailbox).map_or(self.accepted, |retry| retry.accepted);
+        self.retries.insert(mailbox, Retry { at: now + pause_after(failures), failures, accepted, why });
     }
 
     fn failures(&self, mailbox: &Option<String>) -> u32 {

@@ -145,6 +145,23 @@ fn a_mail_server_that_refuses_everybody_loses_nothing() {
 }
 
 #[test]
+fn a_request_is_given_up_only_once_the_server_takes_other_mail() {
+    for blame in [Blame::Busy, Blame::Message] {
+        let (mut run, server) = (Run::mail(&[DESK]), refusing(&[(FROM, Blame::Mailbox)]));
+        let server = |message: &Message| match message.mailbox.as_deref() {
+            Some(DESK) => fail(blame),
+            _ => server(message),
+        };
+        run.add([request(Some(DESK))]);
+        run.pass(HOUR, server);
+        assert_eq!((run.missed(), run.queue.done()), (0, 0), "{blame:?}");
+        run.add([to_user("ann@corp.example")]);
+        run.pass(2 * PAUSE_MAX, server);
+        assert_eq!((run.missed(), run.queue.done()), (1, 2), "{blame:?}");
+    }
+}
+
+#[test]
 fn the_backlog_of_a_chat_goes_out_at_the_pace_of_its_service() {
     for (format, posts, period) in
         [(WebhookFormat::Slack, 1, SECOND), (WebhookFormat::Teams, 25, 300 * SECOND)]
