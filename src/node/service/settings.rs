@@ -14,7 +14,7 @@ use strongroom_protocol::proto::peer::{DescribeResponse, SettingsSummary};
 /// The settings that make nodes give different answers, each after the section that a node needs to take part in the
 /// comparison. `*` stands for each receiver. Addresses, paths and limits may differ.
 const SHARED: [(&str, &[&str]); 4] = [
-    ("raft", &["raft.heartbeat_ms", "raft.election_min_ms", "raft.election_max_ms", "web.help_contact"]),
+    ("raft", &["raft.heartbeat_ms", "raft.election_min_ms", "raft.election_max_ms"]),
     (
         "web",
         &[
@@ -22,6 +22,7 @@ const SHARED: [(&str, &[&str]); 4] = [
             "web.checkin.bitlocker_volume",
             "web.checkin.fleet_keys",
             "web.checkin.root_volume",
+            "web.help_contact",
             "web.idle_timeout_ms",
             "web.oidc.issuer",
             "web.session_timeout_ms",

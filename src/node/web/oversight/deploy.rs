@@ -63,9 +63,9 @@ impl Deployment {
         self.endpoints.join(",")
     }
 
-    /// For `cmd.exe`, which does not wait for `msiexec` by itself outside a script.
+    /// For `cmd.exe`, which does not wait for `msiexec` by itself outside a script. `&&` would take exit code 3010 for a failure.
     pub fn windows_line(&self) -> String {
-        format!("start /wait {} && {AGENT_ENROL}", self.msiexec())
+        format!("start /wait {} & {AGENT_ENROL} && del rollout.key", self.msiexec())
     }
 
     /// The lines of `install.cmd`. Exit code 3010 is a success.
