@@ -127,17 +127,21 @@ impl Service {
         let list = move || {
             let _slot = slot;
             let selection =
-                census.select(day, &scope, &filter).with_findings(&findings).with_details(details);
+                census.select(day, &scope, &filter).with_findings(&findings).with_details(details.clone());
             let mut page = selection.page(order, &after, limit);
             let mut lines = read_lines(&node.view()?, &members, &page.machines, past)?;
             // A census that lacks changes may list others.
             let is_found = |line: &MachineLine| {
                 findings.is_empty() || findings.iter().any(|kind| line.kinds.contains(kind))
             };
-            lines.retain(|line| line.matches(&filter) && is_found(line));
-            if members.is_limited()
-                && (members.has_partial_groups() || !(kept.is_current && census.position >= kept.position))
-            {
+            let has_details = |line: &MachineLine| {
+                let error = line.error.as_deref().unwrap_or_default();
+                past.is_some() || details.admits([line.verdict.status.as_str(), &line.model, error])
+            };
+            lines.retain(|line| line.matches(&filter) && is_found(line) && has_details(line));
+            let has_others = members.is_limited()
+                && (members.has_partial_groups() || !(kept.is_current && census.position >= kept.position));
+            if has_others {
                 // A sort key has the id of its machine, which may be outside the caller's groups.
                 page.previous.iter_mut().for_each(Vec::clear);
                 page.next = page.next.and(lines.last()).map(|last| last.sort_key(order));
@@ -149,6 +153,7 @@ impl Service {
             let (at, figures, course) = (selection.at(), selection.all_figures(), selection.trend());
             let groups = selection.all_by_group(members.scope());
             let details = match past {
+                None if has_others => DetailCounts { is_partial: true, ..DetailCounts::default() },
                 None => census.select(None, &scope, &MachineFilter::default()).count_details(),
                 Some(_) => DetailCounts::default(),
             };

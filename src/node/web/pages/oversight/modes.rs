@@ -32,7 +32,7 @@ pub(super) struct ModeRow {
     pub computers: Option<u64>,
     /// `None` if the settings are those of no mode.
     pub mode: Option<EncryptionMode>,
-    /// The group has no settings of its own.
+    /// The group does not say what its agents may change.
     pub follows_all: bool,
 }
 
@@ -82,6 +82,13 @@ impl EncryptionMode {
     fn write(self, policy: &mut Value, group: &str) {
         let (protectors, is_required) =
             (setting(policy, group, "/os_protectors"), setting(policy, group, "/required/os") == true);
+        if group.is_empty() && self != Self::Report {
+            // `may_change` for all would overrule the older way to spare a group.
+            let groups = policy.get_mut("groups").and_then(Value::as_array_mut).into_iter().flatten();
+            for spared in groups.filter(|own| own["enforce"] == false && own["may_change"].is_null()) {
+                spared["may_change"] = json!("passwords");
+            }
+        }
         let own = settings_to_change(policy, group);
         if self == Self::Report {
             own["may_change"] = json!("nothing");
@@ -89,7 +96,10 @@ impl EncryptionMode {
         }
         own["may_change"] = json!("everything");
         own["os_protectors"] = match (self == Self::Pin, asks_for_pin(&protectors)) {
-            (true, false) => json!(["tpm-pin"]),
+            (true, false) => {
+                let others = items(&protectors).filter(|own| *own != "tpm" && *own != "tpm-pin").cloned();
+                [json!("tpm-pin")].into_iter().chain(others).collect()
+            }
             (false, true) => json!([]),
             _ => protectors,
         };
@@ -117,7 +127,9 @@ pub(super) async fn rows(
             _ => fleet.groups.iter().find(|own| own.group == group).map_or(0, |own| own.total),
         }),
         mode: EncryptionMode::of(compliance, group),
-        follows_all: !group.is_empty() && entry(compliance, group).is_none(),
+        follows_all: !group.is_empty()
+            && entry(compliance, group)
+                .is_none_or(|own| own["may_change"].is_null() && own["enforce"].is_null()),
     };
     Ok([""]
         .into_iter()
@@ -202,5 +214,22 @@ impl PageRequest {
     /// An empty group stands for all computers.
     pub(super) fn group_label(&self, group: &str) -> Text {
         if group.is_empty() { self.t("modes.all") } else { self.t("modes.group").with("group", group) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mode_for_all_keeps_spared_groups_and_other_protectors() {
+        let mut policy =
+            json!({"os_protectors": ["tpm", "password"], "groups": [{"group": "servers", "enforce": false}]});
+        EncryptionMode::Pin.write(&mut policy, "");
+        assert_eq!(
+            ["", "servers"].map(|group| EncryptionMode::of(&policy, group)),
+            [Some(EncryptionMode::Pin), None]
+        );
+        assert_eq!(policy["os_protectors"], json!(["tpm-pin", "password"]));
     }
 }

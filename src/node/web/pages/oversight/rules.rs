@@ -156,14 +156,11 @@ async fn take_step(v: &PageRequest, kind: PolicyKind, stored: &PolicyAnswer) -> 
     let changed = settings_of(kind)
         .into_iter()
         .filter(|setting| setting.entries(&policy) != setting.entries(&stored.policy));
-    let changes = match short_change {
-        Some(change) => (policy != stored.policy).then_some(change).into_iter().collect(),
-        None => changed
-            .map(|setting| {
-                [setting.label(v), setting.in_words(v, &stored.policy), setting.in_words(v, &policy)]
-            })
-            .collect(),
-    };
+    // A new group is in its own row already. A mode stands for several settings.
+    let changed = changed.filter(|_| !is_short(v) || kind == PolicyKind::Compliance);
+    let rows = changed
+        .map(|setting| [setting.label(v), setting.in_words(v, &stored.policy), setting.in_words(v, &policy)]);
+    let changes = short_change.filter(|_| policy != stored.policy).into_iter().chain(rows).collect();
     let effects = match or_problem(kind.preview(by, &text).await) {
         Ok(counted) => Ok(counted?),
         Err(fault) => Err(fault),
