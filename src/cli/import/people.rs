@@ -57,7 +57,7 @@ pub(super) struct PeopleImport {
     printer: Printer,
     limit: LeaverLimit,
     counts: PeopleCounts,
-    /// A leaver is held back, or waits for a second person.
+    /// A leaver is held back or waits for a second person, or the directory hides who is one.
     is_leaver_left: bool,
 }
 
@@ -121,6 +121,7 @@ impl PeopleImport {
         let (mut links, mut accounts) = (Vec::new(), Vec::new());
         for ((line, names), state) in rows {
             self.counts.records += 1;
+            self.is_leaver_left |= line == OF_DIRECTORY && state == Ok(AccountStatus::default());
             match (names, state) {
                 (Err(invalid), _) => self.reject(line, None, &invalid.to_string()),
                 (Ok(names), Ok(status)) if status != AccountStatus::default() => {

@@ -74,9 +74,11 @@ impl ImportedAccount {
         Ok(holders)
     }
 
-    /// Its names, beginning with one that its person has already, such as that of a sign-in.
+    /// Its names. Those of a directory begin with one that their person has already, such as that of a sign-in. In a table, the first
+    /// name says who is meant.
     pub(crate) fn names_by_holder<R: Rows>(&self, rows: &R) -> Result<Vec<UserName>, StateError> {
-        let (mut names, first) = (self.names.clone(), self.holders(rows)?.into_iter().next());
+        let mut names = self.names.clone();
+        let first = self.holders(rows)?.into_iter().next().filter(|_| self.is_of_directory);
         if let Some(place) = first.and_then(|(held, _)| names.iter().position(|name| name == held)) {
             names[..=place].rotate_right(1);
         }
@@ -93,24 +95,29 @@ impl ImportedAccount {
         old: Option<&Disabled>,
         at: Timestamp,
     ) -> Result<Option<Disabled>, Refusal> {
-        let sids = Vec::from_iter(self.names.iter().filter(|name| name.is_sid()));
-        let sid = old.and_then(|old| old.sid.as_ref()).or(sids.first().copied());
-        let mark = |since, status: AccountStatus| {
-            status.has_ended().then(|| Disabled { since, status, sid: sid.cloned() })
+        let stated = Vec::from_iter(self.names.iter().filter(|name| name.is_sid()).cloned());
+        let is_by_sid = !stated.is_empty();
+        let Some(old) = old else {
+            let known = holder.names.iter().map(|own| own.name.clone()).filter(UserName::is_sid);
+            let sids = if is_by_sid { stated } else { known.collect() };
+            return Ok(self.status.has_ended().then_some(Disabled {
+                since: at,
+                status: self.status,
+                sids,
+                is_by_sid,
+            }));
         };
-        let Some(old) = old else { return Ok(mark(at, self.status)) };
-        let has = |name: &UserName| holder.names.iter().any(|own| own.name == *name && own.until.is_none());
-        let is_same = if sids.is_empty() {
-            old.sid.is_none() && self.names.iter().any(has)
+        // A SID that the person has got since may be a namesake's.
+        let is_same = if is_by_sid {
+            stated.iter().any(|sid| old.sids.contains(sid))
         } else {
-            sids.iter().any(|&own| has(own) || old.sid.as_ref() == Some(own))
+            !old.is_by_sid
+                && holder.names.iter().any(|own| self.names.contains(&own.name) && own.until.is_none())
         };
-        let proof = if old.sid.is_some() {
-            "with the SID that it had then"
-        } else {
-            "with its present name and no SID"
-        };
-        match mark(old.since, self.status.or(old.status)) {
+        let proof =
+            if old.is_by_sid { "with the SID that it had then" } else { "with its present name and no SID" };
+        let status = self.status.or(old.status);
+        match status.has_ended().then(|| Disabled { status, is_by_sid, ..old.clone() }) {
             new if is_same => Ok(new),
             Some(_) => Ok(Some(old.clone())),
             None => Err(Refusal::Denied(format!(
@@ -122,7 +129,7 @@ impl ImportedAccount {
     }
 }
 
-/// The last import of a whole directory that has left no leaver out.
+/// The last import of a whole directory that has left no leaver out, or else the first one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DirectoryRun {

@@ -26,8 +26,10 @@ pub struct Disabled {
     pub since: Timestamp,
     /// What the imports have said about the account.
     pub status: AccountStatus,
-    /// Its SID, if they had it.
-    pub sid: Option<UserName>,
+    /// The SIDs of the account, as far as they were known then.
+    pub sids: Vec<UserName>,
+    /// An import has named it by one of them.
+    pub is_by_sid: bool,
 }
 
 impl AddedRow for Disabled {
@@ -118,13 +120,19 @@ pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -
     }
     match by.user() {
         Some(user) => Ok(Disabled::of_names(rows, [&user])?.is_some()),
-        None => stops_staff(rows, &by.person()),
+        None if matches!(credential, Credential::Profile(_)) => stops_staff(rows, &by.person()),
+        None => has_ended(rows, &by.person()),
     }
+}
+
+/// Whether the profiles with this `account` name are stopped.
+pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+    Ok(has_ended(rows, account)? && !is_nobodys(rows, account)?)
 }
 
 /// Whether the member of staff with this `account` name is a disabled person. Their profiles and certificates have no domain, and keep
 /// their name after a rename. So a disabled account counts that has or had the name, unless an enabled one of another domain has it.
-pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+fn has_ended<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
     let (mut disabled, mut enabled) = (Vec::new(), Vec::new());
     for name in Person::names_like(rows, &person_of(account))? {
         let Some(person) = Person::named(rows, &name)? else { continue };
@@ -139,9 +147,7 @@ pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError>
             enabled.extend(domain);
         }
     }
-    let is_stopped =
-        disabled.iter().any(|own| enabled.iter().all(|other| own.as_ref().is_none_or(|own| own == other)));
-    Ok(is_stopped && !is_nobodys(rows, account)?)
+    Ok(disabled.iter().any(|own| enabled.iter().all(|other| own.as_ref().is_none_or(|own| own == other))))
 }
 
 /// Whether `account` is only the profile that `setup` has named by itself. Many domains have a disabled account of that name.

@@ -197,10 +197,9 @@ impl SourceLink {
                 .all(|former| !former.is_source_id() || former.has_host_of(&self.source))
             && has_no_device(rows, &meant)?;
         let holders = self.holders_of_number(rows)?;
-        // Fleet has one key for a host, so two may come from two servers.
-        let may_be_of_several = holders.len() > 1
-            || (self.source.without_number() == Some(FLEET_PREFIX)
-                && first_keys_of(rows, &meant, 2)?.len() > 1);
+        // Fleet and Jamf have one key for a machine, so two may come from two servers.
+        let may_be_of_several =
+            holders.len() > 1 || (holders.len() == 1 && first_keys_of(rows, &meant, 2)?.len() > 1);
         let has_only_keys = self.source.stands_for(&meant)
             && !may_be_of_several
             && access.assignments.is_empty()
@@ -219,7 +218,8 @@ impl SourceLink {
             () if is_only_imported && has_only_keys => Some(LinkChange::Join(meant)),
             () if is_only_imported && is_renamed => Some(LinkChange::Rename(meant)),
             () if self.source.is_source_number() => {
-                (takes_id && !holders.contains(&id)).then_some(LinkChange::Id(None))
+                (takes_id && !holders.contains(&id) && !self.source.has_host_of(&meant))
+                    .then_some(LinkChange::Id(None))
             }
             () => (has_id && takes_id && meant != id).then_some(LinkChange::Id(Some(meant))),
         })

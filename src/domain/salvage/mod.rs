@@ -34,6 +34,7 @@ use crate::access::assignments::Assignment;
 use crate::access::control::need::KeyPast;
 use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord};
 use crate::access::invitations::ProfileRecord;
+use crate::access::leavers::Disabled;
 use crate::access::life::{Loss, RetiredBy};
 use crate::access::revocation::ListHeading;
 use crate::audit::ChainHead;
@@ -140,7 +141,7 @@ pub enum Change {
     /// A key that the cluster lacks has needed an approval, or has belonged to other machines.
     KeyGuarded { key_id: KeyId, fingerprint: Fingerprint, past: KeyPast },
     /// An import called an account disabled.
-    AccountDisabled { name: UserName },
+    AccountDisabled { name: UserName, mark: Disabled },
 }
 
 impl LostChange {
@@ -303,7 +304,7 @@ impl fmt::Display for Change {
             Self::AssignmentEnded { machine, assignment } => write!(f, "{} on {machine}", assignment.user),
             Self::PersonReleased { name, .. }
             | Self::PersonForgotten { name }
-            | Self::AccountDisabled { name } => name.fmt(f),
+            | Self::AccountDisabled { name, .. } => name.fmt(f),
             Self::KeyWithdrawn { key_id, .. }
             | Self::KeyUnimported { key_id, .. }
             | Self::KeyGuarded { key_id, .. }

@@ -207,7 +207,8 @@ fn of_records<R: Rows>(rows: &R, records: Vec<AuditRecord>) -> Result<Vec<LostCh
                     control::is_on(rows)?.then_some(Change::ControlSwitchedOn)
                 }
                 Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => {
-                    Disabled::of_names(rows, [name])?.map(|_| Change::AccountDisabled { name: name.clone() })
+                    Disabled::of_names(rows, [name])?
+                        .map(|mark| Change::AccountDisabled { name: name.clone(), mark })
                 }
                 _ => None,
             },

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::invitations::{end_access, is_token_of};
 use super::people::{self, PEOPLE_PER_ENTRY_MAX};
-use crate::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes};
+use crate::access::accounts::{DirectoryRun, ImportedAccount, Stakes};
 use crate::access::control::request::UserChange;
 use crate::access::control::{self, LINK_WAITS};
 use crate::access::leavers::{Disabled, FormerHolder, stops_caller, stops_staff};
@@ -29,11 +29,13 @@ pub(crate) fn import<S: State>(
     accounts: &[ImportedAccount],
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::EscrowMany, "may not import people")?;
-    if accounts.is_empty() {
+    // The first run counts too, so that the status notices if none ever gets through.
+    let is_first = accounts.iter().any(|own| own.is_of_directory)
+        && DirectoryRun::read(context.state, ONLY_ROW)?.is_none();
+    if accounts.is_empty() || is_first {
         DirectoryRun { at: context.at }.put(context.state, ONLY_ROW);
-        return Ok(Reply::PeopleImported(Vec::new()));
     }
-    check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
+    check_count("accounts", accounts.len().max(1), PEOPLE_PER_ENTRY_MAX)?;
     let (mut outcomes, mut linked, mut stakes) = (Vec::new(), Vec::new(), Stakes::default());
     let mut ended = BTreeSet::new();
     for account in accounts {
@@ -95,12 +97,12 @@ fn doubt_about<S: State>(
 pub(crate) fn disable<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &UserName,
+    mark: &Disabled,
 ) -> Result<(), StateError> {
     if let Some(person) = Person::named(context.state, name)?
         && Disabled::of(context.state, &person)?.is_none()
     {
-        let mark = Disabled { since: context.at, status: AccountStatus::DISABLED, sid: None };
-        switch(context, &person, name, Some(mark));
+        switch(context, &person, name, Some(mark.clone()));
     }
     Ok(())
 }

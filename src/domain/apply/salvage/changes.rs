@@ -146,7 +146,7 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
             subjects.into_iter().chain(is_retired.then_some(Subject::Loss(id))).collect()
         }
         (Change::PersonForgotten { name }, _) => vec![Subject::Person(name)],
-        (Change::AccountDisabled { name }, _) => vec![Subject::Account(name)],
+        (Change::AccountDisabled { name, .. }, _) => vec![Subject::Account(name)],
         _ => Vec::new(),
     };
     for subject in subjects {
@@ -197,7 +197,7 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         }
         Change::PersonReleased { name, names } => people::release(context, name, names, at)?,
         Change::PersonForgotten { name } => people::forget(context, name, at)?,
-        Change::AccountDisabled { name } => leavers::disable(context, name)?,
+        Change::AccountDisabled { name, mark } => leavers::disable(context, name, mark)?,
         Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
         Change::MachineRetired { machine, cause, reason } => {
             machines::retire(context, machine, *cause, reason, at)?

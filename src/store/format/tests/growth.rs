@@ -315,10 +315,11 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
     let action: latest::AnyAction = Grown::Added(latest::AddedAction::ImportAccounts(accounts));
     let event: latest::Event =
         Grown::Added(latest::AddedEvent::AccountSwitched { name: name.clone(), is_enabled: false });
-    let lost = Grown::<Action, _>::Added(strongroom_domain::salvage::Change::AccountDisabled { name });
+    let sids = vec!["S-1-5-21-1-2-3-1001".parse().unwrap()];
+    let mark = Disabled { since: Timestamp(3), status: AccountStatus::EXPIRED, sids, is_by_sid: true };
+    let lost = Grown::<Action, _>::Added(Change::AccountDisabled { name, mark: mark.clone() });
     let mut written = Written(Vec::new());
-    let sid = "S-1-5-21-1-2-3-1001".parse().ok();
-    Disabled { since: Timestamp(3), status: AccountStatus::EXPIRED, sid }.put(&mut written, &[1]);
+    mark.put(&mut written, &[1]);
     FormerHolder { until: Timestamp(3) }.put(&mut written, &[2]);
     DirectoryRun { at: Timestamp(4) }.put(&mut written, &[]);
     check("accounts of a directory", &(action, event, lost, written.0));

@@ -115,14 +115,22 @@ fn only_the_account_that_has_ended_enables_its_person_again() {
 }
 
 #[test]
-fn the_directory_takes_over_the_mark_of_a_table() {
-    let mut fleet = Fleet::staffed();
-    fleet.import_account(&[ADA], false);
-    fleet.import_account(&[ADA, SID], false);
-    fleet.import_account(&[ADA], true);
-    assert!(fleet.is_disabled(ADA));
-    fleet.import_account(&[ADA, SID], true);
-    assert!(!fleet.is_disabled(ADA));
+fn the_directory_lifts_the_mark_of_a_table_only_by_a_sid_from_before() {
+    for is_known in [true, false] {
+        let mut fleet = if is_known { with_ada() } else { Fleet::staffed() };
+        fleet.does(&directory(), import_of(vec![row(&[ADA], AccountStatus::DISABLED)]));
+        // A new account is often disabled until its first day.
+        fleet.import_account(&[ADA, SID], false);
+        fleet.import_account(&[ADA, SID], true);
+        assert_eq!(fleet.is_disabled(ADA), !is_known);
+    }
+}
+
+#[test]
+fn a_row_of_a_table_means_its_first_name_whatever_it_says_of_the_account() {
+    let mut fleet = with_ada();
+    fleet.does(&directory(), import_of(vec![row(&[BEN, ADA], AccountStatus::ENABLED)]));
+    assert_eq!([fleet.gets(UPN), fleet.gets(BEN)], [vec![1], vec![]]);
 }
 
 #[test]
@@ -169,6 +177,10 @@ fn a_disabled_account_admin_stops_only_a_person_of_that_name() {
     assert!(!Stakes::default().are_ended_by(&fleet.replica.state, &admin).unwrap());
     fleet.does(&directory(), import_of(vec![admin]));
     assert!(!stops_staff(&fleet.replica.state, "admin").unwrap());
+    assert!(
+        stops_caller(&fleet.replica.state, &identity(Role::Officer, "admin"), &Credential::IssuedByHand)
+            .unwrap()
+    );
     fleet.invite(&ann(), 1, person("admin", &[Role::Helpdesk]));
     fleet.does(&holder(), redeem(1, 1, ""));
     assert!(stops_staff(&fleet.replica.state, "admin").unwrap());
@@ -209,11 +221,15 @@ fn a_new_leaver_does_not_wait_behind_the_links_of_others() {
 }
 
 #[test]
-fn an_import_without_accounts_notes_a_whole_run() {
+fn the_first_run_of_a_directory_is_noted_and_then_only_a_whole_one() {
     let mut fleet = with_ada();
-    assert_eq!(DirectoryRun::read(&fleet.replica.state, ONLY_ROW).unwrap(), None);
+    let noted = |fleet: &Fleet| DirectoryRun::read(&fleet.replica.state, ONLY_ROW).unwrap().unwrap().at;
+    let first = noted(&fleet);
+    fleet.wait(1);
+    fleet.import_account(&[BEN], true);
+    assert_eq!(noted(&fleet), first);
     fleet.does(&directory(), import_of(Vec::new()));
-    assert!(DirectoryRun::read(&fleet.replica.state, ONLY_ROW).unwrap().is_some());
+    assert!(noted(&fleet) > first);
 }
 
 #[test]
@@ -353,7 +369,8 @@ fn a_lost_mark_comes_back_unless_the_account_was_enabled_since() {
     let mut fleet = with_ada();
     let lost = fleet.losing(|fleet| fleet.import_account(&[UPN, ADA, SID], false));
     assert_eq!(fleet.merge(&lost), ["account-disabled"]);
-    assert!(fleet.is_disabled(ADA));
+    fleet.import_account(&[ADA], true);
+    assert!(fleet.is_disabled(ADA), "it still needs her SID");
     fleet.import_account(&[UPN, ADA, SID], true);
     assert!(fleet.merge(&lost).is_empty() && !fleet.is_disabled(ADA));
 }
