@@ -1,5 +1,7 @@
 //! `strongroom machine list`: the machines in use, each with what is wrong with it.
 
+use clap::Id;
+use clap::builder::Resettable;
 use serde::Serialize;
 use serde_json::json;
 use strongroom_client::Client;
@@ -12,7 +14,9 @@ use crate::cli::output::{cell, table};
 use crate::cli::report::Machines;
 use crate::cli::{Failure, Printer};
 
+// In a report, `--after` conflicts with `--sort`, which this command does not have.
 #[derive(Debug, clap::Args)]
+#[command(mut_args = |arg| arg.conflicts_with(Resettable::<Id>::Reset))]
 pub(in crate::cli) struct ListArgs {
     #[command(flatten)]
     machines: Machines,
