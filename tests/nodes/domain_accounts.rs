@@ -216,11 +216,13 @@ async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_a
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_of_another_ca_stays_ended_after_the_release_of_its_leaver() {
     let (controller, section) = domain().await;
+    controller.state().objects.extend(computer(2));
     let test = cluster(&section).await;
     let find = || test.strongroom("helpdesk", &[1], &["find", "--machine", "PC-00001"]);
     controller.state().objects.push(Object::person("helpdesk", 1004).replacing("userAccountControl", "514"));
     assert!(find().status.success());
-    assert!(run(import_ldap(&test, &[]), "").status.success());
+    let imported = run(import_ldap(&test, &[]), "");
+    assert!(imported.status.success(), "{imported:?}");
     assert!(failure(&find()).1.to_string().contains("disabled or expired"));
     let released = test.strongroom("officer", &[1], &["person", "release", r"CORP\helpdesk"]);
     assert!(released.status.success(), "{released:?}");
