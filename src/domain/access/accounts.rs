@@ -8,13 +8,16 @@ use serde::{Deserialize, Serialize};
 
 use super::invitations::{PROFILES_MAX, ProfileRecord};
 use super::leavers::{Disabled, is_built_in, is_nobodys};
-use super::people::{Person, STATED_NAMES_MAX, UserNames};
+use super::people::{NameSource, Person, STATED_NAMES_MAX, UserNames};
 use crate::machines::UserMachine;
 use crate::policy;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
+
+/// Most accounts in the mark of one person. A further one is noted when one of them is enabled.
+const ENDED_ACCOUNTS_MAX: usize = 8;
 
 /// What a source says about an account. `None` is what it does not know.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,47 +89,69 @@ impl ImportedAccount {
     }
 
     /// The mark of `holder` after this row, which is imported at the time `at`.
-    ///
-    /// # Errors
-    /// [`Refusal`] if it would lift the mark `old`, and may be the account of a namesake.
-    pub(crate) fn mark_of(
-        &self,
-        holder: &Person,
-        old: Option<&Disabled>,
-        at: Timestamp,
-    ) -> Result<Option<Disabled>, Refusal> {
-        let stated = Vec::from_iter(self.names.iter().filter(|name| name.is_sid()).cloned());
-        let is_by_sid = !stated.is_empty();
-        let Some(old) = old else {
-            let known = holder.names.iter().map(|own| own.name.clone()).filter(UserName::is_sid);
-            let sids = if is_by_sid { stated } else { known.collect() };
-            return Ok(self.status.has_ended().then_some(Disabled {
-                since: at,
-                status: self.status,
-                sids,
-                is_by_sid,
-            }));
+    pub(crate) fn mark_of(&self, holder: &Person, old: Option<&Disabled>, at: Timestamp) -> Option<Disabled> {
+        let (name, is_by_sid) = (self.names.first()?, self.sids().next().is_some());
+        let Disabled { since, mut accounts } =
+            old.cloned().unwrap_or(Disabled { since: at, accounts: Vec::new() });
+        let is_known = accounts.iter().any(|ended| self.is(ended) || (!is_by_sid && ended.name == *name));
+        for ended in accounts.iter_mut().filter(|ended| self.is(ended)) {
+            (ended.status, ended.is_by_sid) = (self.status.or(ended.status), is_by_sid);
+        }
+        if !is_known && accounts.len() < ENDED_ACCOUNTS_MAX {
+            let known = holder.names.iter().map(|own| &own.name).filter(|own| own.is_sid());
+            let sids = if is_by_sid { self.sids().cloned().collect() } else { known.cloned().collect() };
+            accounts.push(EndedAccount { name: name.clone(), sids, is_by_sid, status: self.status });
+        }
+        accounts.retain(|ended| ended.status.has_ended());
+        (!accounts.is_empty()).then_some(Disabled { since, accounts })
+    }
+
+    /// The refusal of this row, if it would enable an account in the `mark` of `holder`, and may be a namesake's.
+    pub(crate) fn doubt(&self, holder: &Person, mark: &Disabled) -> Option<Refusal> {
+        let is_doubted = |ended: &&EndedAccount| !self.is(ended) && !self.status.or(ended.status).has_ended();
+        let ended = mark.accounts.iter().find(is_doubted)?;
+        let proof = match ended.sids.first().filter(|_| ended.is_by_sid) {
+            Some(sid) => format!("has {sid}"),
+            None => format!("begins with {} and has no SID", ended.name),
         };
-        // A SID that the person has got since may be a namesake's.
-        let is_same = if is_by_sid {
-            stated.iter().any(|sid| old.sids.contains(sid))
-        } else {
-            !old.is_by_sid
-                && holder.names.iter().any(|own| self.names.contains(&own.name) && own.until.is_none())
-        };
-        let proof =
-            if old.is_by_sid { "with the SID that it had then" } else { "with its present name and no SID" };
-        let status = self.status.or(old.status);
-        match status.has_ended().then(|| Disabled { status, is_by_sid, ..old.clone() }) {
-            new if is_same => Ok(new),
-            Some(_) => Ok(Some(old.clone())),
-            None => Err(Refusal::Denied(format!(
-                "an account of this name has ended on {}, and this may be another one. If it is the same, import a row \
-                 {proof}; otherwise an officer runs `strongroom person release`",
-                old.since
-            ))),
+        let expiry = if ended.status.is_expired == Some(true) { ", with its expiry," } else { "" };
+        // Only the name of the sign-in frees all others.
+        let present = holder.names.iter().filter(|own| own.until.is_none());
+        let released = present
+            .max_by_key(|own| (own.source == NameSource::SignIn, !own.name.is_sid()))
+            .map_or(&ended.name, |own| &own.name);
+        Some(Refusal::Denied(format!(
+            "the account {} has ended, and this may be another one. If it is the same person, enable that account{expiry} by a row \
+             that {proof}; otherwise an officer runs `strongroom person release '{released}'`",
+            ended.name
+        )))
+    }
+
+    /// Whether it is known to be that account. A SID that its person has got since may be a namesake's.
+    fn is(&self, ended: &EndedAccount) -> bool {
+        match self.sids().next() {
+            Some(_) => self.sids().any(|sid| ended.sids.contains(sid)),
+            None => !ended.is_by_sid && self.names.first() == Some(&ended.name),
         }
     }
+
+    fn sids(&self) -> impl Iterator<Item = &UserName> {
+        self.names.iter().take(STATED_NAMES_MAX).filter(|name| name.is_sid())
+    }
+}
+
+/// An account that is disabled or expired.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EndedAccount {
+    /// The first name of the row that has said so.
+    pub name: UserName,
+    /// Its SIDs, as far as they were known then.
+    pub sids: Vec<UserName>,
+    /// A row has named it by one of them.
+    pub is_by_sid: bool,
+    /// What the imports have said about it.
+    pub status: AccountStatus,
 }
 
 /// The last import of a whole directory that has left no leaver out, or else the first one.

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::accounts::AccountStatus;
+use super::accounts::EndedAccount;
 use super::control::second::profiles_of_setup;
 use super::credential::Subject;
 use super::invitations::{PROFILES_MAX, ProfileRecord};
@@ -24,12 +24,8 @@ pub const UNNAMED_ADMINISTRATOR: &str = "admin";
 pub struct Disabled {
     /// When the cluster learnt of it.
     pub since: Timestamp,
-    /// What the imports have said about the account.
-    pub status: AccountStatus,
-    /// The SIDs of the account, as far as they were known then.
-    pub sids: Vec<UserName>,
-    /// An import has named it by one of them.
-    pub is_by_sid: bool,
+    /// The person's accounts that have ended. The mark goes with the last one.
+    pub accounts: Vec<EndedAccount>,
 }
 
 impl AddedRow for Disabled {

@@ -47,7 +47,7 @@ pub(crate) fn import<S: State>(
         };
         for (name, person) in account.holders(context.state)? {
             let old = Disabled::of(context.state, &person)?;
-            let mark = account.mark_of(&person, old.as_ref(), context.at).unwrap_or_else(|_| old.clone());
+            let mark = account.mark_of(&person, old.as_ref(), context.at);
             if mark == old {
                 continue;
             }
@@ -84,8 +84,8 @@ fn doubt_about<S: State>(
     account: &ImportedAccount,
 ) -> Result<Option<Refusal>, StateError> {
     for (_, holder) in account.holders(context.state)? {
-        if let Err(refusal) =
-            account.mark_of(&holder, Disabled::of(context.state, &holder)?.as_ref(), context.at)
+        if let Some(refusal) =
+            Disabled::of(context.state, &holder)?.and_then(|mark| account.doubt(&holder, &mark))
         {
             return Ok(Some(refusal));
         }

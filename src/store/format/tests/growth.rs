@@ -302,7 +302,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
 
 #[test]
 fn the_accounts_of_a_directory_keep_their_bytes() {
-    use strongroom_domain::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount};
+    use strongroom_domain::access::accounts::{AccountStatus, DirectoryRun, EndedAccount, ImportedAccount};
     use strongroom_domain::access::leavers::{Disabled, FormerHolder};
     use strongroom_domain::values::ids::UserName;
 
@@ -316,7 +316,8 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
     let event: latest::Event =
         Grown::Added(latest::AddedEvent::AccountSwitched { name: name.clone(), is_enabled: false });
     let sids = vec!["S-1-5-21-1-2-3-1001".parse().unwrap()];
-    let mark = Disabled { since: Timestamp(3), status: AccountStatus::EXPIRED, sids, is_by_sid: true };
+    let ended = EndedAccount { name: name.clone(), sids, is_by_sid: true, status: AccountStatus::EXPIRED };
+    let mark = Disabled { since: Timestamp(3), accounts: vec![ended] };
     let lost = Grown::<Action, _>::Added(Change::AccountDisabled { name, mark: mark.clone() });
     let mut written = Written(Vec::new());
     mark.put(&mut written, &[1]);

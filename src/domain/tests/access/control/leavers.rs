@@ -134,6 +134,33 @@ fn a_row_of_a_table_means_its_first_name_whatever_it_says_of_the_account() {
 }
 
 #[test]
+fn a_new_hire_with_one_name_of_a_leaver_waits_for_the_release_that_the_refusal_names() {
+    let mut fleet = Fleet::staffed();
+    assert!(fleet.signs_in("a", &[UPN]));
+    fleet.does(&directory(), import_of(vec![row(&[UPN, ADA], AccountStatus::DISABLED)]));
+    let hire = || import_of(vec![row(&["ada.b@corp.example", ADA], AccountStatus::ENABLED)]);
+    let answer = format!("{:?}", fleet.answer(&directory(), hire()));
+    assert!(answer.contains("person release 'corp.example") && fleet.is_disabled(UPN), "{answer}");
+    fleet.release(UPN, false);
+    fleet.does(&directory(), hire());
+    assert!(!fleet.is_disabled(ADA));
+}
+
+#[test]
+fn a_person_with_two_accounts_is_a_leaver_while_either_has_ended() {
+    for accounts in [[&[ADA][..], &[r"LAB\ada"]], [&[ADA, SID], &[r"LAB\ada", "S-1-5-21-7-7-7-1001"]]] {
+        let mut fleet = Fleet::staffed();
+        fleet.import_person(&accounts.concat());
+        for (place, is_enabled, has_ended) in
+            [(0, false, true), (1, true, true), (1, false, true), (0, true, true), (1, true, false)]
+        {
+            fleet.import_account(accounts[place], is_enabled);
+            assert_eq!(fleet.is_disabled(ADA), has_ended, "{accounts:?} {place} {is_enabled}");
+        }
+    }
+}
+
+#[test]
 fn a_row_takes_back_only_the_cause_that_it_knows_of() {
     let mut fleet = Fleet::staffed();
     for (is_disabled, is_expired, has_ended) in [
