@@ -121,22 +121,23 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn background_work_never_causes_an_operator_to_be_refused() {
         let (lock, stop) = (Arc::new(MembershipLock::default()), Arc::new(AtomicBool::new(false)));
+        let was_taken = Arc::new(AtomicBool::new(false));
         let background = std::thread::spawn({
-            let (lock, stop) = (lock.clone(), stop.clone());
+            let (lock, stop, was_taken) = (lock.clone(), stop.clone(), was_taken.clone());
             move || {
-                let mut count = 0_u64;
                 while !stop.load(Ordering::Relaxed) {
-                    count += u64::from(lock.background().is_some());
+                    was_taken.fetch_or(lock.background().is_some(), Ordering::Relaxed);
                 }
-                count
             }
         });
-        let (caller, _progress) = mpsc::channel(1);
-        for _ in 0..20_000 {
+        let ((caller, _progress), mut rounds) = (mpsc::channel(1), 0);
+        // On a busy host the thread starts late. Only the rounds after it has taken the lock count.
+        while rounds < 20_000 {
             lock.operator(&caller).await.expect("background work never refuses an operator");
+            rounds += u32::from(was_taken.load(Ordering::Relaxed));
         }
         stop.store(true, Ordering::Relaxed);
-        assert!(background.join().unwrap() > 0, "the background thread took the lock too");
+        background.join().unwrap();
     }
 
     #[tokio::test]
