@@ -198,7 +198,7 @@ class FirstHour(Life):
         press(desk, "Get this key")
         desk.get_by_label("Caller’s user name").fill(".\\bob")
         desk.get_by_label("Reason").fill("test of the installation")
-        press(desk, "Show the key")
+        press(desk, "Reveal the key")
         key = "-".join(desk.locator(".digits").all_text_contents())
         expect(self.opens_laptop(key), "the key on the page opens the disk")
         self.wait_until_done("Recover")

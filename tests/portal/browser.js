@@ -100,7 +100,7 @@ export async function ask(page, { key_id, user }, words) {
   await page.getByLabel("Caller’s user name").fill(user);
   await page.getByLabel(words ? "Another reason" : "Forgotten PIN").check();
   if (words) await page.getByLabel("In your own words").fill(words);
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
 }
 
 /** @param {Page} page

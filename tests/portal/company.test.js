@@ -48,7 +48,7 @@ test("a ticket is recorded with a listed reason, a name needs no domain, and Bac
   await page.getByLabel("New mainboard").check();
   await page.getByLabel("Ticket number").fill("INC-7");
   await inspect(page, "company-ask");
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
   await says(page, key(1).secret, "Change BitLocker PIN");
   await inspect(page, "company-key");
   await press(page, "Recover another key");

@@ -124,7 +124,7 @@ test("a refusal at the desk becomes a request with its caller and its cause", as
   await inspect(officer, "approvals-overrules");
   await press(officer, `Approve ${pc.machine}`);
   await desk.goto(waiting);
-  await press(desk, "Show the key");
+  await press(desk, "Reveal the key");
   assert.equal(await desk.locator(".key").count(), 1);
   assert.equal((await cluster.reveals(pc)).length, 1);
 });

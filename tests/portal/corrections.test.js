@@ -244,7 +244,7 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   await confirm(page, "Retire");
   await inspect(page, "computer-lost-and-retired");
   await says(page, "New key requested");
-  assert.equal(await page.getByText("counts as disclosed").count(), 0, "nobody could have seen the key");
+  assert.equal(await page.getByText("counts as revealed").count(), 0, "nobody could have seen the key");
 });
 
 test("a user from an import and from the device is listed once, and a removal is no reveal", async () => {
@@ -264,9 +264,9 @@ test("a user from an import and from the device is listed once, and a removal is
   await press(page, pc.machine);
   await confirm(page, `Remove ${pc.user}`);
   assert.equal(await users.count(), 1);
-  await says(page, "removed by an officer", "Key counts as disclosed");
+  await says(page, "removed by an officer", "Key counts as revealed");
   assert.deepEqual(await cluster.reveals(pc), []);
-  assert.equal(await page.getByText("Key shown").count(), 0, "the history reports a reveal that did not happen");
+  assert.equal(await page.getByText("Key revealed").count(), 0, "the history reports a reveal that did not happen");
 });
 
 test("the date from an import is not called the day on which the key was stored", async () => {
@@ -312,6 +312,6 @@ test("the help desk is offered the device's key first, and the one in doubt afte
   assert.match(other, /Key for C: in doubt/);
   await Promise.all([page.waitForEvent("load"), page.locator(".found li a").last().click()]);
   await page.getByLabel("Reason").fill("The first key failed");
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
   assert.ok((await page.content()).includes(secret));
 });

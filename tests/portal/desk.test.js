@@ -164,7 +164,7 @@ test("wrong input gets the next step, and keeps what was typed unless it is a ke
   await inspect(page, "denied");
   await press(page, "Change the request");
   await page.fill("#user", key(6).user);
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
   await says(page, key(6).secret);
   assert.ok(!fs.readFileSync(cluster.nodes[0].log, "utf8").includes(key(6).secret), BROKEN);
   assert.equal((await page.goto("/keys/nothing"))?.status(), 404);
@@ -240,7 +240,7 @@ test("both sides of an approval see the news by themselves, and it is good once"
   await says(officer, "Decided by officer");
   await desk.getByText("Approved by officer").waitFor();
   await inspect(desk, "approved");
-  await press(desk, "Show the key");
+  await press(desk, "Reveal the key");
   await says(desk, key(20).secret);
 
   await desk.reload();
@@ -260,7 +260,7 @@ test("both sides of an approval see the news by themselves, and it is good once"
   await inspect(late, "decided");
   assert.equal((await late.goto(desk.url()))?.status(), 404, "it is the request of somebody else");
   await desk.goto("/");
-  assert.deepEqual(await desk.locator(".list .end").allInnerTexts(), ["Denied", "Key shown", "Key shown"]);
+  assert.deepEqual(await desk.locator(".list .end").allInnerTexts(), ["Denied", "Key revealed", "Key revealed"]);
   await inspect(desk, "recent");
   await press(desk, "Denied");
   await says(desk, "officer denied the request");
@@ -287,7 +287,7 @@ test("a reload shows no key once its user is removed, or the policy forbids it",
   await cluster.setPolicy({ ...POLICY, kinds: { helpdesk: [] } });
   await desk.reload();
   await hides(desk, key(10));
-  await says(desk, "cannot show this kind");
+  await says(desk, "cannot reveal this kind");
   await cluster.setPolicy(POLICY);
 });
 
@@ -321,7 +321,7 @@ test("an end user waits for the second person too", async () => {
   await cluster.ok("officer", `/api/v1/approvals/${page.url().split("/").pop()}`, { body: { granted: true } });
   await page.goto("/");
   await press(page, "Approved: get the key");
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
   await says(page, "Type this key into PC-0021");
 });
 
@@ -351,7 +351,7 @@ test("markup, formulas and control characters stay text, and nobody decides an o
   await page.goto("/");
   await staysText();
   await press(page, "Approved: get the key");
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
   await staysText(stored.secret);
   await inspect(page, "odd-key");
 });
@@ -377,7 +377,7 @@ test("the desk finds a local Linux user, and is told how the key is typed and wh
 test("a computer whose TPM fails or whose hardware has changed says so, with the code in hexadecimal", async () => {
   const page = await signedIn(cluster, "officer");
   for (const [machine, code, finding, words] of [
-    ["LNX-30", "0xA0530005", "tpm-does-not-open", "The TPM no longer opens the disk"],
+    ["LNX-30", "0xA0530005", "tpm-does-not-open", "The TPM no longer opens the drive"],
     ["LNX-31", "0xA0530006", "other-hardware", "The hardware has changed"],
   ]) {
     const error = { code: Number(code), text: "see the status" };
@@ -420,14 +420,14 @@ test("a policy without reasons asks for words, and its limits and kinds are expl
   await cluster.setPolicy({ limits: { person_per_hour: 1 }, kinds: { helpdesk: ["bitlocker-password"] } });
   const page = await signedIn(cluster, await cluster.issue("helpdesk", "desk3"));
   for (const [text, { user }] of Object.entries({
-    "cannot show this kind": mac,
+    "cannot reveal this kind": mac,
     [key(2).secret]: key(2),
     "A limit on requests": key(6),
   })) {
     await search(page, user);
     await press(page, "Get this key");
     await page.getByLabel("Reason").fill("locked out");
-    await press(page, "Show the key");
+    await press(page, "Reveal the key");
     await says(page, text);
   }
   const own = await signedIn(cluster, await cluster.issue("self-service", "CORP/user5"));

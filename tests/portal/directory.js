@@ -87,7 +87,7 @@ test("a nested or a primary group makes a help desk, and a group's name limits o
   assert.deepEqual((await check("jürgen")).roles, { helpdesk: ["berlin"], "self-service": [] });
   const limited = await signIn("jürgen");
   await limited.goto(`/keys/${key(4).key_id}`);
-  assert.equal(await limited.getByRole("button", { name: "Show the key" }).count(), 0, BROKEN);
+  assert.equal(await limited.getByRole("button", { name: "Reveal the key" }).count(), 0, BROKEN);
 });
 
 test("a disabled user and a recreated namesake are refused", async () => {

@@ -84,7 +84,7 @@ test("the trail is filtered by event and by parts of names, and explains denials
   await says(page, "Key denied", "The key does not go to this user");
   await inspect(page, "trail");
   assert.match(await download(page, "Download as CSV"), /"the user who was named is not on record.*"127\.0\.0\.1/);
-  await page.getByLabel("Event").selectOption("Keys shown");
+  await page.getByLabel("Event").selectOption("Keys revealed");
   await page.getByLabel("By", { exact: true }).fill("DESK");
   await page.getByLabel("Computer", { exact: true }).fill("0002");
   await press(page, "Filter");

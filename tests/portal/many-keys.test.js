@@ -58,7 +58,7 @@ test("a pasted list is approved once, and a decoder reads each key from the prin
   await second.goto("/approvals?still=1");
   await press(second, "Show the list");
   await says(second, "failed update", "PC-0005");
-  await press(second, "Approve Show the keys of many computers");
+  await press(second, "Approve Reveal the keys of many computers");
   assert.equal((await second.goto(request))?.status(), 404, BROKEN);
 
   await page.reload();
@@ -81,7 +81,7 @@ test("a pasted list is approved once, and a decoder reads each key from the prin
   const officer = await signedIn(cluster, "officer");
   await eventually(async () => {
     await officer.goto("/computers");
-    await says(officer, "Keys shown for many computers at once", "Computers that must still replace a key");
+    await says(officer, "Keys revealed for many computers at once", "Computers that must still replace a key");
   });
 });
 

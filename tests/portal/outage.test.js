@@ -47,7 +47,7 @@ test("a session that has expired shows no key, but still signs its person out", 
   await search(page, "655FC901");
   await page.getByLabel("Forgotten PIN").check();
   await Promise.all([cluster.restart([1], { "web.idle_timeout_ms": "1000" }), sleep(1000)]);
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
   await says(page, "Your session has ended.");
   assert.deepEqual(await cluster.reveals(key(1)), [], BROKEN);
   assert.equal(await isAccepted(2), true);
@@ -62,7 +62,7 @@ test("a node is killed between two steps, and another one goes on", async () => 
   await search(page, "655FC901");
   await page.getByLabel("Forgotten PIN").check();
   await cluster.kill(1);
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
   await says(page, key(1).secret, "Node 2");
   await eventually(async () => assert.equal((await cluster.reveals(key(1))).length, 1));
   await eventually(() => page.goto("/").then(() => says(page, "Node 1 is down. Keys stay available.")));
@@ -80,7 +80,7 @@ test("without a majority, one node signs in, shows, approves and signs out; the 
   await says(page, key(2).secret, "Node 1 cannot reach the others", "Kept at node 1 until the others are back");
   await inspect(page, "key-alone");
   await press(page, "Recover another key");
-  await says(page, "PC-0002", "Key shown");
+  await says(page, "PC-0002", "Key revealed");
   await ask(page, key(33));
   await says(page, "an officer has removed them", "Do not give this person the key");
 
@@ -92,7 +92,7 @@ test("without a majority, one node signs in, shows, approves and signs out; the 
   await press(officer, "Stop updating");
   await press(officer, "Approve PC-0020");
   await waiting.getByText("Approved by officer").waitFor();
-  await press(waiting, "Show the key");
+  await press(waiting, "Reveal the key");
   await says(waiting, key(20).secret);
 
   const { status, headers, json } = await cluster.call("importer", "/api/v1/keys", { body: key(9) });
@@ -117,14 +117,14 @@ test("a node that has missed a sign-out asks for a new sign-in, which outlasts t
   await Promise.all([cluster.kill(1), cluster.kill(2)]);
   await cluster.launch([3]);
   await eventually(() => cluster.ok(null, "/", { node: 3 }));
-  await press(left, "Show the key");
+  await press(left, "Reveal the key");
   await hides(left, key(4));
   await says(left, "Your session has ended.");
 
   const fresh = await open(await cluster.cli("helpdesk-advanced", "portal"));
   await fresh.goto(`${cluster.url(3)}/keys/${key(4).key_id}`);
   await fresh.getByLabel("Forgotten PIN").check();
-  await press(fresh, "Show the key");
+  await press(fresh, "Reveal the key");
   await says(fresh, key(4).secret);
   const isAccepted = await copyOfCookie(fresh);
   await cluster.restart([1, 2]);

@@ -100,10 +100,10 @@ test("the computers that need attention come first, and the list is filtered, so
   await press(page, "The stored key does not fit");
   assert.deepEqual(await listed(page), ["PC-0059"]);
   await says(page, "Matches: 1");
-  assert.equal(await page.getByText("Disk C: key not stored").count(), 0);
+  assert.equal(await page.getByText("Drive C: key not stored").count(), 0);
   await inspect(page, "fleet-filtered");
   await press(page, "PC-0059");
-  await says(page, "Does not fit the disk");
+  await says(page, "Does not fit the drive");
   assert.equal(await page.getByText("Current key", { exact: true }).count(), 0);
   assert.equal(await page.getByText("no key is stored").count(), 0);
 
@@ -160,7 +160,7 @@ test("each week of the course, and a day in the past, have the figures of the re
   await press(page, "Show");
   await page.getByText("10 in all").waitFor();
   await press(page, "PC-0004");
-  await says(page, "Disk C: not encrypted", "No key is stored", "As of", "Reported only afterwards");
+  await says(page, "Drive C: not encrypted", "No key is stored", "As of", "Reported only afterwards");
 });
 
 test("only an auditor learns who saw a key, and the help desk learns no user", async () => {
@@ -199,7 +199,7 @@ test("an officer sees what a change of the rules does before it is saved, and ov
   await says(page, "The help desk can see every kind of key", "own computers: BitLocker keys, LUKS keys");
   await inspect(page, "rules");
   await press(page, "Change Compliance");
-  await page.getByLabel("Minimum cipher of system disks").selectOption("XTS-AES-128");
+  await page.getByLabel("Minimum cipher of system drives").selectOption("XTS-AES-128");
   await page.getByLabel("Days until a report is too old").fill("99999");
   await press(page, "Preview");
   assert.match(await page.locator(".problem").innerText(), /3650/);
@@ -256,7 +256,7 @@ test("an operator asks for an exemption, and an officer approves and ends it", a
   await press(operator, "Ask an officer");
   await says(operator, `Requested, last day ${day}: ${HOSTILE}`);
   await officer.goto("/exemptions");
-  await says(officer, "It would excuse", "Disk C: not encrypted");
+  await says(officer, "It would excuse", "Drive C: not encrypted");
   await inspect(officer, "exemptions");
   await press(officer, "Approve PC-0058");
   await operator.reload();

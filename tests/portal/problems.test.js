@@ -61,7 +61,7 @@ test("nothing needs attention only if every computer is known to be well", async
     });
   await shows("No computer is known yet");
   await cluster.escrow(key(1), key(2));
-  await shows("No recent report shows that their disks are protected.");
+  await shows("No recent report shows that their drives are protected.");
   await upload(reportOf(1, "X13"), { ...reportOf(2, "X13"), error: { code: 1, text: "the test of the key failed" } });
   await shows("Meets the policy, but needs attention");
   await upload(reportOf(2, "X13"));

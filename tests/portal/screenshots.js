@@ -123,7 +123,7 @@ async function ofDemo(page) {
   await page.getByLabel("Caller’s user name").fill("EXAMPLE\\jane.ejemplo");
   await page.getByLabel("Forgotten PIN").check();
   await page.getByLabel("Ticket").fill("INC20452");
-  await page.getByRole("button", { name: "Show the key" }).click();
+  await page.getByRole("button", { name: "Reveal the key" }).click();
   for (const group of [0, 1]) await page.locator(".key").getByRole("checkbox").nth(group).check();
   await save("key", 730);
 }

@@ -59,7 +59,7 @@ function holderOf(profile) {
 async function askAs(person, n) {
   const page = await signIn(person, `/keys/${key(n).key_id}`);
   await page.getByLabel("Reason").fill("locked out");
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
   return page;
 }
 
@@ -150,7 +150,7 @@ test("one account with two addresses is one person, and the records name the acc
 
   await press(await signIn(DESK, "/approvals?still=1"), "Approve PC-0020");
   await page.reload();
-  await press(page, "Show the key");
+  await press(page, "Reveal the key");
   assert.deepEqual(
     (await cluster.reveals(key(20))).map(({ actor, subject }) => [actor, subject]),
     [["spiffe://dev/helpdesk-advanced/lead1", `${provider.issuer}#lead`]],

@@ -50,7 +50,7 @@ impl Reader {
         parts.map(|(place, part)| if place % 2 == 0 { part } else { value(part) }).collect()
     }
 
-    /// A reason against compliance, with its disk.
+    /// A reason against compliance, with its drive.
     pub fn reason(self, reason: &Reason) -> String {
         let (section, name) = match reason.code.filter(|_| reason.kind == ReasonKind::DeviceReason) {
             Some(code) => ("fault", code.number().to_string()),
@@ -62,7 +62,7 @@ impl Reader {
         }
     }
 
-    /// `Disk C: not encrypted`.
+    /// `Drive C: not encrypted`.
     pub fn on_disk(self, disk: impl Display, what: &str) -> String {
         self.phrase("on-disk", &[("disk", &disk.to_string()), ("what", what)])
     }
@@ -250,10 +250,10 @@ mod tests {
     #[test]
     fn programs_and_people_get_the_same_words() {
         let reason = Reason { volume: "C:".parse().ok(), kind: ReasonKind::NotEncrypted, code: None };
-        assert_eq!(Reader::Program.reason(&reason), "Disk C: not encrypted");
+        assert_eq!(Reader::Program.reason(&reason), "Drive C: not encrypted");
         assert_eq!(Reader::Person("de").reason(&reason), "Nicht verschlüsselt (Laufwerk C:)");
         assert_eq!(Reader::Program.inner_word("secret", SecretKind::BitlockerPassword), "BitLocker keys");
-        assert_eq!(Reader::Program.on_disk("{what}", "gone"), "Disk {what} gone");
+        assert_eq!(Reader::Program.on_disk("{what}", "gone"), "Drive {what} gone");
         assert_eq!(Reader::Program.error(0x8031_0000), "Error 2150694912");
         assert_eq!(Reader::Person("en").error(0x8031_0000), "Error 0x80310000");
     }

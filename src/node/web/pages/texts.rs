@@ -1,9 +1,8 @@
 //! The texts of the portal, in English, German, French, Spanish and Japanese. They are in the folder `texts`, and the
 //! translations are made by a model.
 //!
-//! Names in braces are filled in after the text is escaped. No text needs a plural form. The pages say computer, disk,
-//! recovery key, show, store and majority, where the rest of Strongroom says machine, volume, secret, reveal, escrow and
-//! quorum.
+//! Names in braces are filled in after the text is escaped. No text needs a plural form. The pages say computer, drive,
+//! recovery key, store and majority, where the code says machine, volume, secret, escrow and quorum.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
