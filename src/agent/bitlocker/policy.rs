@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use strongroom_dialog::SecretRule;
 use strongroom_domain::compliance::Requirements;
+use strongroom_domain::compliance::policy::asks_for_pin;
 use strongroom_domain::latest::MayChange;
 use strongroom_domain::machines::reported::words::{Cipher, DriveRule, Protector, VolumeKind};
 
@@ -154,9 +155,7 @@ impl Policies<'_> {
     /// the volume also has the TPM alone, because the computer then starts without the PIN.
     pub fn wants_pin(self, has: impl Fn(&[Protector]) -> bool) -> bool {
         let accepted = &self.cluster.os_protectors;
-        let by_cluster = self.is_enforced_by_cluster(VolumeKind::Os)
-            && accepted.contains(&Protector::TpmPin)
-            && !accepted.contains(&Protector::Tpm);
+        let by_cluster = self.is_enforced_by_cluster(VolumeKind::Os) && asks_for_pin(accepted);
         let by_mbam = self.mbam_rule(VolumeKind::Os) == DriveRule::Required
             && self.mbam_value("OSDriveProtector") == Some(MBAM_PIN);
         let lacks_pin = has(&[Protector::Tpm]) || !has(&super::volume::WITH_PIN);

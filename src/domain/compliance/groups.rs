@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::latest::MayChange;
-use super::policy::{CompliancePolicy, check_cipher, check_days, check_set};
+use super::policy::{CompliancePolicy, asks_for_pin, check_cipher, check_days, check_set};
 use crate::machines::reported::words::{Cipher, Protector, VolumeKind};
 use crate::policy::document::Policy;
 use crate::policy::patterns::{MachinePatterns, PatternTargets, is_of_people};
@@ -86,8 +86,11 @@ impl CompliancePolicy {
         if self.groups.is_empty() {
             return None;
         }
-        let targets = targets();
-        self.groups.iter().find(|settings| settings.members.matches(&targets))
+        self.first_group(&targets())
+    }
+
+    fn first_group(&self, targets: &PatternTargets) -> Option<&GroupSettings> {
+        self.groups.iter().find(|settings| settings.members.matches(targets))
     }
 
     /// The first value of `may_change` among the groups of a machine. An entry that is about something else releases no agent.
@@ -112,16 +115,14 @@ impl CompliancePolicy {
             ..*self
         };
         let targets = targets();
-        if let Some(first) = self.groups.iter().find(|settings| settings.members.matches(&targets)) {
+        if let Some(first) = self.first_group(&targets) {
             first.write_into(&mut policy);
             // An earlier entry must not drop the PIN of the one that lets an agent encrypt.
-            let lacks_pin =
-                |accepted: &[Protector]| accepted.is_empty() || accepted.contains(&Protector::Tpm);
             let deciding =
                 self.deciding_group(&targets).filter(|own| own.may_change == Some(MayChange::Everything));
             if let Some(own) = deciding.and_then(|own| own.os_protectors.as_ref())
-                && !lacks_pin(own)
-                && lacks_pin(&policy.os_protectors)
+                && asks_for_pin(own)
+                && !asks_for_pin(&policy.os_protectors)
             {
                 policy.os_protectors.clone_from(own);
             }

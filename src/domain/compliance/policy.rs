@@ -197,6 +197,12 @@ fn default_for_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
+/// Whether these values of `os_protectors` make an agent ask for a PIN.
+#[doc(hidden)]
+pub fn asks_for_pin(accepted: &[Protector]) -> bool {
+    accepted.contains(&Protector::TpmPin) && !accepted.contains(&Protector::Tpm)
+}
+
 pub(super) fn check_cipher(name: &str, minimum: Option<Cipher>) -> Result<(), Invalid> {
     if minimum.is_none_or(|cipher| cipher.rank().is_some()) {
         return Ok(());

@@ -128,8 +128,8 @@ fn the_first_group_counts_and_inherits_what_it_leaves_out() {
 
 #[test]
 fn a_pin_of_the_first_group_or_of_the_one_that_lets_an_agent_encrypt_counts() {
-    let (pin, tpm) = (r#"["tpm-pin"]"#, r#"["tpm"]"#);
-    for (of_kiosks, of_lab) in [("null", pin), (tpm, pin), (pin, "[]"), (pin, tpm)] {
+    let (pin, tpm, password) = (r#"["tpm-pin"]"#, r#"["tpm"]"#, r#"["password"]"#);
+    for (of_kiosks, of_lab) in [("null", pin), (tpm, pin), (password, pin), (pin, "[]"), (pin, tpm)] {
         let fleet = Fleet::with_groups(&format!(
             r#"{{"groups": [{{"group": "kiosks", "grace_days": 9, "os_protectors": {of_kiosks}}},
                 {{"group": "lab", "may_change": "everything", "os_protectors": {of_lab}}}]}}"#

@@ -155,7 +155,8 @@ string_id!(
 const GRAPH_VOLUMES: [&str; 3] = ["operatingsystemvolume", "fixeddatavolume", "removabledatavolume"];
 
 impl VolumeId {
-    /// The volume of what a check-in has put aside.
+    /// The volume of a text that a check-in sent in place of a key, and of a fleet's keys beyond their limit. There they
+    /// neither replace nor hide the keys of the real volume.
     #[doc(hidden)]
     pub const DOUBTFUL: &str = "crypt-doubtful";
 

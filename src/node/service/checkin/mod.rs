@@ -37,10 +37,6 @@ const FAILED_ENVELOPES_PER_HOUR_MAX: u64 = 60;
 /// Longest a repeated check-in waits for the note of its contact.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The volume of a text that came in place of a key, and of a fleet's keys beyond their limit. There they neither replace
-/// nor hide the keys of the real volume.
-pub(crate) const DOUBTFUL_VOLUME: &str = VolumeId::DOUBTFUL;
-
 /// The credential of a sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CheckinProof {
@@ -278,7 +274,7 @@ impl Checkins {
             if key.id.is_none() {
                 self.reserve(sender)?;
             }
-            let aside = DOUBTFUL_VOLUME.parse()?;
+            let aside = VolumeId::DOUBTFUL.parse()?;
             let volume = if held.stores_aside(sender, key.kind, now()) { &aside } else { volume };
             let pending = held.stores_as_pending(sender, key.kind, volume, fingerprint);
             self.escrow(sender, &key, volume, user.as_ref(), pending)
@@ -293,7 +289,7 @@ impl Checkins {
         if held.is_news(current, user.as_ref(), now()) {
             // A thief of the fleet key must not get the false keys out of their place by sending them again.
             let stays_aside =
-                sender.proof == CheckinProof::FleetKey && current.key.volume.as_str() == DOUBTFUL_VOLUME;
+                sender.proof == CheckinProof::FleetKey && current.key.volume.as_str() == VolumeId::DOUBTFUL;
             let takes_name = held.has_imported_volume(&current.key) && !stays_aside;
             let volume = if takes_name { volume } else { &current.key.volume };
             // The key is escrowed again, which records the contact, the proof and the user.

@@ -15,7 +15,7 @@ use strongroom_domain::values::sealed::Fingerprint;
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_domain::values::tally::DAY_MS;
 
-use super::{CheckinProof, CheckinSender, DOUBTFUL_VOLUME};
+use super::{CheckinProof, CheckinSender};
 use crate::service::authz::Caller;
 use crate::service::{ServiceError, now};
 
@@ -98,13 +98,13 @@ impl MachineHoldings {
         })
     }
 
-    /// Whether a new key goes to [`DOUBTFUL_VOLUME`]. It is not refused: a thief of the fleet key may have sent the others.
+    /// Whether a new key goes to [`VolumeId::DOUBTFUL`]. It is not refused: a thief of the fleet key may have sent the others.
     pub fn stores_aside(&self, sender: &CheckinSender, kind: SecretKind, now: Timestamp) -> bool {
         // Error texts must not use up the room for the key that follows them.
         let (aside, own): (Vec<_>, Vec<_>) = self
             .unreplaced()
             .filter(|known| sender.has_escrowed(known))
-            .partition(|known| known.key.volume.as_str() == DOUBTFUL_VOLUME);
+            .partition(|known| known.key.volume.as_str() == VolumeId::DOUBTFUL);
         let recent = own.iter().filter(|known| now.0.saturating_sub(known.key.escrowed_at.0) < RECENT_MS);
         let most = UNREPLACED_PER_FLEET_MAX * if own.iter().any(|known| self.is_owed(known)) { 2 } else { 1 };
         // Only a key of the same volume retires a revealed one. A generic secret there may be an error text.
@@ -139,7 +139,7 @@ impl MachineHoldings {
     pub fn should_confirm(&self, sender: &CheckinSender, current: &MachineKeyState) -> bool {
         // It may be an error text, and a fleet's real passphrases can be on that volume too.
         let may_be_text =
-            current.key.kind == SecretKind::Generic && current.key.volume.as_str() == DOUBTFUL_VOLUME;
+            current.key.kind == SecretKind::Generic && current.key.volume.as_str() == VolumeId::DOUBTFUL;
         if may_be_text && sender.proof == CheckinProof::FleetKey {
             return false;
         }
@@ -239,7 +239,58 @@ impl MachineHoldings {
 
 #[cfg(test)]
 mod tests {
+    use strongroom_domain::keys::KeyHistory;
+    use strongroom_domain::state::LogPosition;
+    use strongroom_domain::testing;
+
     use super::*;
+
+    /// Whether a fleet's second key on `volume` is confirmed, and so retires its first one, which was revealed.
+    fn retires_the_revealed_key(kind: SecretKind, volume: &str) -> bool {
+        let command = testing::command(1, Role::Importer, testing::reveal());
+        let sender = CheckinSender {
+            caller: Caller::checked(command.by, command.source),
+            proof: CheckinProof::FleetKey,
+            network: std::net::Ipv4Addr::LOCALHOST.into(),
+            serial: testing::machine(),
+            name: String::new(),
+        };
+        let stored = |index: u64, state, disclosed_at| {
+            let escrow = testing::escrow(index.into());
+            let key = KeyRecord {
+                id: escrow.key_id,
+                machine: escrow.machine,
+                volume: volume.parse().unwrap(),
+                kind,
+                sealed: escrow.sealed,
+                sealed_package: None,
+                fingerprint: escrow.fingerprint,
+                state,
+                escrowed_at: Timestamp(index),
+                escrowed_by: sender.caller.identity.clone(),
+                position: LogPosition { term: 1, index },
+            };
+            let history = KeyHistory { key_id: key.id, disclosed_at, retired_at: None, replaced_by: None };
+            MachineKeyState { key, history }
+        };
+        let held = MachineHoldings {
+            machine: Some(MachineRecord::first_heard_of(testing::machine(), Timestamp(1))),
+            keys: vec![stored(1, KeyState::Disclosed, Some(Timestamp(1))), stored(2, KeyState::Active, None)],
+            last_contact: None,
+            access: None,
+            device: None,
+            refuses_weaker_proofs: false,
+            has_enrolled: false,
+        };
+        held.should_confirm(&sender, &held.keys[1])
+    }
+
+    #[test]
+    fn an_error_text_retires_no_passphrase_that_was_stored_aside() {
+        assert!(!retires_the_revealed_key(SecretKind::Generic, VolumeId::DOUBTFUL));
+        assert!(retires_the_revealed_key(SecretKind::Generic, "root"));
+        assert!(retires_the_revealed_key(SecretKind::FilevaultRecovery, VolumeId::DOUBTFUL));
+    }
 
     #[test]
     fn an_enrolled_namesake_refuses_a_check_in_only_below_level_13() {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strongroom_domain::access::MachineAccess;
+use strongroom_domain::compliance::policy::asks_for_pin;
 use strongroom_domain::compliance::{self, FindingKind};
 use strongroom_domain::latest::{CompliancePolicy, MachineLine, MayChange};
 use strongroom_domain::machines::MachineRecord;
-use strongroom_domain::machines::reported::words::Protector;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::{PatternSet, PatternTargets, is_of_people};
@@ -66,8 +66,7 @@ impl PolicyEffects {
             self.count(PolicyEffect::Enforcement(is), machine);
         }
         let [was, is] = policies.map(|policy| {
-            let has = |protector| policy.for_machine(|| targets.clone()).os_protectors.contains(&protector);
-            policy.enforces(targets) && has(Protector::TpmPin) && !has(Protector::Tpm)
+            policy.enforces(targets) && asks_for_pin(&policy.for_machine(|| targets.clone()).os_protectors)
         });
         if was != is {
             self.count(PolicyEffect::Pin(is), machine);

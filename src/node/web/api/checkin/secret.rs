@@ -8,8 +8,6 @@ use strongroom_domain::values::secrets::{SecretKind, canonical, kind_of, likely_
 use strongroom_domain::values::typed::letters;
 use zeroize::Zeroizing;
 
-use crate::service::checkin::DOUBTFUL_VOLUME;
-
 /// What clients and scripts send when they have no key, folded by [`letters`].
 const PLACEHOLDERS: [&str; 11] = [
     "empty",
@@ -64,7 +62,7 @@ pub(super) fn read_secret(text: &Secret, secret_type: &str) -> Result<CheckinSec
         _ => None,
     };
     let volume =
-        if doubt.is_some() { DOUBTFUL_VOLUME.parse().ok() } else { of_type.filter(|_| kind.is_none()) };
+        if doubt.is_some() { VolumeId::DOUBTFUL.parse().ok() } else { of_type.filter(|_| kind.is_none()) };
     let kind = kind.unwrap_or(SecretKind::Generic);
     let secret = canonical(kind, text).map_err(|error| invalid(&error.expected))?;
     let doubt =

@@ -5,6 +5,8 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use strongroom_domain::compliance::policy::asks_for_pin;
+use strongroom_domain::machines::reported::words::Protector;
 use strongroom_domain::policy::patterns::{is_of_people, is_of_units};
 use strongroom_domain::values::ids::Invalid;
 
@@ -74,7 +76,8 @@ impl EncryptionMode {
             Some(may_change) => may_change == "everything",
             None => value("/enforce") == true,
         };
-        let mode = if asks_for_pin(&value("/os_protectors")) { Self::Pin } else { Self::Encrypt };
+        let protectors = protectors_in(&value("/os_protectors"));
+        let mode = if asks_for_pin(&protectors) { Self::Pin } else { Self::Encrypt };
         (encrypts && value("/required/os") == true).then_some(mode)
     }
 
@@ -95,7 +98,7 @@ impl EncryptionMode {
             return;
         }
         own["may_change"] = json!("everything");
-        own["os_protectors"] = match (self == Self::Pin, asks_for_pin(&protectors)) {
+        own["os_protectors"] = match (self == Self::Pin, asks_for_pin(&protectors_in(&protectors))) {
             (true, false) => {
                 let others = items(&protectors).filter(|own| *own != "tpm" && *own != "tpm-pin").cloned();
                 [json!("tpm-pin")].into_iter().chain(others).collect()
@@ -205,9 +208,8 @@ fn settings_to_change<'a>(policy: &'a mut Value, group: &str) -> &'a mut Value {
     &mut policy["groups"][place]
 }
 
-/// As the Windows agent reads the protectors.
-fn asks_for_pin(protectors: &Value) -> bool {
-    items(protectors).any(|own| own == "tpm-pin") && !items(protectors).any(|own| own == "tpm")
+fn protectors_in(list: &Value) -> Vec<Protector> {
+    items(list).filter_map(|own| own.as_str()?.parse().ok()).collect()
 }
 
 impl PageRequest {
