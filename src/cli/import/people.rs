@@ -46,7 +46,7 @@ pub(in crate::cli) struct PeopleArgs {
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct LeaverLimit {
-    /// If more people than this would lose a machine, a sign-in or a profile, list them and end none of them.
+    /// If more people than this would lose a computer, a sign-in or a profile, list them and end none of them.
     #[arg(long, value_name = "COUNT", default_value_t = LEAVERS_MAX)]
     max_leavers: u64,
 }
@@ -171,15 +171,13 @@ impl PeopleImport {
                     self.counts.ended += 1;
                     self.printer.note(&format!("ended: {}", account.names[0]));
                 }
-                self.is_leaver_left |= ends
-                    && matches!(&answer, MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS));
-                self.count(*line, account.names.first(), answer);
+                self.count(*line, account.names.first(), answer, ends);
             }
         }
         for chunk in links.chunks(PEOPLE_PER_ENTRY_MAX) {
             let people = Vec::from_iter(chunk.iter().map(|(_, names)| names.clone()));
             for ((line, names), answer) in chunk.iter().zip(client.import_people(&people).await?) {
-                self.count(*line, names.first(), answer);
+                self.count(*line, names.first(), answer, false);
             }
         }
         Ok(())
@@ -217,12 +215,13 @@ impl PeopleImport {
         Ok(())
     }
 
-    fn count(&mut self, line: u64, name: Option<&UserName>, answer: MachineNoted) {
+    fn count(&mut self, line: u64, name: Option<&UserName>, answer: MachineNoted, is_leaver: bool) {
         match answer {
             MachineNoted::New => self.counts.changed += 1,
             MachineNoted::KnownBefore => self.counts.known_before += 1,
             MachineNoted::Refused(refused) if refused.message.contains(LINK_WAITS) => {
-                self.counts.waiting += 1
+                self.counts.waiting += 1;
+                self.is_leaver_left |= is_leaver;
             }
             MachineNoted::Refused(refused) => self.reject(line, name, &refused.message),
         }

@@ -29,13 +29,16 @@ pub(crate) fn import<S: State>(
     accounts: &[ImportedAccount],
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::EscrowMany, "may not import people")?;
-    // The first run counts too, so that the status notices if none ever gets through.
-    let is_first = accounts.iter().any(|own| own.is_of_directory)
-        && DirectoryRun::read(context.state, ONLY_ROW)?.is_none();
-    if accounts.is_empty() || is_first {
-        DirectoryRun { at: context.at }.put(context.state, ONLY_ROW);
+    let run = DirectoryRun { at: context.at };
+    if accounts.is_empty() {
+        run.put(context.state, ONLY_ROW);
+        return Ok(Reply::PeopleImported(Vec::new()));
     }
-    check_count("accounts", accounts.len().max(1), PEOPLE_PER_ENTRY_MAX)?;
+    check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
+    // The first run counts too, so that the status notices if none ever gets through.
+    if accounts[0].is_of_directory && DirectoryRun::read(context.state, ONLY_ROW)?.is_none() {
+        run.put(context.state, ONLY_ROW);
+    }
     let (mut outcomes, mut linked, mut stakes) = (Vec::new(), Vec::new(), Stakes::default());
     let mut ended = BTreeSet::new();
     for account in accounts {

@@ -43,7 +43,9 @@ impl Service {
         self.authorize_change(caller, Operation::EscrowMany).await?;
         self.require_level(FeatureLevel::VERSION_0_3)?;
         let ImportAccountsRequest { accounts, dry_run } = request;
-        wire::check_count("accounts", accounts.len().max(1), PEOPLE_PER_ENTRY_MAX)?;
+        if !accounts.is_empty() {
+            wire::check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
+        }
         let accounts = accounts.iter().map(account).collect::<Result<Vec<_>, _>>()?;
         let command = caller.bulk_command(AnyAction::Added(AddedAction::ImportAccounts(accounts.clone())));
         let Trial { answer, has_effect, ended } = self.try_accounts(command.clone(), accounts).await?;
