@@ -85,6 +85,8 @@ test("an empty cluster begins with the checklist, and each open step has a comma
   await press(page, "Move from MBAM");
   await says(page, "No computer has imported keys", "strongroom import csv keys.csv");
   await inspect(page, "migration-empty");
+  await page.goto("/access");
+  await says(page, "invited by Node 1");
 });
 
 test("three nodes complete a step, and a setting that differs is advice and no warning", async () => {

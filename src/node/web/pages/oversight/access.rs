@@ -62,8 +62,12 @@ impl<'a> AccessPage<'a> {
         Text::quote(name.replace('/', r"\"))
     }
 
-    fn person(&self, identity: &str) -> String {
-        identity.parse::<Identity>().map_or_else(|_| identity.to_owned(), |by| self.v.name(&by))
+    fn person(&self, identity: &str) -> Text {
+        let Ok(by) = identity.parse::<Identity>() else { return Text::quote(identity) };
+        match by.node_id() {
+            Some(node) => self.v.t("cluster.node").with("node", node),
+            None => Text::quote(self.v.name(&by)),
+        }
     }
 
     fn end_of(&self, invitation: &Invitation) -> Timestamp {
