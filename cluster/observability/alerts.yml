@@ -378,7 +378,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} can open no key"
-          description: "Its private identity is not one that the keyring is sealed to: replace the node (docs/servers/nodes.md)."
+          description: "status says why. Stop the node, and run strongroom restore --identity - on its host. If that does not help, replace the node (docs/reference/identity.md)."
 
       # Twice the longest period of a node, or two days if no node has a schedule.
       - alert: StrongroomBackupOld
@@ -442,7 +442,7 @@ groups:
           severity: critical
         annotations:
           summary: "A node could not restore its newest backup"
-          description: "status says why. Mend that, and run backup drill at that node (docs/servers/backup.md)."
+          description: "status says why. Fix that, and run backup drill at that node (docs/servers/backup.md)."
 
       - alert: StrongroomVersionsDiffer
         expr: count(count by (version) (strongroom_build_info{job="strongroom"})) > 1

@@ -32,7 +32,7 @@ pub(super) struct Fault {
     remedy: Remedy,
 }
 
-/// The way to mend a fault, with the node that has it.
+/// The way to fix a fault, with the node that has it.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Remedy {
     AddVoter,
@@ -116,12 +116,16 @@ impl Remedy {
                 vec![at(node, "correct [advertise] in its node.toml, and restart it", RESTART)]
             }
             Self::Backup(node) => {
-                vec![at(node, "see to room and rights; it tries again by itself", "df -h BACKUP_FOLDER")]
+                vec![at(
+                    node,
+                    "check the free space and the permissions of the backup folder; it tries again by itself",
+                    "df -h BACKUP_FOLDER",
+                )]
             }
             Self::Clock(node) => vec![at(node, "synchronise the clock", "timedatectl set-ntp true")],
             Self::Custody => vec![step("Ask which nodes can open the key", "strongroom custody KEY_ID")],
             Self::Drill => vec![step(
-                "Mend the cause, and drill at that node again",
+                "Fix the cause, and drill at that node again",
                 "strongroom backup drill --endpoints HOST:PORT",
             )],
             Self::Journal(node) => vec![
@@ -191,7 +195,7 @@ impl Remedy {
             Self::Renew(node) => vec![
                 step(
                     "Where the certificate authority is kept",
-                    &format!("strongroom cert renew --dir ca node-{node}/tls/node.crt"),
+                    &format!("strongroom cert renew --dir ca tls-{node}"),
                 ),
                 stop_at(node, "put the new files in place", RESTART),
             ],
@@ -202,7 +206,7 @@ impl Remedy {
             )],
             Self::Room(node) => vec![at(
                 node,
-                "make room, but delete nothing in its data directory",
+                "free disk space, but delete nothing in its data directory",
                 "df -h /var/lib/strongroom",
             )],
             Self::Start(node) => vec![at(node, "start it", "systemctl start strongroom"), replace(node)],
@@ -237,6 +241,16 @@ impl Fault {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_alert_and_the_manual_name_the_commands_of_the_status() {
+        for (remedy, step, text) in [
+            (Remedy::NodeKey(1), 1, include_str!("../../../cluster/observability/alerts.yml")),
+            (Remedy::Renew(1), 0, include_str!("../../../docs/reference/own-ca.md")),
+        ] {
+            assert!(text.contains(&remedy.steps(false)[step].command), "{remedy:?}");
+        }
+    }
 
     #[test]
     fn the_steps_fit_the_source_of_the_certificates() {
