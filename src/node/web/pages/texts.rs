@@ -202,6 +202,21 @@ mod tests {
     }
 
     #[test]
+    fn the_english_texts_use_the_words_of_the_manual() {
+        // A node's own disk, the term "disk encryption", and tokens that appear only once.
+        let exceptions = ["cluster.disk", "evidence.lead", "access.command_hint", "enrolment.once"];
+        let discarded =
+            ["machine", "pc", "laptop", "disk", "volume", "shown", "disclosed", "grant", "granted"];
+        for (key, text) in texts().into_iter().filter(|(key, _)| !exceptions.contains(&key.as_str())) {
+            let english = text["en"].as_str().unwrap().to_lowercase();
+            let prose = english.split(['{', '}']).step_by(2);
+            for word in prose.flat_map(|part| part.split(|letter: char| !letter.is_alphabetic())) {
+                assert!(!discarded.contains(&word.trim_end_matches('s')), "{word} in {key}");
+            }
+        }
+    }
+
+    #[test]
     fn the_pages_use_exactly_the_texts_that_exist() {
         let mut used = BTreeSet::new();
         let words: toml::Table = WORDS.parse().unwrap();
