@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::Client;
+use strongroom_domain::access::invitations::is_meant;
 use strongroom_domain::values::ids::{Identity, NodeId, Role, Timestamp};
 use strongroom_protocol::proto::{AccessList, Invitation, InviteRequest, Profile};
 use uuid::Uuid;
@@ -36,7 +37,7 @@ pub(super) enum AccessCommand {
         /// helpdesk, helpdesk-advanced, auditor, officer, operator, importer or self-service. May be repeated.
         #[arg(long = "role", value_name = "ROLE", required = true, num_args = 1.., value_delimiter = ',')]
         roles: Vec<Role>,
-        /// Limit a help desk to the machines in this group of the policy. May be repeated.
+        /// Limit a help desk to the computers in this group of the policy. May be repeated.
         #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
         groups: Vec<String>,
         #[command(flatten)]
@@ -98,7 +99,16 @@ impl AccessCommand {
                 printer.result(&list, || list_text(&list))
             }
             Self::Revoke { name } => {
-                global.client()?.revoke_access(&name).await?;
+                let client = global.client()?;
+                // The list comes first, because the caller may be revoking their own profile.
+                let profiles = profiles_for_warning(&client).await.unwrap_or_default();
+                client.revoke_access(&name).await?;
+                if is_last_officer(&profiles, &name) {
+                    printer.note(
+                        "warning: no officer has a profile now. Root on a node can invite one with \
+                         `strongroom access invite NAME --role officer --as-node`",
+                    );
+                }
                 printer.result(&json!({ "name": name }), || {
                     format!("the profiles and invitations of {name} are revoked")
                 })
@@ -141,11 +151,22 @@ impl InviteArgs {
     }
 }
 
-/// The warning about the profiles that outlast the `leaving` node. A list that cannot be read must not stop a removal.
+/// The warning about the profiles that outlast the `leaving` node.
 pub(super) async fn warning_of_profiles(client: &Client, leaving: Option<NodeId>) -> Option<String> {
     let node = leaving?;
-    let list = tokio::time::timeout(WARNING_TIMEOUT, client.list_access()).await.ok()?.ok()?;
-    outlasting(&list.profiles, node)
+    outlasting(&profiles_for_warning(client).await?, node)
+}
+
+/// A list that cannot be read must not stop a removal or a revocation.
+async fn profiles_for_warning(client: &Client) -> Option<Vec<Profile>> {
+    Some(tokio::time::timeout(WARNING_TIMEOUT, client.list_access()).await.ok()?.ok()?.profiles)
+}
+
+/// Whether `name` has all profiles of officers. That is no reason to refuse, because a stolen profile must end at once.
+fn is_last_officer(profiles: &[Profile], name: &str) -> bool {
+    let is_officer = |one: &&Profile| one.roles.iter().any(|role| role == Role::Officer.as_str());
+    let mut officers = profiles.iter().filter(is_officer).peekable();
+    officers.peek().is_some() && officers.all(|one| is_meant(&one.name, name))
 }
 
 fn outlasting(profiles: &[Profile], node: NodeId) -> Option<String> {
@@ -226,5 +247,14 @@ mod tests {
         let warning = outlasting(&profiles, 1).unwrap();
         assert!(warning.contains("stay valid: admin. ") && warning.contains("access revoke"), "{warning}");
         assert_eq!(outlasting(&profiles, 2), None);
+    }
+
+    #[test]
+    fn only_the_revocation_of_the_last_officer_is_warned_of() {
+        let profiles = [("hanna", "helpdesk"), ("Ann", "officer"), ("bob", "officer")].map(|(name, role)| {
+            Profile { name: name.to_owned(), roles: vec![role.to_owned()], ..Profile::default() }
+        });
+        let cases = [(1, "hanna"), (2, "hanna"), (2, "ann"), (3, "ann")];
+        assert_eq!(cases.map(|(count, name)| is_last_officer(&profiles[..count], name)), [false, false, true, false]);
     }
 }

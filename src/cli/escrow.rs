@@ -12,10 +12,10 @@ use super::{Failure, Global, OutputFormat, Printer, input, receipt};
 
 #[derive(Debug, Args)]
 pub(super) struct EscrowCommand {
-    /// The machine of the key.
+    /// The computer of the key.
     #[arg(long, value_name = "ID", value_parser = MachineId::called)]
     machine: MachineId,
-    /// The volume that the key unlocks: C:, /dev/nvme0n1p2, …
+    /// The drive that the key unlocks: C:, /dev/nvme0n1p2, …
     #[arg(long, value_name = "ID")]
     volume: VolumeId,
     /// bitlocker-password, bitlocker-package, tpm-owner, luks-recovery, filevault-recovery or generic.
@@ -24,10 +24,10 @@ pub(super) struct EscrowCommand {
     /// The key's id: for BitLocker, the GUID of the protector. By default the cluster chooses one.
     #[arg(long, value_name = "UUID")]
     key_id: Option<KeyId>,
-    /// A user of the machine. If the name is invalid, the key is escrowed without it.
+    /// A user of the computer. If the name is invalid, the key is escrowed without it.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<String>,
-    /// The device is about to use the key: keep it beside the current one until `rotation confirm`.
+    /// The computer is about to use the key: keep it beside the current one until `rotation confirm`.
     #[arg(long)]
     pending: bool,
     /// Read the secret from this file instead of standard input.

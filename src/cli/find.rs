@@ -30,18 +30,18 @@ pub(super) struct FindCommand {
     /// The first digits of a key id, at least 8.
     #[arg(long, value_name = "PREFIX")]
     key_id: Option<KeyIdPrefix>,
-    /// The machine of the keys.
+    /// The computer of the keys.
     #[arg(long, value_name = "ID", value_parser = MachineId::called)]
     machine: Option<MachineId>,
-    /// A user of the machine. A local user, as on Linux or a Mac, is `'.\NAME'`.
+    /// A user of the computer. A local user, as on Linux or a Mac, is `'.\NAME'`.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<UserName>,
-    /// Whatever a caller says: a key id, or a part of a machine's name, its serial number or its user.
+    /// Whatever a caller says: a key id, or a part of a computer's name, its serial number or its user.
     #[arg(value_name = "TEXT", value_parser = word, conflicts_with_all = ["key_id", "machine", "user"])]
     text: Vec<String>,
     #[command(flatten)]
     read: ReadArgs,
-    /// Show at most this many keys; for a TEXT, this many machines.
+    /// Show at most this many keys; for a TEXT, this many computers.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=LIMIT_MAX))]
     limit: u32,
 }

@@ -16,11 +16,11 @@ pub(super) enum KeyCommand {
     /// It gets the id that it came with. The key that had this id is withdrawn.
     #[command(alias = "restore")]
     Accept(KeyArgs),
-    /// Move a key to another machine. The users of that machine can then get it.
+    /// Move a key to another computer. The users of that computer can then get it.
     Move {
         #[command(flatten)]
         key: KeyArgs,
-        /// The machine. One that is not known is added.
+        /// The computer. One that is not known is added.
         #[arg(long, value_name = "MACHINE", value_parser = MachineId::called)]
         to: MachineId,
     },

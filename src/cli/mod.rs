@@ -74,7 +74,7 @@ struct Cli {
 }
 
 const LONG_ABOUT: &str = "A replicated escrow for disk-encryption recovery keys.\n\n\
-    Three to five nodes store the recovery keys of BitLocker, LUKS and FileVault volumes. Any node accepts a key. \
+    Three to five nodes store the recovery keys of BitLocker, LUKS and FileVault drives. Any node accepts a key. \
     Any surviving node reveals it to an authorised person, and the audit trail records that.\n\n\
     The manual is in docs/ of the source. The package for nodes, but not the agent's, installs it in \
     /usr/share/doc/strongroom.";
@@ -93,9 +93,9 @@ enum RootCommand {
     /// Invite people, list who has access, and revoke it.
     #[command(subcommand)]
     Access(access::AccessCommand),
-    /// Keep the recovery keys of this device in escrow.
+    /// Keep the recovery keys of this computer in escrow.
     Agent(agent::AgentCommand),
-    /// List, grant and reject requests that need a second person.
+    /// List, approve and reject requests that need a second person.
     #[command(subcommand)]
     Approval(approval::ApprovalCommand),
     /// Read, export and verify the audit trail.
@@ -104,7 +104,7 @@ enum RootCommand {
     /// Change the cluster's CA, or run a CA of your own.
     #[command(subcommand)]
     Cert(AnyCertCommand),
-    /// Manage the encryption policy, exemptions and device reports.
+    /// Manage the encryption policy, exemptions and compliance reports.
     #[command(subcommand)]
     Compliance(compliance::ComplianceCommand),
     /// Print a completion script for a shell.
@@ -116,9 +116,9 @@ enum RootCommand {
     Enrolment(enrolment::EnrolmentCommand),
     /// Store a recovery key from standard input or a file.
     Escrow(escrow::EscrowCommand),
-    /// Search for keys and machines, without revealing a key.
+    /// Search for keys and computers, without revealing a key.
     Find(find::FindCommand),
-    /// Import keys, machines or people; verify or undo an import.
+    /// Import keys, computers or people; verify or undo an import.
     #[command(subcommand)]
     Import(import::ImportCommand),
     /// Correct a recovery key, or show one from a backup or a disk.
@@ -129,8 +129,10 @@ enum RootCommand {
     Keyring(keyring::KeyringCommand),
     /// Log in with the token of an invitation, and save a profile.
     Login(profile::LoginCommand),
-    /// Show, correct and retire machines, and assign their users.
-    #[command(subcommand)]
+    /// Show, correct and retire computers, and assign their users.
+    ///
+    /// `strongroom computer` is another name for this command.
+    #[command(subcommand, visible_alias = "computer")]
     Machine(machine::MachineCommand),
     /// Print the manual page.
     Man,
@@ -159,7 +161,7 @@ enum RootCommand {
     /// `recover` is an older name of this command.
     #[command(alias = "recover")]
     Reveal(reveal::RevealCommand),
-    /// Check or confirm that a device has replaced a revealed key.
+    /// Check or confirm that a computer has replaced a revealed key.
     #[command(subcommand)]
     Rotation(rotation::RotationCommand),
     /// Show the state of the cluster, and how many nodes may fail.

@@ -19,7 +19,7 @@ pub(super) enum PersonCommand {
     Forget {
         /// DOMAIN\NAME, NAME@DOMAIN or a SID; for staff also the name alone.
         name: String,
-        /// List the machines, and change nothing.
+        /// List the computers, and change nothing.
         #[arg(long)]
         dry_run: bool,
     },
@@ -31,7 +31,7 @@ pub(super) enum PersonCommand {
         #[arg(long)]
         keep_machines: bool,
     },
-    /// Show the names, the account and the machines of a person.
+    /// Show the names, the account and the computers of a person.
     Show {
         /// DOMAIN\NAME, NAME@DOMAIN or a SID; for staff also the name alone.
         name: String,
@@ -55,6 +55,8 @@ impl PersonCommand {
                 let left = global.client()?.release_person(&name, keep_machines).await?;
                 let machines = if keep_machines {
                     "keeps its machines"
+                } else if !left.assignments.is_empty() {
+                    "keeps only the machines of a later account with another SID"
                 } else {
                     "has no machines: `strongroom machine user add` assigns those of its next holder"
                 };

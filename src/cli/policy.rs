@@ -22,7 +22,7 @@ use super::{Exit, Failure, Global, Printer};
 pub(super) enum PolicyCommand {
     /// Replace the policy for revealing keys with a file.
     ///
-    /// Settings that the file omits get their defaults. With two-person control on, a second person must grant the change.
+    /// Settings that the file omits get their defaults. With two-person control on, a second person must approve the change.
     Set(SetArgs),
     /// Show the policy in force.
     Show(ConsistencyArgs),

@@ -9,18 +9,18 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RotationCommand {
-    /// Confirm that this key opens its volume now, and that no older key of its kind does.
+    /// Confirm that this key opens its drive now, and that no older key of its kind does.
     Confirm {
         /// The new key.
         #[arg(value_name = "KEY_ID")]
         key_id: KeyId,
-        /// The machine of the key.
+        /// The computer of the key.
         #[arg(long, value_name = "ID", value_parser = MachineId::called)]
         machine: MachineId,
     },
-    /// Show whether a machine must replace a recovery key. The nearest node answers.
+    /// Show whether a computer must replace a recovery key. The nearest node answers.
     Owed {
-        /// The machine.
+        /// The computer.
         #[arg(long, value_name = "ID", value_parser = MachineId::called)]
         machine: MachineId,
         /// Wait until the answering node has applied this log index, which receipts name.

@@ -42,14 +42,14 @@ enum AgentAction {
         #[arg(long)]
         notice: bool,
     },
-    /// Encrypt a device in place, once its recovery key is escrowed.
+    /// Encrypt a drive in place, once its recovery key is escrowed.
     Encrypt {
         /// A block device or a plain file. It must not be in use.
         device: PathBuf,
-        /// Also let this file open the volume. Every byte counts, a line end too.
+        /// Also let this file open the drive. Every byte counts, a line end too.
         #[arg(long, value_name = "FILE")]
         new_key_file: Option<PathBuf>,
-        /// Also let a passphrase open the volume; it is asked for before the encryption.
+        /// Also let a passphrase open the drive; it is asked for before the encryption.
         #[arg(long, conflicts_with = "new_key_file")]
         new_passphrase: bool,
         /// Withdraw an order that still waits for a node.
@@ -58,18 +58,18 @@ enum AgentAction {
         #[command(flatten)]
         unlock: UnlockArgs,
     },
-    /// Remove the recovery keys of other machines from a moved or copied disk.
+    /// Remove the recovery keys of other computers from a moved or copied drive.
     RemoveOtherKeys {
-        /// A LUKS volume that no other machine uses.
+        /// A LUKS volume that no other computer uses.
         device: PathBuf,
         #[command(flatten)]
         unlock: UnlockArgs,
     },
-    /// Replace this device's recovery key now. A volume without one gets its first.
+    /// Replace this computer's recovery key now. A drive without one gets its first.
     Rotate {
         /// A LUKS volume; by default all in the agent's care.
         device: Option<PathBuf>,
-        /// This is the same machine after a repair, and no copy: end the warning about other hardware.
+        /// This is the same computer after a repair, and no copy: end the warning about other hardware.
         #[arg(long)]
         new_hardware: bool,
         #[command(flatten)]
@@ -81,15 +81,15 @@ enum AgentAction {
         #[arg(long)]
         once: bool,
     },
-    /// Show the volumes of this device and the state of their keys, without contacting a node.
+    /// Show the drives of this computer and the state of their keys, without contacting a node.
     Status,
-    /// Give the agent its own key to a volume, so that it never asks the user.
+    /// Give the agent its own key to a drive, so that it never asks the user.
     ///
     /// This is for installers. It contacts no node.
     TakeOver {
         /// A LUKS volume; by default all that are built in and in use.
         device: Option<PathBuf>,
-        /// A passphrase or key that opens the volume; - for standard input.
+        /// A passphrase or key that opens the drive; - for standard input.
         #[arg(long, value_name = "FILE")]
         unlock_key_file: PathBuf,
     },
@@ -97,7 +97,7 @@ enum AgentAction {
 
 #[derive(Debug, Args)]
 struct UnlockArgs {
-    /// A passphrase or key that opens the volume now, in case the agent has none; - for standard input.
+    /// A passphrase or key that opens the drive now, in case the agent has none; - for standard input.
     #[arg(long, value_name = "FILE")]
     unlock_key_file: Option<PathBuf>,
 }

@@ -40,9 +40,9 @@ enum AgentAction {
         #[arg(long, value_name = "NAME")]
         machine: Option<String>,
     },
-    /// Remove the recovery passwords of other machines from a moved or copied disk.
+    /// Remove the recovery passwords of other computers from a moved or copied drive.
     RemoveOtherKeys {
-        /// The letter of a drive that no other machine uses.
+        /// The letter of a drive that no other computer uses.
         drive: String,
     },
     /// Replace the recovery password now.

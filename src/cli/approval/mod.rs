@@ -28,16 +28,16 @@ const MACHINES_SHOWN_MAX: usize = 5;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ApprovalCommand {
-    /// Grant a request. Its sender then repeats the command.
+    /// Approve a request. Its sender then repeats the command.
     Grant(RequestArgs),
-    /// List the requests that wait for a second person, or are granted and not used yet.
+    /// List the requests that wait for a second person, or are approved and not used yet.
     List {
         #[command(flatten)]
         state: ConsistencyArgs,
         #[command(flatten)]
         how: AsNode,
     },
-    /// Reject a request, also a granted one that was not used yet.
+    /// Reject a request, also an approved one that was not used yet.
     Reject(RequestArgs),
     /// Switch two-person control on or off, or show whether it is on.
     ///
@@ -51,7 +51,7 @@ pub(super) enum ApprovalCommand {
         #[command(flatten)]
         how: AsNode,
     },
-    /// Show a request with all its machines.
+    /// Show a request with all its computers.
     Show(RequestArgs),
 }
 

@@ -37,13 +37,13 @@ pub(in crate::cli) struct ListCommand {
     /// Only actions of this person or service, in any letter case: a name, ROLE/NAME, or a whole identity.
     #[arg(long, value_name = "WHO")]
     actor: Option<String>,
-    /// Only records about this machine.
+    /// Only records about this computer.
     #[arg(long, value_name = "ID", value_parser = MachineId::called)]
     machine: Option<MachineId>,
     /// Only records about this key: its id, or at least its first 8 digits.
     #[arg(long, value_name = "PREFIX", value_parser = key_id)]
     key_id: Option<String>,
-    /// Only records about this user of a machine. A name without a domain counts in every domain.
+    /// Only records about this user of a computer. A name without a domain counts in every domain.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<String>,
     /// Take --actor, --machine and --user as parts of names.

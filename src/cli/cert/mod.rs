@@ -68,7 +68,7 @@ pub struct IssueArgs {
     /// agent, auditor, helpdesk, helpdesk-advanced, importer, node, officer, operator or self-service
     #[arg(long)]
     pub role: Role,
-    /// The name: the machine id of an agent, the id of a node, otherwise a person or service
+    /// The name: the computer id of an agent, the id of a node, otherwise a person or service
     #[arg(long)]
     pub name: String,
     /// Additional host name; may be repeated

@@ -13,18 +13,18 @@ use crate::cli::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum ExemptCommand {
-    /// Grant a requested exemption.
+    /// Approve a requested exemption.
     Grant {
         #[command(flatten)]
         which: ExemptionArgs,
         /// The end, RFC 3339 or a day (UTC); by default as requested.
         #[arg(long, value_name = "TIME", value_parser = time)]
         until: Option<Timestamp>,
-        /// Grant it without an end, whatever was requested.
+        /// Approve it without an end, whatever was requested.
         #[arg(long, conflicts_with = "until")]
         for_good: bool,
     },
-    /// List exemptions: requested, granted, ended and rejected.
+    /// List exemptions: requested, approved, ended and rejected.
     List {
         /// Only exemptions that wait for a decision.
         #[arg(long)]
@@ -32,10 +32,10 @@ pub(in crate::cli) enum ExemptCommand {
         /// Also revoked exemptions, shown as ended.
         #[arg(long, conflicts_with = "waiting")]
         revoked: bool,
-        /// Only exemptions of this machine.
+        /// Only exemptions of this computer.
         #[arg(long, value_name = "MACHINE", value_parser = MachineId::called)]
         machine: Option<MachineId>,
-        /// Only machines after this one in the order of ids: where an earlier list ended.
+        /// Only computers after this one in the order of ids: where an earlier list ended.
         #[arg(long, value_name = "MACHINE", conflicts_with = "machine")]
         after: Option<MachineId>,
         /// About how many to show.
@@ -46,28 +46,28 @@ pub(in crate::cli) enum ExemptCommand {
     },
     /// Reject a requested exemption.
     Reject(ExemptionArgs),
-    /// Request an exemption of a machine; an officer decides.
+    /// Request an exemption of a computer; an officer decides.
     Request {
-        /// The machine.
+        /// The computer.
         #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
         machine: MachineId,
-        /// Why the machine need not comply.
+        /// Why the computer need not comply.
         #[arg(long, value_name = "TEXT")]
         reason: String,
         /// The end, RFC 3339 or a day (UTC); by default there is none.
         #[arg(long, value_name = "TIME", value_parser = time)]
         until: Option<Timestamp>,
     },
-    /// End a granted exemption.
+    /// End an approved exemption.
     Revoke(ExemptionArgs),
 }
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExemptionArgs {
-    /// The machine.
+    /// The computer.
     #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
     machine: MachineId,
-    /// The id of the exemption, as `compliance exempt list` shows it. By default the machine's current one,
+    /// The id of the exemption, as `compliance exempt list` shows it. By default the computer's current one,
     /// even if it was requested after you looked: the result says who asked for it and why.
     #[arg(value_name = "EXEMPTION")]
     exemption: Option<Uuid>,

@@ -22,9 +22,9 @@ pub(super) enum ComplianceCommand {
     /// Request, decide and list exemptions from the compliance policy.
     #[command(subcommand)]
     Exempt(exempt::ExemptCommand),
-    /// Show a machine's last report, and whether the machine complies.
+    /// Show a computer's last report, and whether the computer complies.
     Get {
-        /// The machine.
+        /// The computer.
         #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
         machine: MachineId,
         /// Show its compliance at this time: RFC 3339, or a day (UTC). The report is always the newest.
@@ -36,7 +36,7 @@ pub(super) enum ComplianceCommand {
     /// Show or replace the compliance policy.
     #[command(subcommand)]
     Policy(policy::CompliancePolicyCommand),
-    /// Upload the compliance report of one device, or those of many.
+    /// Upload the compliance report of one computer, or those of many.
     Put(put::PutCommand),
     /// Print the JSON Schema of the reports that `put` takes.
     Schema,

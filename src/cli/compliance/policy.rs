@@ -17,13 +17,13 @@ use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum CompliancePolicyCommand {
-    /// Replace the compliance policy with a file, and check every machine against it.
+    /// Replace the compliance policy with a file, and check every computer against it.
     ///
     /// Settings that the file omits get their defaults. Only `may_change` must be removed by name, with null.
     Set(SetArgs),
     /// Show the policy in force.
     Show {
-        /// Show only the settings that apply to this machine, as its agent gets them from the nearest replica.
+        /// Show only the settings that apply to this computer, as its agent gets them from the nearest replica.
         #[arg(long, value_name = "NAME", conflicts_with = "consistency")]
         machine: Option<String>,
         #[command(flatten)]

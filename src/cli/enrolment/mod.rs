@@ -63,7 +63,7 @@ pub(super) struct CreateKeyArgs {
     /// Make a rollout key: it enrols every name, also imported and reinstalled computers, and revokes no device.
     #[arg(long)]
     known_machines: bool,
-    /// Enrol only this machine, and trust its device. It revokes no other device.
+    /// Enrol only this computer, and trust its device. It revokes no other device.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["devices", "known_machines"], value_parser = MachineId::called)]
     machine: Option<MachineId>,
 }

@@ -32,7 +32,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
         RoleFor(Recover),
         &[
             r"reveal KEY_ID --user 'CORP\ada' --reason 'forgot the PIN'",
-            r"reveal KEY_ID --user 'CORP\ben' --reason 'loan laptop' --escalate",
+            r"reveal KEY_ID --user 'CORP\ben' --reason 'on loan' --escalate",
             "reveal --from locked.txt --reason outage --csv-out keys.csv",
             "reveal --pattern 'LT-*' --reason outage --sheets-out keys.html",
         ],
@@ -67,9 +67,9 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
             r"machine user add PC-0142 'CORP\ben'",
             "machine user add --from owners.csv --dry-run",
             r"machine user remove PC-0142 'CORP\ada'",
-            r"machine user remove --from machines.txt --user 'CORP\tech'",
+            r"machine user remove --from computers.txt --user 'CORP\tech'",
             "machine device accept PC-0142 DEVICE_ID",
-            "machine device accept --from machines.txt",
+            "machine device accept --from computers.txt",
             "machine device reject PC-0142 DEVICE_ID",
             "machine release PC-0142",
             r"person release 'CORP\ada'",
@@ -115,7 +115,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
     (RoleWithNote(SetPolicy, FILE_ONLY), &["policy set policy.json"]),
     (RoleWithNote(SetCompliancePolicy, FILE_ONLY), &["compliance policy set compliance.json"]),
     (
-        RoleWithNote(ReadCompliance, "An agent can use --machine for its own machine."),
+        RoleWithNote(ReadCompliance, "An agent can use --machine for its own computer."),
         &["compliance policy show", "compliance policy show --machine PC-0142"],
     ),
     (RoleFor(RequestExemption), &["compliance exempt request PC-0142 --reason 'lab equipment'"]),
@@ -162,9 +162,9 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
         Other("no role, only the CA's certificate"),
         &["receipt verify receipt.json --ca ca.crt", "backup verify acme.backup"],
     ),
-    // Devices and imports.
+    // Computers and imports.
     (
-        RoleWithNote(Escrow, "An agent can name only its own machine."),
+        RoleWithNote(Escrow, "An agent can name only its own computer."),
         &[
             "escrow --machine db1 --volume sda3 --kind luks-recovery < key.txt",
             "rotation owed --machine PC-0142",
@@ -262,7 +262,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
 pub(super) const AGENT_EXAMPLES: &[(Needs, &[&str])] = &[
     (Other("no role and no root"), &["agent status", "agent answer", "agent dialog"]),
     (
-        Other("root on the device"),
+        Other("root on the computer"),
         &[
             "agent run --once",
             "agent encrypt /dev/sdb1 --new-passphrase",

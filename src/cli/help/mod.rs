@@ -19,7 +19,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Help desk", &["find", "reveal", "approval", "custody"]),
     ("Security officers", &["machine", "person", "key", "access", "enrolment", "policy", "compliance"]),
     ("Auditors", &["audit", "report", "receipt"]),
-    ("Devices and imports", &["agent", "escrow", "rotation", "import"]),
+    ("Computers and imports", &["agent", "escrow", "rotation", "import"]),
     ("Operators", &["status", "health", "member", "backup", "keyring", "cert", "notify"]),
     ("Disaster recovery", &["restore", "salvage"]),
     ("Other commands", &["server", "init", "install", "uninstall", "bench", "completions", "man"]),

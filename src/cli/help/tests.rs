@@ -89,6 +89,27 @@ fn the_help_of_a_command_names_its_roles_and_an_example() {
 }
 
 #[test]
+fn the_help_says_computer_and_approve() {
+    // Here `machine` is the name of a column, a field or a kind of event.
+    const NAMES: [&str; 4] = ["columns machine", "column machine", "line, machine,", "enrolment, machines,"];
+    let mut commands = vec![command()];
+    while let Some(command) = commands.pop() {
+        commands.extend(visible(&command).cloned());
+        let arguments = command.get_arguments().filter_map(|one| one.get_long_help().or(one.get_help()));
+        for text in arguments.chain(command.get_long_about().or(command.get_about())) {
+            let text =
+                NAMES.iter().fold(text.to_string().to_lowercase(), |text, name| text.replace(name, ""));
+            let prose = text.split('`').step_by(2);
+            for word in prose.flat_map(|part| part.split([' ', '\n', ',', '.', ':', ';', '\''])) {
+                let discarded = ["machine", "machines", "pc", "pcs", "laptop", "grant", "granted"];
+                assert!(!discarded.contains(&word), "{word} in {}: {text}", command.get_name());
+            }
+        }
+    }
+    assert!(help("strongroom computer show --help").contains("keys of a computer"));
+}
+
+#[test]
 fn the_help_of_restore_offers_a_copy_for_a_drill() {
     assert!(help("strongroom restore --help").contains("--copy"));
 }

@@ -31,7 +31,7 @@ const LATENCY_MAX_MICROSECONDS: u64 = 3_600_000_000;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum BenchCommand {
-    /// Measure escrows. The new keys and machines stay in the cluster.
+    /// Measure escrows. The new keys and computers stay in the cluster.
     Escrow(LoadArgs),
     /// Measure lookups. Each client asks the node that it is connected to.
     Find(KeysArgs),

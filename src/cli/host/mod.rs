@@ -48,7 +48,7 @@ pub(super) enum HostCommand {
     /// Measure a cluster under load.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
-    /// Try Strongroom on a temporary cluster on this machine.
+    /// Try Strongroom on a temporary cluster on this computer.
     Demo(demo::DemoCommand),
     /// Run a local cluster until Ctrl-C.
     Dev(dev::DevCommand),

@@ -32,7 +32,7 @@ use crate::import::{ColumnMapping, ImportFormat};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ImportCommand {
-    /// Import keys or machines from a CSV file.
+    /// Import keys or computers from a CSV file.
     ///
     /// The first line names the columns. The column names of common exports are known. Commas, semicolons or tabs
     /// separate the columns.
@@ -40,10 +40,10 @@ pub(super) enum ImportCommand {
     /// A table of keys needs the columns machine and secret. It may also have volume, kind, key_id, package
     /// (base64), user and serial.
     ///
-    /// A table of machines needs the column machine. It may also have domain, name, serial, make, model, type, os
+    /// A table of computers needs the column machine. It may also have domain, name, serial, make, model, type, os
     /// and users (separated by ;).
     Csv(ImportArgs),
-    /// Import keys and machines from a JSON file.
+    /// Import keys and computers from a JSON file.
     ///
     /// It reads the exports of Microsoft Graph, Fleet, Jamf and Crypt-Server, and objects with the column names of
     /// `import csv`.
@@ -54,7 +54,7 @@ pub(super) enum ImportCommand {
     /// changed. A disabled or expired account then gets no key. Nothing ends because the directory no longer has it.
     #[cfg(unix)]
     Ldap(ldap::LdapArgs),
-    /// Import BitLocker keys and machines from an LDIF export of Active Directory.
+    /// Import BitLocker keys and computers from an LDIF export of Active Directory.
     ///
     /// The export may have msFVE-RecoveryInformation objects, computer objects, or both.
     Ldif(ImportArgs),
@@ -96,7 +96,7 @@ pub(super) struct ImportArgs {
     /// keys that the cluster has otherwise.
     #[arg(long)]
     dry_run: bool,
-    /// Let this file overrule earlier imports: their secrets, machines and users. It overrules no device.
+    /// Let this file overrule earlier imports: their secrets, computers and users. It overrules no device.
     #[arg(long)]
     correct: bool,
 }
@@ -120,10 +120,10 @@ pub(super) struct FileArgs {
     /// FileVault are recognised by their format.
     #[arg(long)]
     kind: Option<SecretKind>,
-    /// The volume of keys for which the file names none.
+    /// The drive of keys for which the file names none.
     #[arg(long, value_name = "ID")]
     volume: Option<VolumeId>,
-    /// The domain of users for which the file names none; by default they are local users of the machine.
+    /// The domain of users for which the file names none; by default they are local users of the computer.
     #[arg(long, value_name = "DOMAIN")]
     default_domain: Option<String>,
 }

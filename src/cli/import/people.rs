@@ -147,7 +147,7 @@ impl PeopleImport {
                 Ok(Ok(leavers)) => {
                     leavers.iter().for_each(|name| self.printer.note(&format!("would end: {name}")))
                 }
-                _ => self.printer.note("the cluster has not said who would end"),
+                _ => self.do_without_cluster(),
             }
             return Ok(());
         }
@@ -183,18 +183,46 @@ impl PeopleImport {
         Ok(())
     }
 
-    /// Tells the cluster if all leavers of the directory have ended. Its status says when that has stopped.
+    /// Ends the run of a directory that has shown these `sids`, or `None` if it hides one. The other accounts of its domain count as
+    /// disabled. They are sent last, so that the limit holds no disabled account back because of a unit that is only hidden.
     #[cfg(unix)]
-    pub(super) async fn note_whole_run(&self) -> Result<(), ClientError> {
-        let Some(client) = self.client.as_ref().filter(|_| !self.counts.dry_run && !self.is_leaver_left)
-        else {
+    pub(super) async fn end_run(&mut self, sids: Option<BTreeSet<String>>) -> Result<(), Failure> {
+        let Some(client) = self.client.clone() else { return Ok(()) };
+        let Some(sids) = sids else {
+            self.printer.note("warning: no deleted account ends, because directory.user may not read every objectSid");
             return Ok(());
         };
-        client.import_accounts(&[], false).await.map(drop)
+        let absent = if self.counts.dry_run {
+            let Ok(Ok(absent)) = tokio::time::timeout(DRY_RUN_TIMEOUT, absent_from(&client, &sids)).await else {
+                self.do_without_cluster();
+                return Ok(());
+            };
+            absent
+        } else {
+            absent_from(&client, &sids).await?
+        };
+        if !absent.is_empty() {
+            self.printer.note(&format!(
+                "accounts that count as disabled, because they are deleted or hidden from directory.user: {}",
+                absent.len()
+            ));
+            self.store(absent).await?;
+        }
+        // The status says when no run ends all leavers any more.
+        if !self.counts.dry_run && !self.is_leaver_left {
+            client.import_accounts(&[], false).await?;
+        }
+        Ok(())
     }
 
     pub(super) fn into_counts(self) -> PeopleCounts {
         PeopleCounts { waiting_users: self.client.and_then(|client| client.waiting_users()), ..self.counts }
+    }
+
+    /// Goes on with a dry run whose cluster does not answer.
+    fn do_without_cluster(&mut self) {
+        self.printer.note("the cluster has not said who would end");
+        self.client = None;
     }
 
     /// Takes all accounts that would end somebody out of `accounts`, if they are too many. A wrong script in the directory
@@ -252,6 +280,22 @@ async fn leavers_among(
         leavers.extend(answers.filter(|(_, (_, ends))| *ends).map(|(own, _)| own.names[0].clone()));
     }
     Ok(leavers)
+}
+
+/// A disabled row for each account of the domain of `sids` that the cluster has as enabled, and that is not among them.
+#[cfg(unix)]
+async fn absent_from(client: &Client, sids: &BTreeSet<String>) -> Result<Vec<AccountRow>, ClientError> {
+    let (mut absent, mut after) = (Vec::new(), None);
+    let Some((domain, _)) = sids.first().and_then(|sid| sid.rsplit_once('-')) else { return Ok(absent) };
+    loop {
+        let page = client.list_accounts(domain, after.as_ref()).await?;
+        after = page.last().and_then(|names| names.last()).cloned();
+        if after.is_none() {
+            return Ok(absent);
+        }
+        let gone = page.into_iter().filter(|names| names.last().is_some_and(|sid| !sids.contains(sid.name())));
+        absent.extend(gone.map(|names| ((OF_DIRECTORY, Ok(names)), Ok(AccountStatus::DISABLED))));
+    }
 }
 
 impl PeopleCounts {

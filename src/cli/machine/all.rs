@@ -20,10 +20,10 @@ use crate::cli::{Failure, Printer};
 pub(in crate::cli) struct ListArgs {
     #[command(flatten)]
     machines: Machines,
-    /// Only machines whose model has this text.
+    /// Only computers whose model has this text.
     #[arg(long, value_name = "TEXT")]
     model: Option<String>,
-    /// Only machines that are not exempt, and whose agent reports exactly this sentence.
+    /// Only computers that are not exempt, and whose agent reports exactly this sentence.
     #[arg(long, value_name = "SENTENCE")]
     error: Option<String>,
 }

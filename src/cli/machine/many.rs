@@ -21,10 +21,10 @@ const AT_ONCE: usize = 8;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Machines {
-    /// Any name of the machine, or its serial number.
+    /// Any name of the computer, or its serial number.
     #[arg(value_parser = MachineId::called, required_unless_present = "from")]
     machine: Option<MachineId>,
-    /// A file with a machine on each line, a table as `import csv` reads it, or the JSON of a report; - for standard input.
+    /// A file with a computer on each line, a table as `import csv` reads it, or the JSON of a report; - for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "machine")]
     from: Option<PathBuf>,
     /// Show the result, and change nothing.

@@ -25,15 +25,15 @@ pub(super) enum MachineCommand {
     /// Accept or reject a device that chose its own name.
     #[command(subcommand)]
     Device(DeviceCommand),
-    /// List the users who have lapsed, or who do not get every current key of their machine.
+    /// List the users who have lapsed, or who do not get every current key of their computer.
     Lapsed,
-    /// List the machines in use, each with its status, its model and its problems.
+    /// List the computers in use, each with its status, its model and its problems.
     ///
     /// With --output json, the list is input for the commands that take --from.
     List(ListArgs),
-    /// List the machines that are retired or lost.
+    /// List the computers that are retired or lost.
     Departed,
-    /// Mark machines as lost or stolen.
+    /// Mark computers as lost or stolen.
     ///
     /// Self-service closes for them, and a reveal of their keys needs a second person.
     Lost {
@@ -50,17 +50,17 @@ pub(super) enum MachineCommand {
     Merge {
         #[command(flatten)]
         machine: OneMachine,
-        /// The machine that remains.
+        /// The computer that remains.
         #[arg(long, value_name = "MACHINE", value_parser = MachineId::called)]
         into: MachineId,
     },
-    /// Delete retired machines with their keys. It takes two people.
+    /// Delete retired computers with their keys. It takes two people.
     ///
     /// A second officer runs the same command. Or they run `approval grant`, and you repeat the command.
     Purge(Machines),
-    /// Put retired or lost machines back into service.
+    /// Put retired or lost computers back into service.
     Reactivate(Machines),
-    /// Give a machine another name.
+    /// Give a computer another name.
     Rename {
         #[command(flatten)]
         machine: OneMachine,
@@ -68,7 +68,7 @@ pub(super) enum MachineCommand {
         #[arg(value_parser = MachineId::called)]
         name: MachineId,
     },
-    /// Retire machines: leave them out of reports, and end their assignments. Their keys stay.
+    /// Retire computers: leave them out of reports, and end their assignments. Their keys stay.
     Retire {
         #[command(flatten)]
         machines: Machines,
@@ -76,30 +76,30 @@ pub(super) enum MachineCommand {
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },
-    /// Ask devices to replace their recovery keys, without revealing the old ones.
+    /// Ask computers to replace their recovery keys, without revealing the old ones.
     Rotate(Machines),
-    /// Free a machine's name for another device.
+    /// Free a computer's name for another device.
     ///
-    /// It revokes and forgets the devices that have enrolled under the name, and frees the machine's former names.
+    /// It revokes and forgets the devices that have enrolled under the name, and frees the computer's former names.
     Release {
         /// The name.
         #[arg(value_parser = MachineId::called)]
         machine: MachineId,
     },
-    /// Show the names, devices, assignments and keys of a machine.
+    /// Show the names, devices, assignments and keys of a computer.
     Show {
-        /// Any name of the machine, or its serial number.
+        /// Any name of the computer, or its serial number.
         #[arg(value_parser = MachineId::called)]
         machine: MachineId,
     },
-    /// Assign a user to a machine, or remove one.
+    /// Assign a user to a computer, or remove one.
     #[command(subcommand)]
     User(UserCommand),
 }
 
 #[derive(Debug, clap::Args)]
 pub(super) struct OneMachine {
-    /// Any name of the machine, or its serial number.
+    /// Any name of the computer, or its serial number.
     #[arg(value_parser = MachineId::called)]
     machine: MachineId,
     /// Show the result, and change nothing.
@@ -109,7 +109,7 @@ pub(super) struct OneMachine {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DeviceCommand {
-    /// Trust the device: its users get all keys of the machine.
+    /// Trust the device: its users get all keys of the computer.
     Accept(DeviceArgs),
     /// End the assignments that the device made, and revoke it if it is enrolled. Its keys stay in escrow.
     Reject(DeviceArgs),
@@ -119,9 +119,9 @@ pub(super) enum DeviceCommand {
 pub(super) struct DeviceArgs {
     #[command(flatten)]
     machines: Machines,
-    /// The id of the device, as `machine show` lists it; by default the machine's only unproved device.
+    /// The id of the device, as `machine show` lists it; by default the computer's only unproved device.
     ///
-    /// With --from, a row may have the id after its machine, or in a column `device`.
+    /// With --from, a row may have the id after its computer, or in a column `device`.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     device: Option<String>,
 }
@@ -130,7 +130,7 @@ pub(super) struct DeviceArgs {
 pub(super) enum UserCommand {
     /// Assign a user. The assignment does not lapse.
     Add(UserArgs),
-    /// End all assignments of a user, and ask the device for new keys.
+    /// End all assignments of a user, and ask the computer for new keys.
     Remove(UserArgs),
 }
 
@@ -140,10 +140,10 @@ pub(super) struct UserArgs {
     machines: Machines,
     /// DOMAIN\NAME or NAME@DOMAIN.
     ///
-    /// With --from, each row has the user after its machine, or in a column `user`.
+    /// With --from, each row has the user after its computer, or in a column `user`.
     #[arg(required_unless_present_any = ["from", "user_of_all"])]
     user: Option<UserName>,
-    /// The one user for all machines of --from. Users in the file are then ignored.
+    /// The one user for all computers of --from. Users in the file are then ignored.
     #[arg(long = "user", value_name = "USER", conflicts_with = "user")]
     user_of_all: Option<UserName>,
 }

@@ -47,19 +47,19 @@ pub(super) enum MemberCommand {
         /// Admit learners: they receive the log and do not vote.
         #[arg(long)]
         learner: bool,
-        /// The new node takes the place of this member, which is removed for good.
+        /// The new node takes the place of the node with this id, which is removed for good.
         #[arg(long, value_name = "ID", value_parser = node_id, conflicts_with_all = ["nodes", "learner"])]
         replace: Option<NodeId>,
         #[command(flatten)]
         how: InviteArgs,
     },
-    /// Show the members.
+    /// Show the nodes of the cluster.
     List(AsNode),
-    /// Tell a node where the other members are, after all hosts have moved at once.
+    /// Tell a node where the other nodes are, after all hosts have moved at once.
     ///
-    /// It needs no quorum. As long as one member has its old address, the nodes find each other without it.
+    /// It needs no quorum. As long as one node has its old address, the nodes find each other without it.
     Locate {
-        /// Host and port of the peer service of each other member.
+        /// Host and port of the peer service of each other node.
         #[arg(value_name = "PEER_ADDRESS", value_parser = peer_address, required = true)]
         peer_addresses: Vec<String>,
         #[command(flatten)]
@@ -67,9 +67,9 @@ pub(super) enum MemberCommand {
     },
     /// Make a learner a voter, once it has caught up.
     Promote(NodeArgs),
-    /// Remove a member for good, and rotate the data key.
+    /// Remove a node for good, and rotate the data key.
     Remove(NodeArgs),
-    /// Replace a member with a learner or a running node, and remove the old one for good.
+    /// Replace a node with a learner or another running node, and remove the old one for good.
     ///
     /// For a new host in a cluster from `setup`, use `member invite --replace` instead.
     Replace {
@@ -82,7 +82,7 @@ pub(super) enum MemberCommand {
         #[command(flatten)]
         how: ChangeArgs,
     },
-    /// Revoke a former member that was stolen, and the profiles that it has invited.
+    /// Revoke a former node that was stolen, and the profiles that it has invited.
     Revoke {
         /// The id of the node.
         #[arg(value_name = "ID", value_parser = node_id)]

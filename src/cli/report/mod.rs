@@ -21,9 +21,9 @@ use super::{Failure, Global, OutputFormat, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ReportCommand {
-    /// Report on one machine and its drives.
+    /// Report on one computer and its drives.
     Computer {
-        /// The machine.
+        /// The computer.
         #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
         machine: MachineId,
         #[command(flatten)]
@@ -31,9 +31,9 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Report how many machines comply, or the status of each machine.
+    /// Report how many computers comply, or the status of each computer.
     Enterprise {
-        /// A row for each machine.
+        /// A row for each computer.
         #[arg(long)]
         details: bool,
         #[command(flatten)]
@@ -43,7 +43,7 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// List findings: encrypted disks without a key, keys without a disk, and rotations that are due.
+    /// List findings: encrypted drives without a key, keys without a drive, and rotations that are due.
     Findings {
         #[command(flatten)]
         machines: Machines,
@@ -52,9 +52,9 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// List machines with imported keys, and whether their devices have proved those keys.
+    /// List computers with imported keys, and whether their devices have proved those keys.
     ///
-    /// The old system can be switched off once no machine is waiting.
+    /// The old system can be switched off once no computer is waiting.
     Migration {
         #[command(flatten)]
         machines: Machines,
@@ -72,16 +72,16 @@ pub(super) enum ReportCommand {
         /// Only requests of this person: a name, ROLE/NAME, or a whole identity.
         #[arg(long, value_name = "WHO")]
         actor: Option<String>,
-        /// Only machines whose id matches: `*` stands for any characters, `?` for one.
+        /// Only computers whose id matches: `*` stands for any characters, `?` for one.
         #[arg(long, value_name = "PATTERN", value_parser = pattern)]
         machine: Option<String>,
-        /// Only requests for this user of a machine.
+        /// Only requests for this user of a computer.
         #[arg(long, value_name = r"DOMAIN\NAME")]
         user: Option<UserName>,
         #[command(flatten)]
         common: Common,
     },
-    /// List the machines that have not reported recently.
+    /// List the computers that have not reported recently.
     Stale {
         /// Days without a report; by default those of the compliance policy.
         #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3_650))]
@@ -93,35 +93,35 @@ pub(super) enum ReportCommand {
     },
 }
 
-/// The machines of a report.
+/// The computers of a report.
 #[derive(Debug, Args)]
 pub(super) struct Machines {
-    /// Only machines with this status. May be repeated.
+    /// Only computers with this status. May be repeated.
     #[arg(long, value_name = "STATUS", value_delimiter = ',')]
     status: Vec<Status>,
-    /// Only machines with this finding. May be repeated.
+    /// Only computers with this finding. May be repeated.
     #[arg(long, value_name = "FINDING", value_delimiter = ',')]
     finding: Vec<FindingKind>,
-    /// Only machines whose id or name matches: `*` stands for any characters, `?` for one.
+    /// Only computers whose id or name matches: `*` stands for any characters, `?` for one.
     #[arg(long, value_name = "PATTERN", value_parser = pattern)]
     machine: Option<String>,
-    /// Only machines in this domain.
+    /// Only computers in this domain.
     #[arg(long, value_name = "DOMAIN")]
     domain: Option<String>,
-    /// Only machines in this group of the policy.
+    /// Only computers in this group of the policy.
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
-    /// Only machines that report this user.
+    /// Only computers that report this user.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<UserName>,
-    /// Only machines after this one in the order of ids: where an earlier report ended.
+    /// Only computers after this one in the order of ids: where an earlier report ended.
     #[arg(long, value_name = "MACHINE", conflicts_with = "sort")]
     after: Option<MachineId>,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Past {
-    /// Show the state at this time, by the history of each machine: RFC 3339, or a day (UTC).
+    /// Show the state at this time, by the history of each computer: RFC 3339, or a day (UTC).
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "at")]
     as_of: Option<Timestamp>,
 }
@@ -132,13 +132,13 @@ pub(super) struct Common {
     /// The output format: by default a table, or JSON with --output json.
     #[arg(long, value_enum, value_name = "FORMAT")]
     format: Option<ReportFormat>,
-    /// Sort by this column, named as in CSV; by default machines are in the order of their ids.
+    /// Sort by this column, named as in CSV; by default computers are in the order of their ids.
     #[arg(long, value_name = "COLUMN")]
     sort: Option<String>,
     /// The largest first.
     #[arg(long, requires = "sort")]
     descending: bool,
-    /// End after this many rows. The rows of a machine stay together, so there may be a few more.
+    /// End after this many rows. The rows of a computer stay together, so there may be a few more.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
     /// Judge as at this time instead of now: two nodes at the same log index then give identical reports.

@@ -20,20 +20,20 @@ const PROGRESS: &str = "{bar:30} {pos} of {len} machines, {eta} left";
 #[derive(Debug, Args)]
 #[group(conflicts_with_all = ["key_id", "machine", "user", "escalate", "package_out", "receipt_out"])]
 pub(super) struct ManyMachines {
-    /// Reveal the keys of all machines in this file, which is read as for `machine retire`; - for standard input.
+    /// Reveal the keys of all computers in this file, which is read as for `machine retire`; - for standard input.
     /// Many keys need the role helpdesk-advanced, and one approval by a second person.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["pattern", "group", "unit"])]
     from: Option<PathBuf>,
-    /// Reveal the keys of all machines with such a name: * stands for any characters, ? for one.
+    /// Reveal the keys of all computers with such a name: * stands for any characters, ? for one.
     #[arg(long, value_name = "PATTERN")]
     pattern: Option<String>,
-    /// Reveal the keys of all machines in this group of the policy.
+    /// Reveal the keys of all computers in this group of the policy.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// Reveal the keys of all machines in or below this organisational unit, such as corp.example/Sites/Berlin.
+    /// Reveal the keys of all computers in or below this organisational unit, such as corp.example/Sites/Berlin.
     #[arg(long, value_name = "PATH")]
     unit: Option<String>,
-    /// Write the keys of many machines to this new, private file, as CSV for recovery boot media. After an
+    /// Write the keys of many computers to this new, private file, as CSV for recovery boot media. After an
     /// interruption, the same command continues the file.
     #[arg(long, value_name = "FILE", conflicts_with = "sheets_out")]
     csv_out: Option<PathBuf>,

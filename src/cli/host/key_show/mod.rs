@@ -31,7 +31,7 @@ pub(in crate::cli) enum HostKeyCommand {
 
 /// Show keys out of a backup or a node's disk, without a cluster.
 ///
-/// With --machine or --key-id, it shows the keys of one machine. Without them, it tests that every key opens, and shows
+/// With --machine or --key-id, it shows the keys of one computer. Without them, it tests that every key opens, and shows
 /// none. A disk may be damaged or read-only, and no node may be using it.
 ///
 /// Before it shows or exports a key, it appends a line to SOURCE.shown that says who saw what. If it cannot write there,
@@ -55,7 +55,7 @@ pub(in crate::cli) struct ShowCommand {
 /// Which keys, and what opens them.
 #[derive(Debug, Args)]
 struct Wanted {
-    /// Show the keys of this machine.
+    /// Show the keys of this computer.
     #[arg(long, value_name = "ID", value_parser = MachineId::called)]
     machine: Option<MachineId>,
     /// Show the key whose id begins with these digits, as the locked screen shows them.

@@ -4,6 +4,7 @@ mod export;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ pub(in crate::cli) struct LdapArgs {
     /// Read the directory, and show what it would change if a node answers. With --correct, list the keys that the cluster has otherwise.
     #[arg(long)]
     dry_run: bool,
-    /// Let the directory overrule earlier imports: their secrets and machines. It overrules no device.
+    /// Let the directory overrule earlier imports: their secrets and computers. It overrules no device.
     #[arg(long)]
     correct: bool,
     /// Check that the cluster has every key of the directory, and can open it. Nothing is changed.
@@ -60,10 +61,10 @@ impl LdapArgs {
         // Leavers come first, because they must not wait for the computers. A rejected person holds up no key.
         let mut people = None;
         if !self.verify {
-            let rows = Box::pin(read_people(&directory, now())).await.map_err(failure)?;
+            let People { rows, sids } = Box::pin(read_people(&directory, now())).await.map_err(failure)?;
             let mut import = PeopleImport::new(global, self.dry_run, self.limit, printer)?;
             Box::pin(import.store(rows)).await?;
-            import.note_whole_run().await?;
+            Box::pin(import.end_run(sids)).await?;
             people = Some(import.into_counts());
         }
         let (export, outcome) = Export::start(directory, self.verify);
@@ -104,13 +105,21 @@ fn settings(path: &Path) -> Result<DirectorySettings, Failure> {
     loaded.directory().cloned().ok_or_else(|| wrong("it has no section [directory]".to_owned()))
 }
 
-/// All people of the domain, or an error if the answer is not whole.
-async fn read_people(directory: &Directory, now: Timestamp) -> Result<Vec<AccountRow>, DirectoryError> {
+/// All people of a domain.
+struct People {
+    rows: Vec<AccountRow>,
+    /// The SIDs of all accounts, even of those without a usable row. `None` if one is hidden, because that account would look deleted.
+    sids: Option<BTreeSet<String>>,
+}
+
+/// Reads the whole domain, or fails. A narrower search would end everybody whom it leaves out.
+async fn read_people(directory: &Directory, now: Timestamp) -> Result<People, DirectoryError> {
     let mut connection = directory.connect().await?;
     let mut search = Search::new(&connection.domain.base, PEOPLE, &PERSON_ATTRIBUTES);
-    let mut rows: Vec<AccountRow> = Vec::new();
+    let (mut rows, mut sids) = (Vec::<AccountRow>::new(), Vec::new());
     while let Some(page) = connection.next_page(&mut search).await? {
         for entry in page {
+            sids.push(entry.sid());
             let (names, state) = (entry.names(&connection.domain), entry.state(now));
             let lacks = |what: &str| Invalid::new("account", format!("{:?} {what}", entry.dn));
             let names = match state {
@@ -127,14 +136,14 @@ async fn read_people(directory: &Directory, now: Timestamp) -> Result<Vec<Accoun
             });
             rows.push(((OF_DIRECTORY, names), Ok(status.unwrap_or_default())));
         }
-        if rows.len() > PEOPLE_MAX {
+        if sids.len() > PEOPLE_MAX {
             return Err(DirectoryError::Answer(format!("the domain has more than {PEOPLE_MAX} people")));
         }
     }
     if rows.is_empty() {
         return Err(DirectoryError::Answer("the directory shows no person to directory.user".to_owned()));
     }
-    Ok(rows)
+    Ok(People { rows, sids: sids.into_iter().collect() })
 }
 
 fn failure(error: DirectoryError) -> Failure {
