@@ -54,11 +54,11 @@ impl PersonCommand {
             Self::Release { name, keep_machines } => {
                 let left = global.client()?.release_person(&name, keep_machines).await?;
                 let machines = if keep_machines {
-                    "keeps its machines"
+                    "keeps its computers"
                 } else if !left.assignments.is_empty() {
                     "keeps only the machines of a later account with another SID"
                 } else {
-                    "has no machines: `strongroom machine user add` assigns those of its next holder"
+                    "has no computers: `strongroom machine user add` assigns those of its next holder"
                 };
                 printer.result(&left, || {
                     format!("the name {} is free for another account, and {machines}", left.name)
@@ -92,7 +92,7 @@ fn text(person: &PersonFacts) -> String {
         ]
     };
     let names = table(&["NAME", "SOURCE", "REPLACED"], &[], person.names.iter().map(row).collect());
-    let more = if person.truncated { "\nthere are more machines" } else { "" };
+    let more = if person.truncated { "\nthere are more computers" } else { "" };
     format!(
         "{disabled}{account}\n\n{names}\n\n{}{more}",
         assignments(&person.assignments, "MACHINE", |own| &own.machine)

@@ -13,7 +13,7 @@ use super::Failure;
 pub(super) fn caution_text(stranger: &str, caution: &RevealWarning) -> Option<String> {
     if let Some(at) = caution.removed_at_ms {
         return Some(format!(
-            "an officer removed a user from this machine on {:.10};\nrepeat this with --user before you read the key out",
+            "an officer removed a user from this computer on {:.10};\nrepeat this with --user before you read the key out",
             Timestamp(at).to_string()
         ));
     }

@@ -397,7 +397,7 @@ impl TableHeader {
             } else if let Some(column) = switch(folded) {
                 let name = shown(name);
                 advice.push(format!(
-                    "the column {name} retires no machine; if it is about the computer, add --map {column}=\"{name}\""
+                    "the column {name} retires no computer; if it is about the computer, add --map {column}=\"{name}\""
                 ));
             } else if ["devicemapping", "usernames"].contains(&folded.as_str()) {
                 let name = shown(name);
@@ -436,7 +436,7 @@ impl TableHeader {
             let likely = self.choices.iter().find(|(column, _)| *column == Machine);
             let name = likely.map_or_else(|| "NAME".to_owned(), |(_, place)| shown(names[*place]));
             format!(
-                "a line that names the columns is missing, or no column names the machine: say which does with --map machine=\"{name}\""
+                "a line that names the columns is missing, or no column names the computer: say which does with --map machine=\"{name}\""
             )
         };
         Err(Invalid::new("header", expected))

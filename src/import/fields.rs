@@ -80,12 +80,12 @@ impl KeyFields<'_> {
         let mut users = users(self.user, defaults, &mut remarks);
         if machine == MachineId::none() && !users.is_empty() {
             // Users belong to machines. A node that takes this id for one machine would give each user all such keys.
-            remarks.add(Invalid::new("user", "the row has no machine, so nobody is assigned"));
+            remarks.add(Invalid::new("user", "the row has no computer, so nobody is assigned"));
             users.clear();
         } else if users.len() > 1 {
             remarks.add(Invalid::new(
                 "user",
-                "a key has one user, the last: a table of machines can name the others",
+                "a key has one user, the last: a table of computers can name the others",
             ));
         }
         let Self { kind, key_id, made_at, .. } = self;
@@ -139,7 +139,7 @@ impl MachineFields<'_> {
         if users.len() > USERS_MAX {
             remarks.add(Invalid::new(
                 "users",
-                format!("a machine may have at most {USERS_MAX}, so the last ones are kept"),
+                format!("a computer may have at most {USERS_MAX}, so the last ones are kept"),
             ));
             users.drain(..users.len() - USERS_MAX);
         }

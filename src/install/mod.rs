@@ -40,7 +40,7 @@ pub enum InstallError {
     #[error("{0}; nothing was changed")]
     Refused(String),
     /// A step failed, and all steps were taken back.
-    #[error("{0}; the machine is as it was before")]
+    #[error("{0}; the host is as it was before")]
     Undone(String),
     /// Steps could not be taken back. The journal stays for the next run.
     #[error("{0}; remove the cause and run the command again")]

@@ -48,7 +48,7 @@ pub(super) fn advice(root: &Path) -> Vec<String> {
         notes.push("systemd is not running: start or restart Strongroom with your service manager.".into());
     }
     for unit in SERVICES.into_iter().filter(|unit| is_running(root, unit)) {
-        notes.push(format!("Run `systemctl restart {unit}` to use the new files, on one machine at a time."));
+        notes.push(format!("Run `systemctl restart {unit}` to use the new files, on one host at a time."));
     }
     for unit in SERVICES.into_iter().chain(["strongroom-init@.service"]) {
         if under(root, LOCAL_UNITS).join(unit).is_file() {

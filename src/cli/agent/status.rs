@@ -153,7 +153,7 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
                 (_, Some(problem)) => &format!("tell your help desk: {problem}"),
                 _ if warnings.iter().any(Option::is_some) => "tell your help desk about the warning",
                 _ if state.reported_at.is_none() && worst.is_none() => START_SERVICE,
-                _ if worst.is_none() => "ask your help desk whether this machine must be encrypted",
+                _ if worst.is_none() => "ask your help desk whether this computer must be encrypted",
                 _ => "nothing",
             };
             let lines = [
@@ -181,7 +181,7 @@ fn allowed(state: &AgentState) -> Option<&'static str> {
     Some(match state.may_change() {
         Some(MayChange::Nothing) => "nothing; your organisation lets the agent change no disk",
         Some(MayChange::Passwords) => "passwords; the agent may replace keys, but begins no encryption",
-        _ if state.is_exempt() => "passwords; this machine is exempt, so the agent begins no encryption",
+        _ if state.is_exempt() => "passwords; this computer is exempt, so the agent begins no encryption",
         Some(MayChange::Everything) => "everything; the agent may replace keys, and encrypt",
         None => return None,
     })

@@ -131,7 +131,7 @@ impl ExemptionArgs {
         let found = client.exemptions(&request).await?.exemptions.into_iter().find(is_meant);
         found.ok_or_else(|| {
             let which = named.map(|named| format!(" {named}")).unwrap_or_default();
-            let what = format!("machine {} has no exemption{which} that is {state}", self.machine);
+            let what = format!("computer {} has no exemption{which} that is {state}", self.machine);
             Failure::new(Exit::NotFound, what)
                 .with_hint("it was decided, asked for anew, or has ended: see `compliance exempt list`")
         })

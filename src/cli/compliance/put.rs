@@ -101,10 +101,10 @@ fn unreadable(file: &Path, error: &io::Error) -> Failure {
 fn in_words(outcome: &proto::UploadOutcome) -> &'static str {
     match (outcome.outcome.as_str(), outcome.state_changed, outcome.clock_ahead) {
         ("newest", _, true) => "kept; the device's clock is ahead, and its time was not believed",
-        ("newest", true, false) => "kept: the machine is in another state than before",
-        ("newest", false, false) => "kept: the machine is in the same state as before",
+        ("newest", true, false) => "kept: the computer is in another state than before",
+        ("newest", false, false) => "kept: the computer is in the same state as before",
         ("repeated", ..) => "had been kept before",
-        ("superseded", ..) => "something newer is known of the machine",
+        ("superseded", ..) => "something newer is known of the computer",
         _ => "refused",
     }
 }

@@ -160,8 +160,8 @@ async fn all<T>(
 
 fn key_block(key: &EnrolmentKeyFacts) -> String {
     let scope = match (key.machine.as_str(), key.known_machines) {
-        ("", false) => "new machines",
-        ("", true) => "new and known machines",
+        ("", false) => "new computers",
+        ("", true) => "new and known computers",
         (machine, _) => machine,
     };
     facts(&[

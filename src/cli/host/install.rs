@@ -66,7 +66,7 @@ impl InstallCommand {
         }
         if path != Path::new(SEALED_IDENTITY) {
             return Some(
-                "Run `strongroom keyring reseal-identity` on that machine: it needs its own TPM.".into(),
+                "Run `strongroom keyring reseal-identity` on that host: it needs its own TPM.".into(),
             );
         }
         match tpm::reseal(&path, self.dry_run) {

@@ -139,10 +139,10 @@ impl RecoverClusterCommand {
         let add_nodes = match config.tls.is_from_cluster() {
             true => [
                 "strongroom member invite --nodes 2, with --as-node if you have no profile",
-                "strongroom join TOKEN, on each new machine",
+                "strongroom join TOKEN, on each new host",
             ],
             false => [
-                "on each new machine: a node id that was never used, an empty data directory, a certificate for that id",
+                "on each new host: a node id that was never used, an empty data directory, a certificate for that id",
                 "strongroom member add HOST:PORT, until `strongroom status` tolerates a failure again",
             ],
         };
@@ -154,7 +154,7 @@ impl RecoverClusterCommand {
 pub(super) fn failure_of(error: ServerError) -> Failure {
     match error {
         ServerError::Store(StoreError::Locked(_)) => {
-            Failure::from(error).with_hint("stop the node on this machine first")
+            Failure::from(error).with_hint("stop the node on this host first")
         }
         ServerError::Store(StoreError::Log(_) | StoreError::Unrecoverable { .. }) => Failure::from(error).with_hint(
             "recover on another survivor, or restore a backup; keep this disk, because `strongroom salvage` and \

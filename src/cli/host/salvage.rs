@@ -30,7 +30,7 @@ const NOT_APPLIED: &str = "the cluster was not changed: run this again with --ap
 const ONLY_KEYS: &str = "warning: below feature level 13 only keys come back, and no revocations: finish the upgrade, and run \
                          this again";
 const NEEDS_UPGRADE: &str = "below feature level 12 the cluster cannot withhold this key from later users of its \
-                             machine: finish the upgrade, and run this again; until then `key show` shows the key";
+                             computer: finish the upgrade, and run this again; until then `key show` shows the key";
 /// The steps for the nodes that a restore or a recovery has left behind. Their disks may have the only copy of a key.
 pub(super) const START_OLD_NODES: &str =
     "start old nodes whose disks are whole; stop each when `status` says that it has handed over";

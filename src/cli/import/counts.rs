@@ -50,7 +50,7 @@ impl RecordCounts {
         }
         if records + skipped == 0 {
             let message =
-                format!("nothing was recognised: {passed_over} records are neither keys nor machines");
+                format!("nothing was recognised: {passed_over} records are neither keys nor computers");
             return Err(Failure::failed(message)
                 .with_hint("export msFVE-RecoveryInformation objects, with their msFVE-RecoveryPassword"));
         }
@@ -72,10 +72,10 @@ impl RecordCounts {
         }
         if unfindable > 0 {
             let failure = Failure::failed(format!(
-                "nobody could find {unfindable} of the keys: they have neither a machine nor a key id"
+                "nobody could find {unfindable} of the keys: they have neither a computer nor a key id"
             ));
             return Err(failure.with_hint(
-                "put their machines into the same file, or name the column with --map machine=NAME, and repeat this command",
+                "put their computers into the same file, or name the column with --map machine=NAME, and repeat this command",
             ));
         }
         Ok(())
@@ -119,8 +119,8 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
         lines.push(("kept before", counts.already_escrowed.to_string()));
     }
     if has_machines {
-        lines.push(("machines noted", counts.machines_noted.to_string()));
-        lines.push(("machines known before", counts.machines_known.to_string()));
+        lines.push(("computers noted", counts.machines_noted.to_string()));
+        lines.push(("computers known before", counts.machines_known.to_string()));
     }
     lines
         .push((if purpose == Purpose::Verify { "missing" } else { "rejected" }, counts.rejected.to_string()));
@@ -136,19 +136,19 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
             lines.push((name, count.to_string()));
         }
     }
-    lines.push(("machines in the file", understood.machines.to_string()));
-    lines.push(("machines without a key", understood.machines_without_key.to_string()));
+    lines.push(("computers in the file", understood.machines.to_string()));
+    lines.push(("computers without a key", understood.machines_without_key.to_string()));
     if purpose != Purpose::Verify {
         let changed = match changes {
             Some(changes) => vec![
-                ("adds machines", changes.machines_added),
+                ("adds computers", changes.machines_added),
                 ("of them with a known name", changes.namesakes_added),
-                ("retires machines", changes.machines_retired),
+                ("retires computers", changes.machines_retired),
                 ("adds assignments", changes.assignments_added),
                 ("ends assignments", changes.assignments_ended),
             ],
             None => vec![
-                ("machines called retired", understood.retired as u64),
+                ("computers called retired", understood.retired as u64),
                 ("assignments in the file", understood.assignments as u64),
             ],
         };

@@ -90,7 +90,7 @@ impl ImportRun {
         let name = std::mem::replace(&mut label.machine, machine.clone());
         if machine.has_host_of(&source.id) && self.purpose != Purpose::Verify {
             let remark = format!(
-                "another device has the name {name}, so this one is the machine {machine}; an officer can merge them"
+                "another device has the name {name}, so this one is the computer {machine}; an officer can merge them"
             );
             self.remark(label.line, None, Some(remark));
         }

@@ -59,7 +59,7 @@ impl Preview {
             ImportRecord::Machine(machine) => {
                 if self.machine_rows.len() < EXAMPLES_MAX {
                     let users = listed(&machine.users);
-                    self.machine_rows.push(format!("line {line}: machine {}, for {users}", machine.machine));
+                    self.machine_rows.push(format!("line {line}: computer {}, for {users}", machine.machine));
                 }
                 (Some(machine.machine.clone()), false)
             }

@@ -137,7 +137,7 @@ impl ImportRun {
             (Ok(()), None) => import.summarize(id, None, waiting.clone()),
             (Err(failure), _) => Err(import.with_resume_hint(failure, waiting.is_some())),
         };
-        waiting::finish(ended, waiting, "the keys and machines are stored")
+        waiting::finish(ended, waiting, "the keys and computers are stored")
     }
 
     /// How the cluster is to take a row about which its source knows this.
@@ -299,7 +299,7 @@ impl ImportRun {
             state.counts;
         let mut so_far = format!("{kept} keys were kept, {already_escrowed} had been");
         if machines_noted + machines_known > 0 {
-            so_far += &format!(", {machines_noted} machines were noted, {machines_known} had been known");
+            so_far += &format!(", {machines_noted} computers were noted, {machines_known} had been known");
         }
         failure.with_resume_hint(self.from_line, if users_wait { 0 } else { settled_line }, &so_far)
     }
@@ -329,13 +329,13 @@ impl ImportRun {
         if state.under_source_id > 0 {
             let count = state.under_source_id;
             self.printer.note(&format!(
-                "keys that have only their source's id of the machine: {count}; import its list of devices, and they get their names and users"
+                "keys that have only their source's id of the computer: {count}; import its list of devices, and they get their names and users"
             ));
         }
         if state.shares_numbers {
             self.printer.note(
-                "several machines have one number, as those of two servers do, so it joins no key: put each server's machines and \
-                 keys into one file, and undo the imports of keys that came without their machines",
+                "several computers have one number, as those of two servers do, so it joins no key: put each server's computers and \
+                 keys into one file, and undo the imports of keys that came without their computers",
             );
         }
         if state.owners_left_out > 0 && self.purpose != Purpose::Verify {

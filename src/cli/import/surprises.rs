@@ -64,17 +64,17 @@ impl Surprises {
         let mut lines: Vec<String> = users
             .iter()
             .take(PRINTED_MAX as usize)
-            .map(|(count, user)| format!("warning: {user} is the user of {about}{count} machines"))
+            .map(|(count, user)| format!("warning: {user} is the user of {about}{count} computers"))
             .collect();
         if users.len() > lines.len() {
             let more = users.len() - lines.len();
             lines.push(format!(
-                "warning: further accounts with more than {MACHINES_OF_USER_MAX} machines: {more}"
+                "warning: further accounts with more than {MACHINES_OF_USER_MAX} computers: {more}"
             ));
         }
         if !lines.is_empty() {
             let advice =
-                "a user gets the keys of a machine: list technicians in the policy's setting users.never";
+                "a user gets the keys of a computer: list technicians in the policy's setting users.never";
             lines.push(advice.to_owned());
         }
         lines
@@ -91,7 +91,7 @@ impl Surprises {
             && let Some(before) = differs(&mut self.devices, hash(&machine), hash(&lower(device)), line)
         {
             return Some(format!(
-                "machine {} is another device on line {before}: if it was not only set up anew, keep them apart by --map machine=COLUMN with the id of the device",
+                "computer {} is another device on line {before}: if it was not only set up anew, keep them apart by --map machine=COLUMN with the id of the device",
                 key.machine
             ));
         }
@@ -102,7 +102,7 @@ impl Surprises {
         }
         let user = hash(&key.user.as_ref().filter(|_| has_machine)?.folded());
         let before = differs(&mut self.users, hash(&(machine, key.volume.folded())), user, line)?;
-        Some(format!("machine {} has another user on line {before}: are they two machines?", key.machine))
+        Some(format!("computer {} has another user on line {before}: are they two computers?", key.machine))
     }
 }
 
@@ -167,7 +167,7 @@ mod tests {
         assert!(surprises.warnings().is_empty());
         count(&mut surprises, r"CORP\Tech", 20..23, "");
         let lines = surprises.warnings();
-        assert_eq!(lines[0], r"warning: CORP\Tech is the user of 23 machines");
+        assert_eq!(lines[0], r"warning: CORP\Tech is the user of 23 computers");
         assert!(lines.len() == 2 && lines[1].contains("users.never"), "{lines:?}");
     }
 

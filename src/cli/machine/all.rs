@@ -64,7 +64,7 @@ impl ListArgs {
             }
         }
         printer.result(&json!({ "machines": machines }), || match machines.as_slice() {
-            [] => "no machine matches".to_owned(),
+            [] => "no computer matches".to_owned(),
             all => table(
                 &["MACHINE", "STATUS", "MODEL", "PROBLEM"],
                 &[],

@@ -61,7 +61,7 @@ pub(super) fn read(path: &Path, column: Option<TargetColumn>) -> Result<Vec<Name
     let mut seen = BTreeSet::new();
     let mut names = names_in(&text, column).map_err(|(place, why)| invalid(format!("{place}: {why}")))?;
     names.retain(|named| seen.insert((named.name.clone(), named.serial.clone(), lower(&named.target))));
-    if names.is_empty() { Err(invalid("there is no machine in the file".to_owned())) } else { Ok(names) }
+    if names.is_empty() { Err(invalid("there is no computer in the file".to_owned())) } else { Ok(names) }
 }
 
 /// The machines of a file, sorted, for a command that sends them all at once. If rows with several serial numbers have one
@@ -113,10 +113,10 @@ fn check_has_no_id(text: &str) -> Result<(), Fault> {
 /// A name without a domain is refused, as on the command line. An import would take it for a local user.
 fn user(cell: &str) -> Result<UserName, String> {
     if cell.is_empty() {
-        return Err("user: a user beside each machine, or --user for all machines".to_owned());
+        return Err("user: a user beside each computer, or --user for all computers".to_owned());
     }
     if cell.contains(';') || cell.matches('@').count() > 1 {
-        return Err("user: one user on a row; repeat the machine for another".to_owned());
+        return Err("user: one user on a row; repeat the computer for another".to_owned());
     }
     cell.parse().map_err(|why: Invalid| why.to_string())
 }

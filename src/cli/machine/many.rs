@@ -81,7 +81,7 @@ impl Machines {
             match answer {
                 Ok(Some(machine)) => changed.push(machine),
                 Ok(None) => {
-                    printer.note(&format!("{place}: no machine with this name and serial number is known"));
+                    printer.note(&format!("{place}: no computer with this name and serial number is known"));
                 }
                 Err(
                     error @ (ClientError::NotFound(_)
@@ -109,7 +109,7 @@ impl Machines {
         match waiting.failure(count, refused) {
             Some(failure) => Err(failure),
             None if refused == 0 => Ok(()),
-            None => Err(Failure::failed(format!("{refused} of {count} machines were refused"))),
+            None => Err(Failure::failed(format!("{refused} of {count} computers were refused"))),
         }
     }
 }
@@ -133,7 +133,7 @@ impl Waiting {
             |words: &dyn Fn(&Uuid) -> String| Vec::from_iter(self.requests.iter().map(words)).join(" and ");
         let rest = if refused == 0 { String::new() } else { format!("; {refused} more were refused") };
         let message = format!(
-            "another person must approve this for {} of {count} machines: {}{rest}",
+            "another person must approve this for {} of {count} computers: {}{rest}",
             self.machines.len(),
             each(&|id| format!("request {id}"))
         );
@@ -218,7 +218,7 @@ mod tests {
         }
         let (failure, newest) = (waiting.failure(5, 1).unwrap(), id(7, 1));
         assert_eq!((failure.exit, failure.approval), (Exit::Denied, Some(newest)));
-        let expected = format!("for 4 of 5 machines: request {newest}; 1 more were refused");
+        let expected = format!("for 4 of 5 computers: request {newest}; 1 more were refused");
         assert!(failure.message.ends_with(&expected), "{failure}");
         assert_eq!(outcomes("purge", &[], &waiting.machines).matches("waits").count(), 4);
     }

@@ -217,7 +217,7 @@ async fn departed(client: &Client, printer: Printer) -> Result<(), Failure> {
         ]
     };
     printer.result(&json!({ "machines": machines }), || match machines.as_slice() {
-        [] => "no machine is retired or lost".to_owned(),
+        [] => "no computer is retired or lost".to_owned(),
         all => table(
             &["MACHINE", "RETIRED", "LOST", "ENCRYPTED THEN", "PURGE FROM"],
             &[],
@@ -241,7 +241,7 @@ async fn lapsed(client: &Client, printer: Printer) -> Result<(), Failure> {
         vec![own.machine.clone(), own.user.clone(), day(own.last_seen_at_ms), why.to_owned()]
     };
     printer.result(&json!({ "assignments": assignments }), || match assignments.as_slice() {
-        [] => "every user gets the keys of their machines".to_owned(),
+        [] => "every user gets the keys of their computers".to_owned(),
         all => table(&["MACHINE", "USER", "LAST SEEN", "WHY"], &[], all.iter().map(row).collect()),
     })
 }

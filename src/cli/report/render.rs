@@ -151,7 +151,7 @@ fn totals_text(kind: ReportKind, totals: &ReportTotals) -> String {
     let more = more_text(kind, totals).map(|more| format!("\n{more}")).unwrap_or_default();
     match kind {
         ReportKind::RecoveryAudit => format!("\n{rows} requests{more}"),
-        ReportKind::Enterprise => format!("\n{machines} machines"),
+        ReportKind::Enterprise => format!("\n{machines} computers"),
         _ => format!("\n{rows} rows{more}"),
     }
 }
@@ -169,7 +169,7 @@ fn more_text(kind: ReportKind, totals: &ReportTotals) -> Option<String> {
     let narrow = match kind {
         ReportKind::RecoveryAudit => "narrow it with --since and --until",
         ReportKind::Computer => "leave it out",
-        _ => "narrow it to some machines",
+        _ => "narrow it to some computers",
     };
     Some(match totals.next.as_str() {
         "" => format!("there are more rows: raise --limit, or {narrow}"),

@@ -105,7 +105,7 @@ impl KeyFile {
         }
         if lines.iter().any(|(step, _)| step.purpose != purpose.digest) {
             return Err(
-                purpose.conflict(path, "it was begun with other machines, another reason or another format")
+                purpose.conflict(path, "it was begun with other computers, another reason or another format")
             );
         }
         let mut file = open_private(path).map_err(failed)?;

@@ -15,7 +15,7 @@ use self::file::{KeyFile, LeftOut, Purpose};
 use super::output::{freshness, shown_path, table, wrapped};
 use super::{Exit, Failure, Global, Printer, machine};
 
-const PROGRESS: &str = "{bar:30} {pos} of {len} machines, {eta} left";
+const PROGRESS: &str = "{bar:30} {pos} of {len} computers, {eta} left";
 
 #[derive(Debug, Args)]
 #[group(conflicts_with_all = ["key_id", "machine", "user", "escalate", "package_out", "receipt_out"])]
@@ -48,7 +48,7 @@ impl ManyMachines {
             (Some(path), _) => ("csv_out", path, KeyList::Csv),
             (None, Some(path)) => ("sheets_out", path, KeyList::Sheets(SheetWords::ENGLISH)),
             (None, None) => {
-                return Err(Failure::new(Exit::Invalid, "csv_out: the keys of many machines need a file")
+                return Err(Failure::new(Exit::Invalid, "csv_out: the keys of many computers need a file")
                     .with_hint("add --csv-out FILE, or --sheets-out FILE for printing"));
             }
         };
@@ -59,7 +59,7 @@ impl ManyMachines {
         let asked = client.ask_many(&ask).await?;
         for name in &asked.unknown {
             printer
-                .note(&format!("warning: {name}: none of your machines has this name, or several have it"));
+                .note(&format!("warning: {name}: none of your computers has this name, or several have it"));
         }
         if asked.granted_by.is_empty() {
             return Err(waits(&asked));
@@ -67,7 +67,7 @@ impl ManyMachines {
         if asked.not_listed > 0 {
             let count = asked.not_listed;
             printer
-                .note(&format!("warning: the request was granted without {count} of the selected machines"));
+                .note(&format!("warning: the request was granted without {count} of the selected computers"));
         }
         let mut file = begun.map_or_else(|| KeyFile::open(path, &purpose), Ok)?;
         let newest = match fill(&mut file, &list, &client, &asked, printer).await {
@@ -95,7 +95,7 @@ impl ManyMachines {
             [&self.pattern, &self.group, &self.unit].map(|filter| filter.clone().unwrap_or_default());
         let machines = self.from.as_deref().map(machine::names_in_file).transpose()?.unwrap_or_default();
         if machines.is_empty() && [&pattern, &group, &unit].iter().all(|filter| filter.trim().is_empty()) {
-            return Err(Failure::new(Exit::Invalid, "from: no machines are selected")
+            return Err(Failure::new(Exit::Invalid, "from: no computers are selected")
                 .with_hint("give --from, --pattern, --group or --unit; --pattern '*' selects all"));
         }
         Ok(AskManyRequest { reason, machines, pattern, group, unit, ..AskManyRequest::default() })
@@ -108,7 +108,7 @@ fn waits(asked: &AskManyResponse) -> Failure {
         Some(Freshness { node, .. }) => format!("; there is no quorum, so both of you must use node {node}"),
         None => String::new(),
     };
-    let message = format!("another person must approve this for {machines} machines: request {id}");
+    let message = format!("another person must approve this for {machines} computers: request {id}");
     let hint =
         format!("once somebody has run `strongroom approval grant {id}`, run the same command again{place}");
     Failure { approval: id.parse().ok(), ..Failure::new(Exit::Denied, message) }.with_hint(hint)
@@ -143,7 +143,7 @@ fn interrupted(failure: Failure, keys: u64, path: &Path) -> Failure {
 
 fn summary(keys: u64, left_out: &[LeftOut], path: &Path) -> String {
     let written = format!(
-        "{keys} keys are in {}. Each is audited, and its rotation is due. Delete the file when the machines run again.",
+        "{keys} keys are in {}. Each is audited, and its rotation is due. Delete the file when the computers run again.",
         shown_path(path)
     );
     if left_out.is_empty() {

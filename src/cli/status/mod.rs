@@ -302,8 +302,8 @@ impl<'a> NodeReport<'a> {
 
 /// What the help desk is going through, a sentence each.
 fn wave_lines(RevealWave { keys_shown, limits_reached, rotations_left }: &RevealWave) -> Vec<String> {
-    let shown = (*keys_shown > 0).then(|| format!("{keys_shown} keys were shown in bulk within a day"));
-    let left = rotations_left.map(|left| format!("{left} machines must still rotate a key"));
+    let shown = (*keys_shown > 0).then(|| format!("{keys_shown} keys were revealed in bulk within a day"));
+    let left = rotations_left.map(|left| format!("{left} computers must still rotate a key"));
     shown.into_iter().chain(limits_reached.iter().cloned()).chain(left).collect()
 }
 

@@ -167,7 +167,7 @@ fn a_wave_of_reveals_is_shown_with_its_limits_and_rotations() {
     let (status, wave) =
         (status(), RevealWave { keys_shown: 2_000, limits_reached, rotations_left: Some(1_500) });
     let text = StatusReport { wave: Some(&wave), ..StatusReport::of(&status) }.text();
-    for line in ["2000 keys were shown", "ada has reached", "1500 machines must still rotate"] {
+    for line in ["2000 keys were revealed", "ada has reached", "1500 computers must still rotate"] {
         assert!(text.contains(&format!("\nreveals: {line}")), "{text}");
     }
 }

@@ -70,7 +70,7 @@ impl Gaps {
             let (found, (total, line)) = (list.ids.len() as u64 + list.without_id, list.total);
             if found < total {
                 let expected = format!(
-                    "the export lacks keys or machines: the source counts {total}, but the file has {found}; fetch all pages"
+                    "the export lacks keys or computers: the source counts {total}, but the file has {found}; fetch all pages"
                 );
                 return Some(ImportRow::rejected(line, Invalid::new("json", expected)));
             }
@@ -81,7 +81,7 @@ impl Gaps {
         {
             if !self.delivered.contains(&reference) {
                 let expected =
-                    "the export lacks keys: the source holds one for this machine, but the file has none";
+                    "the export lacks keys: the source holds one for this computer, but the file has none";
                 return Some(ImportRow::rejected(line, Invalid::new("secret", expected)));
             }
         }
@@ -106,6 +106,6 @@ pub(super) fn error_reply(value: &JsonValue) -> Option<Invalid> {
     };
     let code = code.filter(is_word).map(|code| format!(" ({code})")).unwrap_or_default();
     let expected =
-        format!("the export lacks keys or machines: this reply is an error{code}; repeat its request");
+        format!("the export lacks keys or computers: this reply is an error{code}; repeat its request");
     Some(Invalid::new("json", expected))
 }

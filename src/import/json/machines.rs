@@ -46,7 +46,7 @@ impl MachineIndex {
             None => Ok(None),
             Some(Some(machine)) => Ok(Some(machine)),
             Some(None) => {
-                let expected = "two machines in the file have the id that this key refers to: import each export separately";
+                let expected = "two computers in the file have the id that this key refers to: import each export separately";
                 Err(Invalid::new("machine", expected))
             }
         }

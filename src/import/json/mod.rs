@@ -240,7 +240,7 @@ impl<R: Read> JsonRows<R> {
                 return Ok(vec![ImportRow::new(line, ImportRecord::Other, None)]);
             }
             Err(_) => {
-                let expected = "this record is neither a key nor a machine: remove it, or name its fields with \
+                let expected = "this record is neither a key nor a computer: remove it, or name its fields with \
                                 --map machine=FIELD and --map secret=FIELD";
                 return Err(Invalid::new("json", expected));
             }

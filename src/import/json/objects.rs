@@ -92,7 +92,7 @@ impl<R: Read> ObjectReader<R> {
             return Some((self.line, "the export is cut off: the file ends inside a list"));
         }
         let (_, line) = self.missing_pages.pop_first()?;
-        Some((line, "the export lacks keys or machines: fetch all pages, by the @odata.nextLink of each"))
+        Some((line, "the export lacks keys or computers: fetch all pages, by the @odata.nextLink of each"))
     }
 
     /// Reads the next record into `bytes`.

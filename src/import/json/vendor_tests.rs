@@ -173,7 +173,7 @@ fn every_sign_of_a_missing_key_is_a_fault() {
             vec![json!({"machine": "PC-1", "key": "", "status": "Failed: 429"})],
             "an error in place of its key",
         ),
-        (vec![graph_key(), json!({"detail": "slow down"})], "neither a key nor a machine"),
+        (vec![graph_key(), json!({"detail": "slow down"})], "neither a key nor a computer"),
     ] {
         let faults = faults(&read(&records));
         assert!(faults.len() == 1 && faults[0].contains(says), "{says}: {faults:?}");

@@ -37,7 +37,7 @@ async fn a_backup_shows_a_key_only_with_an_audit_record() {
     refused(&test, "backup create saved --replace --timeout 1", 75, "");
     let show = "backup show saved --identity offline-identity.txt";
     refused(&test, &format!("{show} --machine PC-9"), 3, "no such key");
-    refused(&test, &format!("{show} --key-id 57420000"), 2, "several machines");
+    refused(&test, &format!("{show} --key-id 57420000"), 2, "several computers");
     refused(&test, &format!("{show} --machine PC-00001 --reason {secret}"), 2, "reason");
     for record in ["/dev/null", "missing/record", "saved", "offline-identity.txt"] {
         assert!(

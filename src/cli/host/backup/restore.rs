@@ -198,7 +198,7 @@ impl RestoreReport {
             let more = plan.rotations_owed - named.len() as u64;
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             lost.push(format!(
-                "The new keys of these machines, if they have rotated since the backup: {}{more}.",
+                "The new keys of these computers, if they have rotated since the backup: {}{more}.",
                 named.join(", ")
             ));
         }

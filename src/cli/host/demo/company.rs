@@ -54,7 +54,7 @@ pub(super) async fn fill(cluster: &LocalCluster) -> Result<String, Failure> {
     answer_calls([&desk, &desk, &visitor], &importer).await?;
     request_approvals(&senior, &officer).await?;
     Ok(format!(
-        "the sample company Example Corp has {} machines, twelve weeks of reports and a day of work",
+        "the sample company Example Corp has {} computers, twelve weeks of reports and a day of work",
         fleet::MACHINES
     ))
 }

@@ -301,13 +301,13 @@ impl Demo {
             let denied = desk.recover(receipt.key_id, "demo", user).await;
             expect(
                 matches!(denied, Err(ClientError::Denied(_))),
-                "the help desk is told a user of the machine",
+                "the help desk is told a user of the computer",
             )?;
         }
         let auditor = self.cluster.client("auditor", &[NODES[2]])?;
         let denied = auditor.recover(receipt.key_id, "demo", None).await;
         expect(matches!(denied, Err(ClientError::Denied(_))), "an auditor recovers nothing")?;
-        Ok("no key for the help desk without a user of the machine, nor for an auditor".to_owned())
+        Ok("no key for the help desk without a user of the computer, nor for an auditor".to_owned())
     }
 
     async fn leader(&self) -> Result<NodeId, Failure> {

@@ -195,7 +195,7 @@ fn check_one_machine(found: &FoundKeys) -> Result<(), Failure> {
     match machines[..] {
         [] => Err(Failure::new(Exit::NotFound, "the backup has no such key")),
         [_] => Ok(()),
-        _ => Err(Failure::new(Exit::Invalid, format!("several machines fit: {}", machines.join(", ")))
+        _ => Err(Failure::new(Exit::Invalid, format!("several computers fit: {}", machines.join(", ")))
             .with_hint("give the whole name with --machine, or more digits with --key-id")),
     }
 }

@@ -78,8 +78,8 @@ fn describe(view: &View, caller: &Caller, many: &ManyRequest) -> Result<Option<G
         None => many.check_second(view, &caller.identity, &caller.source)?.err().map(|why| why.to_string()),
     };
     let mut details = vec![
-        "keys: those that the machines had when it was asked for; each is audited, and its rotation becomes due".to_owned(),
-        "left out: the keys of lost and guarded machines, which need approvals of their own".to_owned(),
+        "keys: those that the computers had when it was asked for; each is audited, and its rotation becomes due".to_owned(),
+        "left out: the keys of lost and guarded computers, which need approvals of their own".to_owned(),
     ];
     if many.held.is_some() {
         details.push("without a quorum: it counts at this node alone, until a quorum answers".to_owned());

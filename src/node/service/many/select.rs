@@ -10,7 +10,7 @@ use strongroom_protocol::proto::latest::AskManyRequest;
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};
 
-pub(super) const NO_MACHINES: &str = "none of your machines has these names, or matches these filters";
+pub(super) const NO_MACHINES: &str = "none of your computers has these names, or matches these filters";
 /// Names that are looked up in one read. Writes to the database wait during a read.
 const STEP_NAMES: usize = 1_000;
 
@@ -19,7 +19,7 @@ pub(super) fn id_of(request: &AskManyRequest) -> Result<RequestId, Invalid> {
     let AskManyRequest { machines, pattern, group, unit, list, .. } = request;
     let filters = [pattern, group, unit];
     if machines.is_empty() == filters.iter().all(|filter| filter.is_empty()) {
-        return Err(Invalid::new("machines", "either names or filters; the pattern * matches all machines"));
+        return Err(Invalid::new("machines", "either names or filters; the pattern * matches all computers"));
     }
     if machines.len() as u64 > LISTED_MAX {
         return Err(too_many());

@@ -53,7 +53,9 @@ impl ReportQuery {
         let machine = match (kind, machine.as_str()) {
             (ReportKind::Computer, machine) => Some(MachineId::called(machine)?),
             (_, "") => None,
-            _ => return Err(Invalid::new("machine", "left out: only the computer report is of one machine")),
+            _ => {
+                return Err(Invalid::new("machine", "left out: only the computer report is of one computer"));
+            }
         };
         if as_of_ms.is_some() && !kind.has_past() {
             return Err(Invalid::new("as_of", format!("left out: report {kind} is of what is known now")));
@@ -66,7 +68,7 @@ impl ReportQuery {
         }
         let column = wire::optional(sort, |name| kind.column(name))?;
         if column.is_some() && !filter.after.is_empty() {
-            let expected = "left out where rows are sorted: pages are in the order of machines";
+            let expected = "left out where rows are sorted: pages are in the order of computers";
             return Err(Invalid::new("after", expected));
         }
         if *descending && column.is_none() {

@@ -12,8 +12,8 @@ use super::{ApiCall, ApiResult, json_response};
 
 /// The names, devices, assignments and keys of a machine
 #[utoipa::path(get, path = "/api/v1/machines/{id}/access",
-    params(("id" = String, Path, description = "Any name of the machine, or its serial number.", example = "PC-0001")),
-    responses((status = OK, description = "The machine.", body = MachineFacts)))]
+    params(("id" = String, Path, description = "Any name of the computer, or its serial number.", example = "PC-0001")),
+    responses((status = OK, description = "The computer.", body = MachineFacts)))]
 pub(super) async fn show_machine(call: ApiCall) -> ApiResult {
     let caller = call.caller(Operation::ReadAssignments);
     let request = ShowMachineRequest { machine: call.http.id.clone() };
@@ -39,9 +39,9 @@ struct ChangeBody {
 
 /// Change a machine, on record: its users, its devices, its name, or whether it is in use
 #[utoipa::path(post, path = "/api/v1/machines/{id}/access",
-    params(("id" = String, Path, description = "Any name of the machine, or its serial number.", example = "PC-0001")),
+    params(("id" = String, Path, description = "Any name of the computer, or its serial number.", example = "PC-0001")),
     request_body = ChangeBody,
-    responses((status = OK, description = "The machine after the change.", body = MachineFacts)))]
+    responses((status = OK, description = "The computer after the change.", body = MachineFacts)))]
 pub(super) async fn change_machine(call: ApiCall) -> ApiResult {
     let ChangeBody { change, target, reason, dry_run } = call.http.json()?;
     let (request_id, machine) = (call.request_id(), call.http.id.clone());
@@ -55,7 +55,7 @@ pub(super) async fn change_machine(call: ApiCall) -> ApiResult {
 /// List the users who have lapsed, or who do not get every current key of their machine
 #[utoipa::path(get, path = "/api/v1/assignments/lapsed",
     params(("after" = Option<String>, Query, description = "The field next of the page before.")),
-    responses((status = OK, description = "Those of 256 machines. Go on until next is null.", body = ListLapsedResponse)))]
+    responses((status = OK, description = "Those of 256 computers. Go on until next is null.", body = ListLapsedResponse)))]
 pub(super) async fn list_lapsed(call: ApiCall) -> ApiResult {
     let [after] = call.parameters(["after"])?;
     let caller = call.caller(Operation::ReadAssignments);

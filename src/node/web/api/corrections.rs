@@ -28,7 +28,7 @@ struct KeyChangeBody {
 #[utoipa::path(post, path = "/api/v1/keys/{id}/change",
     params(("id" = String, Path, description = "The key id, or at least its first 8 digits.", example = "655fc934")),
     request_body = KeyChangeBody,
-    responses((status = OK, description = "The machine of the key after the change.", body = MachineFacts)))]
+    responses((status = OK, description = "The computer of the key after the change.", body = MachineFacts)))]
 pub(super) async fn change_key(call: ApiCall) -> ApiResult {
     let KeyChangeBody { change, machine, reason, dry_run } = call.http.json()?;
     let (request_id, key_id) = (call.request_id(), call.http.id.clone());

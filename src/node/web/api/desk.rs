@@ -60,8 +60,8 @@ pub(super) async fn me(call: ApiCall) -> ApiResult {
 #[utoipa::path(get, path = "/api/v1/keys",
     params(
         ("prefix" = Option<String>, Query, description = "At least the first 8 digits of the key id."),
-        ("machine" = Option<String>, Query, description = "Any name of the machine.", example = "PC-0001"),
-        ("user" = Option<String>, Query, description = "A user of the machine: DOMAIN\\NAME or NAME@DOMAIN."),
+        ("machine" = Option<String>, Query, description = "Any name of the computer.", example = "PC-0001"),
+        ("user" = Option<String>, Query, description = "A user of the computer: DOMAIN\\NAME or NAME@DOMAIN."),
         ("limit" = Option<u32>, Query, description = "Most keys; 100 by default.", maximum = 1000),
         ("consistency" = Option<String>, Query, pattern = "^(local|quorum)$",
             description = "By default the node catches up if a quorum answers, and answers in any case."),
@@ -89,12 +89,12 @@ pub(super) async fn find(call: ApiCall) -> ApiResult {
 #[utoipa::path(get, path = "/api/v1/search",
     params(
         ("text" = String, Query, min_length = 1, max_length = 256, example = "LT-0001",
-            description = "A key id, or a part of a machine's name, its serial number or its user."),
-        ("limit" = Option<u32>, Query, description = "Most machines; 20 by default.", maximum = 1000),
+            description = "A key id, or a part of a computer's name, its serial number or its user."),
+        ("limit" = Option<u32>, Query, description = "Most computers; 20 by default.", maximum = 1000),
         ("consistency" = Option<String>, Query, pattern = "^(local|quorum)$",
             description = "By default the node catches up if a quorum answers, and answers in any case."),
     ),
-    responses((status = OK, description = "The machines and their keys, without secrets.", body = SearchResponse)))]
+    responses((status = OK, description = "The computers and their keys, without secrets.", body = SearchResponse)))]
 pub(super) async fn search(call: ApiCall) -> ApiResult {
     let [text, limit, consistency] = call.parameters(["text", "limit", "consistency"])?;
     let message = SearchRequest {

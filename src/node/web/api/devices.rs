@@ -176,7 +176,7 @@ pub(super) async fn confirm(call: ApiCall) -> ApiResult {
     params(
         ("id" = String, Path, description = "The id of the device.", example = "PC-0001"),
         ("min_index" = Option<u64>, Query, description = "The index in an earlier answer, which this one must include."),
-        ("key_ids" = Option<String>, Query, description = "Whole key ids, separated by commas. Those that the machine has are listed too."),
+        ("key_ids" = Option<String>, Query, description = "Whole key ids, separated by commas. Those that the computer has are listed too."),
     ),
     responses((status = OK, description = "What the device owes.", body = RotationResponse)))]
 pub(super) async fn rotation(call: ApiCall) -> ApiResult {
@@ -189,7 +189,7 @@ pub(super) async fn rotation(call: ApiCall) -> ApiResult {
 
 /// Ask what the compliance policy demands of a machine
 #[utoipa::path(get, path = "/api/v1/machines/{id}/requirements",
-    params(("id" = String, Path, description = "The name of the machine, which need not be known yet.", example = "PC-0001")),
+    params(("id" = String, Path, description = "The name of the computer, which need not be known yet.", example = "PC-0001")),
     responses((status = OK, description = "The settings that apply to it.", body = MachineRequirements)))]
 pub(super) async fn requirements(call: ApiCall) -> ApiResult {
     let [] = call.parameters([])?;

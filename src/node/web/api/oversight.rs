@@ -85,11 +85,11 @@ impl IntoParams for FleetFilters {
             "A part of the name, or a pattern with * and ?.",
             "Statuses as in reports, separated by commas.",
             "Findings as in reports, separated by commas.",
-            r"A user of the machine: DOMAIN\NAME, NAME@DOMAIN, or NAME in any domain.",
+            r"A user of the computer: DOMAIN\NAME, NAME@DOMAIN, or NAME in any domain.",
             "Reasons against compliance as in reports, separated by commas.",
-            "A group of machines in the policy.",
+            "A group of computers in the policy.",
             "A part of the model. Not together with a past `at`.",
-            "The whole sentence of an agent about an error; exempt machines do not pass. Not together with a past `at`.",
+            "The whole sentence of an agent about an error; exempt computers do not pass. Not together with a past `at`.",
         ];
         described(fleet::FILTERS, descriptions)
     }
@@ -103,8 +103,8 @@ impl IntoParams for TrailFilters {
             "The first day in UTC, or a time.",
             "The last day, or the first time that is left out.",
             "A name, ROLE/NAME, or a whole identity.",
-            "Any name of the machine.",
-            r"A user of the machine: DOMAIN\NAME, NAME@DOMAIN, or a name in any domain.",
+            "Any name of the computer.",
+            r"A user of the computer: DOMAIN\NAME, NAME@DOMAIN, or a name in any domain.",
             "At least the first 8 digits of a key id.",
             "allowed or denied.",
             "quorum or degraded.",
@@ -148,10 +148,10 @@ pub(super) async fn export_fleet(call: ApiCall) -> ApiResult {
 /// One machine with its volumes, keys and history
 #[utoipa::path(get, path = "/api/v1/machines/{id}",
     params(
-        ("id" = String, Path, description = "Any name of the machine.", example = "PC-0001"),
+        ("id" = String, Path, description = "Any name of the computer.", example = "PC-0001"),
         ("at" = Option<String>, Query, description = "A day in the past, which stands for its end in UTC, or a time."),
     ),
-    responses((status = OK, description = "The machine.", body = MachineAnswer)))]
+    responses((status = OK, description = "The computer.", body = MachineAnswer)))]
 pub(super) async fn describe_machine(call: ApiCall) -> ApiResult {
     let at = call.parameters(["at"])?;
     call.document(machine::describe(call.overseer(), &call.http.id, texts(&at)[0])).await
@@ -268,7 +268,7 @@ pub(super) async fn preview_policy(call: ApiCall) -> ApiResult {
 /// Exemptions from the policy of compliance
 #[utoipa::path(get, path = "/api/v1/exemptions",
     params(
-        ("machine" = Option<String>, Query, description = "Only those of this machine."),
+        ("machine" = Option<String>, Query, description = "Only those of this computer."),
         ("after" = Option<String>, Query, description = "`next` of the page before."),
     ),
     responses((status = OK, description = "About 100 of them.", body = ListExemptionsResponse)))]

@@ -160,7 +160,7 @@ struct EscrowedAnswer {
         ("serial" = String, Path, description = "The serial number."),
         ("secret_type" = String, Path, description = "recovery_key, or the type in the check-in of a generic secret."),
     ),
-    responses((status = OK, description = "The machine is known.", body = EscrowedAnswer)))]
+    responses((status = OK, description = "The computer is known.", body = EscrowedAnswer)))]
 async fn verify(
     State(web): State<Arc<Web>>,
     path: Result<Path<(String, String)>, PathRejection>,
@@ -178,7 +178,7 @@ async fn verify(
 
 async fn find_escrow(http: &HttpRequest, serial: &str, secret_type: &str) -> ApiResult {
     let unknown = || {
-        Err(ServiceError::not_found("this serial number names no machine, so its keys cannot be verified"))
+        Err(ServiceError::not_found("this serial number names no computer, so its keys cannot be verified"))
     };
     let sender = Credentials::of(http)?.sender(serial, unknown)?;
     let at = http.web.checkins.last_escrow_on(volume_of_type(secret_type), &sender).await?;
@@ -227,8 +227,8 @@ fn complete(derived: &OpenApi) -> Value {
     let paths = document["paths"].as_object_mut().into_iter().flatten();
     for (_, operation) in paths.filter_map(|(_, path)| path.as_object_mut()).flatten() {
         operation["responses"]["default"] = json!({
-            "description": "400: not well formed. 401: no valid credential. 403: it does not count for this machine. \
-                404: unknown machine, or no envelope key. 409: too many keys. 429: a limit. 503: no quorum.",
+            "description": "400: not well formed. 401: no valid credential. 403: it does not count for this computer. \
+                404: unknown computer, or no envelope key. 409: too many keys. 429: a limit. 503: no quorum.",
             "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Error"}}},
         });
     }
