@@ -262,6 +262,9 @@ impl<'a, S: State> ApplyContext<'a, S> {
                 machines::sources::apply(self, links)
             }
             AddedAction::ImportAccounts(ref accounts) => leavers::import(self, accounts),
+            AddedAction::StoreRevokingList(ref list, ref part) => {
+                revocation::apply_revoking(self, list, part)
+            }
             #[cfg(test)]
             AddedAction::Example(ref machine) => {
                 if let Some(reply) = requests::answered(self)? {

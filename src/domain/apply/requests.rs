@@ -152,6 +152,7 @@ fn digest(command: &Command) -> [u8; 32] {
             crate::latest::AddedAction::AskMany(_) => return canonical.number(183).sha256(),
             crate::latest::AddedAction::JoinSources { .. } => return canonical.number(185).sha256(),
             crate::latest::AddedAction::ImportAccounts(_) => return canonical.number(186).sha256(),
+            crate::latest::AddedAction::StoreRevokingList(..) => return canonical.number(55).sha256(),
             crate::latest::AddedAction::RevealMany(ref page) => {
                 let canonical = canonical.number(184).uuid(page.request.0);
                 return canonical.list(&page.keys, |all, key| all.uuid(key.0)).sha256();

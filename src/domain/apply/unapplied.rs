@@ -59,7 +59,7 @@ impl Unapplied {
                 AddedAction::AskMany(_) | AddedAction::RevealMany(_) | AddedAction::JoinSources { .. } => {
                     return;
                 }
-                AddedAction::ImportAccounts(_) => return,
+                AddedAction::ImportAccounts(_) | AddedAction::StoreRevokingList(..) => return,
                 #[cfg(test)]
                 crate::latest::AddedAction::Example(_) => return,
             },
@@ -104,7 +104,7 @@ impl Unapplied {
                 AddedAction::AskMany(_) | AddedAction::RevealMany(_) | AddedAction::JoinSources { .. } => {
                     return;
                 }
-                AddedAction::ImportAccounts(_) => return,
+                AddedAction::ImportAccounts(_) | AddedAction::StoreRevokingList(..) => return,
                 #[cfg(test)]
                 crate::latest::AddedAction::Example(_) => return,
             },

@@ -11,6 +11,7 @@ use crate::access::control::many::{AskMany, RevealMany};
 use crate::access::credential;
 use crate::access::disclosure::denial::Denial;
 use crate::access::latest::{Credential, Source};
+use crate::access::revocation::{ListHeading, ListPart};
 use crate::access::sources::SourceLink;
 use crate::compliance::latest::AgentReport;
 use crate::legacy;
@@ -80,6 +81,8 @@ pub enum AddedAction {
     },
     /// Link the names of people, and note whose accounts are disabled.
     ImportAccounts(Vec<ImportedAccount>),
+    /// As [`Action::StoreList`], for a list that may newly revoke a person. Its last part takes back all open grants.
+    StoreRevokingList(ListHeading, ListPart),
     /// Audits an example of an added event.
     #[cfg(test)]
     Example(crate::values::ids::MachineId),
@@ -165,7 +168,7 @@ impl Command {
                     action: Grown::Added(AddedAction::JoinSources { links: links.clone(), sealings }),
                     ..self
                 },
-                AddedAction::ImportAccounts(_) => self,
+                AddedAction::ImportAccounts(_) | AddedAction::StoreRevokingList(..) => self,
                 #[cfg(test)]
                 AddedAction::Example(_) => self,
             },
@@ -207,7 +210,7 @@ impl AnyAction {
         match self {
             Self::Released(action) => action.is_routine(),
             Self::Added(added) => match *added {
-                AddedAction::MoveNode(_) => false,
+                AddedAction::MoveNode(_) | AddedAction::StoreRevokingList(..) => false,
                 AddedAction::ReportAgent { .. } | AddedAction::ImportAccounts(_) => true,
                 AddedAction::HandedOverKeys(_) | AddedAction::SalvageChanges { .. } => false,
                 AddedAction::RequireApproval(_) | AddedAction::Escalate(_) | AddedAction::LiftBlock(_) => {
@@ -237,6 +240,7 @@ impl AnyAction {
                 AddedAction::RevealMany(_) => "reveal-many",
                 AddedAction::JoinSources { .. } => "join-sources",
                 AddedAction::ImportAccounts(_) => "import-accounts",
+                AddedAction::StoreRevokingList(..) => "store-revoking-list",
                 #[cfg(test)]
                 AddedAction::Example(_) => "example",
             },

@@ -85,6 +85,7 @@ impl Command {
                 | latest::AddedAction::RevealMany(_)
                 | latest::AddedAction::JoinSources { .. }
                 | latest::AddedAction::ImportAccounts(_)
+                | latest::AddedAction::StoreRevokingList(..)
                 | latest::AddedAction::LiftBlock(_) => return FeatureLevel::VERSION_0_3,
                 #[cfg(test)]
                 latest::AddedAction::Example(_) => return FeatureLevel::VERSION_0_3,

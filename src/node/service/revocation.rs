@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use strongroom_domain::access::revocation::{ListHeading, ListRecord};
 use strongroom_domain::apply::check_list_fits;
-use strongroom_domain::command::{Action, Reply};
+use strongroom_domain::command::Reply;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_protocol::tls::{ForeignAuthority, RevocationList, TrustAnchors};
 use strongroom_util::mutex::lock;
@@ -137,7 +137,9 @@ impl Service {
         let mut outcome = Ok(());
         for in_force in trusted.iter().map(|trust| trust.revocation_lists()) {
             for base in in_force.iter().filter(|list| !list.is_delta()) {
-                match self.propose_with_delta(base, base.delta(in_force)).await {
+                let delta = base.delta(in_force).map(RevocationList::heading);
+                let delta = in_force.iter().find(|list| Some(list.heading()) == delta);
+                match self.propose_with_delta(base, delta).await {
                     Ok(None) => {}
                     Ok(Some(why)) => faults.push(format!(
                         "{} does not reach the other nodes, because {why}: copy it to each",
@@ -155,8 +157,8 @@ impl Service {
     /// its base list it would undo revocations. Returns why a list cannot be stored, if so.
     async fn propose_with_delta(
         &self,
-        base: &RevocationList,
-        delta: Option<&RevocationList>,
+        base: &Arc<RevocationList>,
+        delta: Option<&Arc<RevocationList>>,
     ) -> Result<Option<String>, NodeError> {
         // Every new CA has an empty list, which changes nothing.
         let is_needed = base.heading().entries > 0 || delta.is_some_and(|delta| delta.heading().entries > 0);
@@ -174,7 +176,7 @@ impl Service {
     /// Proposes the parts of `list` that the state wants. The first list of a scope is stored only if it `is_needed`.
     async fn propose_list(
         &self,
-        list: &RevocationList,
+        list: &Arc<RevocationList>,
         is_needed: bool,
     ) -> Result<Option<String>, NodeError> {
         let heading = list.heading();
@@ -195,9 +197,10 @@ impl Service {
             let is_cut_off = self.node.quorum_age().is_none_or(|age| age > CUT_OFF_AFTER);
             return Ok(is_cut_off.then(|| "this node has no leader".to_owned()));
         }
+        let (node, own) = (self.node.clone(), list.clone());
+        let store = on_own_thread(move || node.action_to_store(&own)).await?;
         for part in heading.split(list.der()).skip(next) {
-            let committed =
-                self.node.propose(&self.node.own_command(Action::StoreList(heading.clone(), part))).await?;
+            let committed = self.node.propose(&self.node.own_command(store(heading.clone(), part))).await?;
             self.node.wait_applied(committed.position.index).await?;
             match committed.reply {
                 Reply::ListPartStored => {}

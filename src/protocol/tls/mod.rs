@@ -237,6 +237,14 @@ impl Tls {
         self.trust().signed_list(der, &own_chain)
     }
 
+    /// Whether `list` may revoke a person whom the `earlier` lists of its CA (DER) do not. A CA for devices has no people.
+    #[doc(hidden)]
+    pub fn may_revoke_person(&self, list: &RevocationList, earlier: &[Vec<u8>]) -> bool {
+        !self.trust().is_for_agents(&list.signer)
+            && self.signed_list(list.der()).is_some()
+            && list.adds_to(&earlier.iter().filter_map(|der| self.signed_list(der)).collect::<Vec<_>>())
+    }
+
     /// Whether the cluster issued the own certificate, and so renews it.
     pub fn is_enrolled(&self) -> bool {
         self.shared.current.load().own.device_key.is_some()

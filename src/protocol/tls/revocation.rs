@@ -145,6 +145,20 @@ impl RevocationList {
         }
     }
 
+    /// Whether `other` is a base or delta list for the same certificates.
+    #[doc(hidden)]
+    pub fn is_related_to(&self, other: &ListHeading) -> bool {
+        let TrustAnchor { subject, subject_public_key_info: key, .. } = &self.signer;
+        other.scope == self.family || other.scope == list_scope(subject, key, &self.content.part, true)
+    }
+
+    /// Whether it revokes a certificate that the `earlier` lists of its CA do not.
+    pub(super) fn adds_to(&self, earlier: &[Arc<Self>]) -> bool {
+        self.content.entries.iter().any(|(serial, entry)| {
+            *entry != Entry::Released && !earlier.iter().any(|list| list.revokes(serial, earlier))
+        })
+    }
+
     /// The warning about a delta list whose base list is missing or too old.
     pub(super) fn gap(&self, in_force: &[Arc<Self>]) -> Option<String> {
         let needed = self.content.base.as_ref()?;

@@ -5,6 +5,7 @@ use crate::access::revocation::{
     ArrivingList, LIST_MAX_BYTES, LIST_NAME_MAX_BYTES, LIST_PART_BYTES, LISTS_MAX, LISTS_MAX_BYTES,
     ListHeading, ListPart, ListRecord,
 };
+use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
@@ -41,6 +42,19 @@ pub(crate) fn apply<S: State>(
     }
     context.state.put(&record);
     Ok(Reply::ListPartStored)
+}
+
+/// A grant does not say with which certificate it was made, so a list that may revoke a person takes back all of them.
+pub(crate) fn apply_revoking<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    list: &ListHeading,
+    part: &ListPart,
+) -> Result<Reply, ApplyError> {
+    let reply = apply(context, list, part)?;
+    if reply == Reply::ListPartStored && part.place + 1 == list.parts() {
+        endings::take_back_grants(context)?;
+    }
+    Ok(reply)
 }
 
 fn check_part(list: &ListHeading, part: &ListPart) -> Result<(), Invalid> {

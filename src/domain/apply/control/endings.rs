@@ -1,4 +1,5 @@
-//! What ends a consent: its use, a rejection, its time, the revocation or release of one of its two people, and a restore.
+//! What ends a consent: its use, a rejection, its time, the revocation or release of one of its two people, a CA's
+//! revocation list, and a restore.
 
 use super::consent::store;
 use crate::access::approval::{APPROVALS_MAX, Approval};
@@ -38,14 +39,27 @@ pub(crate) fn end_consents<S: State>(
     context: &mut ApplyContext<'_, S>,
     is_gone: &dyn Fn(&Identity) -> bool,
 ) -> Result<bool, StateError> {
+    end(context, is_gone, is_gone)
+}
+
+/// Takes back all grants. Their requests wait for a second person again.
+pub(crate) fn take_back_grants<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    end(context, &|_| false, &|_| true).map(drop)
+}
+
+fn end<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    loses_requests: &dyn Fn(&Identity) -> bool,
+    loses_grants: &dyn Fn(&Identity) -> bool,
+) -> Result<bool, StateError> {
     if !is_enforced(context)? {
         return Ok(false);
     }
     let mut has_ended = false;
     for request in Request::queue(context.state, context.at)? {
-        if is_gone(&request.asked_by) {
+        if loses_requests(&request.asked_by) {
             end_requests(context, |other| other.id == request.id)?;
-        } else if request.granted_by.as_ref().is_some_and(is_gone) {
+        } else if request.granted_by.as_ref().is_some_and(loses_grants) {
             store(context, Request { granted_by: None, ..request });
         } else {
             continue;
@@ -53,9 +67,9 @@ pub(crate) fn end_consents<S: State>(
         has_ended = true;
     }
     for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
-        if is_gone(&approval.asked_by) {
+        if loses_requests(&approval.asked_by) {
             context.state.delete::<Approval>(&approval.key());
-        } else if approval.granted_by.as_ref().is_some_and(is_gone) {
+        } else if approval.granted_by.as_ref().is_some_and(loses_grants) {
             context.state.put(&Approval { granted_by: None, ..approval });
         } else {
             continue;

@@ -33,10 +33,13 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
-use strongroom_domain::latest::{AnyAction, Command, Source};
+use strongroom_domain::access::revocation::{ListHeading, ListPart, ListRecord};
+use strongroom_domain::command::Action;
+use strongroom_domain::latest::{AddedAction, AnyAction, Command, Source};
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{ClusterId, NodeId, RequestId};
-use strongroom_protocol::tls::Tls;
+use strongroom_protocol::tls::{RevocationList, Tls};
 use strongroom_store::directory::DataDir;
 use strongroom_store::quarantine::Quarantine;
 use strongroom_util::task::spawn;
@@ -240,6 +243,26 @@ impl Consensus {
             source: Source::new(self.options().id, ""),
             action: action.into(),
         }
+    }
+
+    /// The action for each part of `list`. Apply reads no list, so the proposer tells it whether grants must end.
+    /// This reads and parses the stored lists of the same CA, which may be large.
+    pub(crate) fn action_to_store(
+        &self,
+        list: &RevocationList,
+    ) -> Result<fn(ListHeading, ListPart) -> AnyAction, NodeError> {
+        let earlier: Vec<_> = {
+            let view = self.view()?;
+            let related = ListRecord::stored(&view)?.into_iter().filter(|other| list.is_related_to(other));
+            // A damaged list must not keep its successor out.
+            related.filter_map(|other| other.read(&view).ok()).collect()
+        };
+        if self.feature_level()? >= FeatureLevel::VERSION_0_3
+            && self.peer_clients().tls().may_revoke_person(list, &earlier)
+        {
+            return Ok(|list, part| AnyAction::Added(AddedAction::StoreRevokingList(list, part)));
+        }
+        Ok(|list, part| Action::StoreList(list, part).into())
     }
 
     /// Why this node is quarantined; `None` if it is not. A quarantined node serves no clients, leads only if

@@ -131,3 +131,29 @@ fn a_delta_list_is_stored_only_behind_a_base_list_that_is_new_enough() {
         "by this, a disk offers it after its base list"
     );
 }
+
+#[test]
+fn only_a_new_entry_of_a_ca_for_people_may_revoke_a_person() {
+    let (dir, ca) = (tempfile::tempdir().unwrap(), CompanyCa::new("Corp CA"));
+    let (agents, devices) = (CompanyCa::new("Agent CA"), CompanyCa::new("Device CA"));
+    let paths = ca.issue(&dir, "spiffe://acme/node/1", 1, &[&ca], |_| ());
+    write(&paths.agent_ca(), agents.pem.as_bytes());
+    let node = Tls::load(paths).unwrap();
+    let earlier = [list(&ca, 2, None, &[(7, ON_HOLD)]), list(&ca, 3, Some(2), &[(8, COMPROMISED)])];
+    let headings = earlier.clone().map(|der| node.signed_list(&der).unwrap().heading().clone());
+    for (next, is_new) in [
+        (list(&ca, 4, None, &[(7, ON_HOLD), (8, COMPROMISED)]), false),
+        (list(&ca, 4, Some(2), &[(7, RELEASED), (8, COMPROMISED)]), false),
+        (list(&ca, 4, None, &[(9, COMPROMISED)]), true),
+        (list(&ca, 4, Some(2), &[(9, ON_HOLD)]), true),
+    ] {
+        let next = node.signed_list(&next).unwrap();
+        assert!(headings.iter().all(|heading| next.is_related_to(heading)));
+        assert_eq!(node.may_revoke_person(&next, &earlier), is_new);
+    }
+    for other in [agents, devices] {
+        let trust = TrustAnchors::from_pem(Path::new("ca"), other.pem.as_bytes()).unwrap();
+        let next = trust.signed_list(&list(&other, 1, None, &[(9, COMPROMISED)]), &[]).unwrap();
+        assert!(!next.is_related_to(&headings[0]) && !node.may_revoke_person(&next, &[]));
+    }
+}

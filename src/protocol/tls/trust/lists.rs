@@ -136,6 +136,12 @@ impl TrustAnchors {
         self
     }
 
+    /// Whether a CA vouches for agents only.
+    pub(in crate::tls) fn is_for_agents(&self, authority: &TrustAnchor<'_>) -> bool {
+        let mut known = self.anchors.iter().zip(&self.authorities);
+        known.any(|(anchor, ca)| ca.is_for_agents && is_same_authority(anchor, authority))
+    }
+
     /// Whether a CA is in the bundle.
     fn believes(&self, authority: &TrustAnchor<'_>) -> bool {
         self.anchors.iter().any(|anchor| is_same_authority(anchor, authority))

@@ -327,6 +327,17 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
     check("accounts of a directory", &(action, event, lost, written.0));
 }
 
+#[test]
+fn a_revoking_list_keeps_its_bytes() {
+    use strongroom_domain::access::revocation::{ListHeading, ListPart, ListVersion};
+
+    let version = ListVersion { number: None, made_at: Timestamp(3) };
+    let list =
+        ListHeading { scope: [1; 32], version, name: "a".to_owned(), entries: 4, bytes: 1, digest: [5; 32] };
+    let part = ListPart { list: list.digest, place: 0, content: vec![6] };
+    check("revoking list", &latest::AnyAction::Added(latest::AddedAction::StoreRevokingList(list, part)));
+}
+
 /// The table, key and value of each row that was put.
 struct Written(Vec<(u8, Vec<u8>, Vec<u8>)>);
 

@@ -46,7 +46,10 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "Inherit",
         ],
     ),
-    ("it needs a certificate or a list that a CA of the company has signed", &["EnrolComputer", "StoreList"]),
+    (
+        "it needs a certificate or a list that a CA of the company has signed",
+        &["EnrolComputer", "StoreList", "StoreRevokingList"],
+    ),
     ("it is about no key, user or guard", &["NoteSignIn", "Notify", "Drilled"]),
     ("it repeats a report, which she draws", &["NoteContact", "ReportAgent"]),
 ];

@@ -3,6 +3,7 @@
 use super::*;
 use crate::access::control::Deed;
 use crate::access::invitations::Seat;
+use crate::access::revocation::{ListHeading, ListPart, ListVersion};
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::{AdmitNode, BackupAction};
 use crate::testing::{node, variants_of};
@@ -39,6 +40,7 @@ enum Ending {
     SecondReleased,
     FirstDisabled,
     SecondDisabled,
+    RevokedByList,
     Restored,
 }
 
@@ -114,6 +116,13 @@ fn attempt(fleet: &mut Fleet, kind: &str, import: RequestId) -> Answer {
     fleet.answer(&by, action)
 }
 
+/// A list of one part that newly revokes somebody.
+fn revoking_list(number: u8) -> AnyAction {
+    let (version, digest) = (ListVersion { number: Some([number; 32]), made_at: Timestamp(1) }, [number; 32]);
+    let list = ListHeading { scope: [1; 32], version, name: "CA".to_owned(), entries: 1, bytes: 1, digest };
+    Grown::Added(AddedAction::StoreRevokingList(list, ListPart { list: digest, place: 0, content: vec![1] }))
+}
+
 fn end(fleet: &mut Fleet, ending: Ending, request: RequestId) {
     let revoke = |name: &str| Action::Invitation(InvitationAction::RevokePerson { name: name.to_owned() });
     let release =
@@ -136,6 +145,7 @@ fn end(fleet: &mut Fleet, ending: Ending, request: RequestId) {
         Ending::SecondDisabled => {
             [false, true].into_iter().for_each(|is| fleet.import_account(&[r"CORP\bob"], is))
         }
+        Ending::RevokedByList => drop(fleet.does(&root(), revoking_list(1))),
         Ending::Restored => {
             let backup = BackupPoint { index: 3, at: fleet.now };
             let restore = RestoreCluster {
@@ -165,6 +175,7 @@ fn each_ending_ends_the_consent_to_each_deed() {
             SecondReleased,
             FirstDisabled,
             SecondDisabled,
+            RevokedByList,
             Restored,
         ] {
             let replica = TestReplica { state: start.replica.state.clone(), index: start.replica.index };
@@ -185,6 +196,18 @@ fn each_ending_ends_the_consent_to_each_deed() {
             }
         }
     }
+}
+
+#[test]
+fn a_list_takes_a_grant_back_once_and_its_request_can_be_granted_again() {
+    let mut fleet = prepared().0;
+    let request = fleet.waits(&ann(), require(false));
+    fleet.does(&bob(), grant(request));
+    fleet.does(&root(), revoking_list(1));
+    assert_eq!(fleet.waits(&ann(), require(false)), request);
+    fleet.does(&bob(), grant(request));
+    assert_eq!(fleet.answer(&root(), revoking_list(1)).reply, Reply::Unfinished);
+    fleet.does(&ann(), require(false));
 }
 
 #[test]

@@ -111,9 +111,10 @@ impl Consensus {
         else {
             return Ok(false);
         };
+        let store = self.action_to_store(&list)?;
         // Another node may be sending the same parts.
         for part in list.heading().split(list.der()).collect::<Vec<_>>() {
-            self.commit_as(&Bringer::Own, Action::StoreList(list.heading().clone(), part).into()).await?;
+            self.commit_as(&Bringer::Own, store(list.heading().clone(), part)).await?;
         }
         Ok(ListRecord::stored(&self.view()?)?.contains(list.heading()))
     }
