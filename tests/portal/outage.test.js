@@ -40,6 +40,18 @@ test("every node accepts a session, and none after signing out", async () => {
   await says(page, "This link no longer works.");
 });
 
+test("a revocation list ends the links of a certificate, and their sessions", async () => {
+  const profile = await cluster.issue("helpdesk", "leaver");
+  const link = await cluster.cli(profile, "portal");
+  const page = await open(link);
+  const isAccepted = await copyOfCookie(page);
+  assert.ok(await isAccepted(2));
+  await cluster.cli("operator", "cert", "revoke", "--dir", `${cluster.dir}/ca`, "--file", cluster.profile(profile));
+  for (const node of [1, 2, 3]) await eventually(async () => assert.equal(await isAccepted(node), false, BROKEN));
+  await page.goto(link);
+  await says(page, "This link no longer works.");
+});
+
 test("a session that has expired shows no key, but still signs its person out", async () => {
   const idle = await signedIn(cluster, "helpdesk-advanced");
   const isAccepted = await copyOfCookie(await signedIn(cluster, "helpdesk-advanced"));

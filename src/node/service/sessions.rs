@@ -15,6 +15,7 @@ use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{DeviceId, Identity, Role, Timestamp};
 use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
+use strongroom_protocol::tls::PathSerials;
 use strongroom_util::mutex::lock;
 use tokio::sync::watch;
 
@@ -90,6 +91,14 @@ impl Token for ProfileTicket {
     const PURPOSE: &'static str = "sign-in link of a profile";
 }
 
+/// As [`SignInTicket`], for a certificate of another CA. The session ends when a list revokes that.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CertificateTicket(pub SignInTicket, pub PathSerials);
+
+impl Token for CertificateTicket {
+    const PURPOSE: &'static str = "sign-in link of a certificate";
+}
+
 impl Service {
     /// Returns a link with which the caller signs in to the portal.
     pub async fn sign_in_link(
@@ -110,9 +119,17 @@ impl Service {
         tracing::info!(by = %identity, "a sign-in link was given out");
         let (generation, expires_at_ms) = (self.session_generation(&identity)?, now().0 + LINK_LIFETIME_MS);
         let (keyring, expires_at) = (self.node.keyring()?, Timestamp(expires_at_ms));
-        let ticket = match caller.source.profile() {
-            Some(profile) => keyring.seal_token(&ProfileTicket(profile, generation, expires_at)),
-            None => keyring.seal_token(&SignInTicket(identity, generation, expires_at)),
+        let plain = SignInTicket(identity, generation, expires_at);
+        let ticket = match (caller.source.profile(), &caller.certificate) {
+            (Some(profile), _) => keyring.seal_token(&ProfileTicket(profile, generation, expires_at)),
+            // A member of an older release could not open it.
+            (None, Some(certificate)) if self.node.feature_level()? >= FeatureLevel::VERSION_0_3 => {
+                let serials = certificate
+                    .serials(&self.tls.trust())
+                    .ok_or_else(|| ServiceError::permission_denied("the certificate is no longer valid"))?;
+                keyring.seal_token(&CertificateTicket(plain, serials))
+            }
+            (None, _) => keyring.seal_token(&plain),
         };
         let ticket = ticket.map_err(NodeError::from)?;
         Ok(SignInLinkResponse { url: format!("https://{address}/signin/link?t={ticket}"), expires_at_ms })

@@ -76,6 +76,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+#[doc(hidden)]
+pub use trust::PathSerials;
 pub use trust::{AUTHORITIES_MAX, SigningTime, TrustAnchors};
 use verifier::{Expected, PeerVerifier, client_config};
 pub use watch::{CredentialsProblem, ReloadFailure};

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::certificate::leaf_facts;
 use super::error::{CertificateFault, TlsError};
-use super::trust::TrustAnchors;
+use super::trust::{PathSerials, Purpose, TrustAnchors};
 use super::verifier::PeerVerifier;
 use super::{computer, unix_now};
 
@@ -65,6 +65,12 @@ impl PeerCertificate {
     #[doc(hidden)]
     pub fn not_before(&self) -> u64 {
         leaf_facts(&self.judged.chain).map_or(0, |facts| facts.not_before)
+    }
+
+    /// The serial numbers of a client's path to a CA of `trust`; `None` if it has no valid one now.
+    #[doc(hidden)]
+    pub fn serials(&self, trust: &TrustAnchors) -> Option<PathSerials> {
+        trust.verify_path(&self.judged.chain, Purpose::Client, unix_now()).ok().map(|path| path.serials)
     }
 
     /// The id of its profile, if the cluster issued it to a person or a service.

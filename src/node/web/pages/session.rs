@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_config::WebSettings;
 use strongroom_domain::access::credential::SignInWay;
 use strongroom_domain::values::ids::Timestamp;
+use strongroom_protocol::tls::PathSerials;
 use uuid::Uuid;
 
 use crate::raft::NodeError;
@@ -30,6 +31,9 @@ pub(super) struct Session {
     pub generation: u64,
     /// Every request must show the certificate again, so that revoking it ends the session.
     needs_certificate: bool,
+    /// Those of the certificate that asked for its link, if another CA issued that.
+    #[serde(default)]
+    serials: PathSerials,
     /// It began at a node without a quorum.
     #[serde(default)]
     began_alone: bool,
@@ -62,10 +66,16 @@ impl Session {
             account,
             generation,
             needs_certificate,
+            serials: PathSerials::default(),
             began_alone,
             began,
             last_request: began,
         })
+    }
+
+    /// This session, which ends when a list revokes one of `serials`.
+    pub fn ending_with(self, serials: PathSerials) -> Self {
+        Self { serials, ..self }
     }
 
     /// Has the beginning of this session audited, without waiting for that.
@@ -114,6 +124,7 @@ impl Session {
         let is_proved =
             !session.needs_certificate || http.certified().ok().flatten() == Some(&session.account.first);
         if !is_proved
+            || service.tls.trust().revokes(&session.serials)
             || session.has_expired(&http.web.settings, now())
             || !session.account.is_still_bound(http)?
         {
@@ -167,6 +178,7 @@ mod tests {
                 account,
                 generation: 0,
                 needs_certificate: false,
+                serials: PathSerials::default(),
                 began_alone: false,
                 began,
                 last_request,

@@ -6,6 +6,7 @@ use strongroom_domain::access::credential::Subject;
 use strongroom_domain::access::leavers::Disabled;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::values::ids::{Role, Timestamp};
+use strongroom_protocol::tls::PathSerials;
 
 use super::frame::render;
 use super::page_request::PageRequest;
@@ -13,7 +14,7 @@ use super::session::{NoSession, SESSION_COOKIE, SIGNED_OUT, Session, sealed, wit
 use super::texts::Text;
 use super::{PageResult, redirect};
 use crate::service::bindings::SignIn;
-use crate::service::sessions::{LINK_LIFETIME_MS, ProfileTicket, SignInTicket};
+use crate::service::sessions::{CertificateTicket, LINK_LIFETIME_MS, ProfileTicket, SignInTicket};
 use crate::service::{ServiceError, now};
 use crate::web::account::{Account, PERSONAL_ROLES};
 use crate::web::failure::failed;
@@ -79,20 +80,23 @@ pub(super) async fn by_certificate(v: &PageRequest) -> PageResult {
 
 pub(super) async fn by_link(v: &PageRequest) -> PageResult {
     let (keyring, text) = (v.service().node.keyring()?, v.field("t"));
+    let (plain, serials) = match keyring.open_token(text) {
+        Some(CertificateTicket(plain, serials)) => (Some(plain), serials),
+        None => (keyring.open_token(text), PathSerials::default()),
+    };
     let ticket = match keyring.open_token(text) {
         Some(ProfileTicket(id, generation, end)) => {
             Account::of_profile(id, &v.http)?.map(|account| (account, generation, end))
         }
-        None => keyring
-            .open_token(text)
-            .map(|SignInTicket(identity, generation, end)| (identity.into(), generation, end)),
+        None => plain.map(|SignInTicket(identity, generation, end)| (identity.into(), generation, end)),
     };
     if let Some((account, generation, expires_at)) = ticket.filter(|_| v.settings().sign_in_links)
         // The upper bound is for a link from a node whose clock is far ahead.
         && (now().0..now().0 + 2 * LINK_LIFETIME_MS).contains(&expires_at.0)
         && generation >= v.service().session_generation(&account.first)?
+        && !v.service().tls.trust().revokes(&serials)
     {
-        return enter(v, &Session::begin(v.service(), account, false)?, "/");
+        return enter(v, &Session::begin(v.service(), account, false)?.ending_with(serials), "/");
     }
     refuse(v, Some(v.t("signin.link_expired")), "/")
 }

@@ -157,3 +157,17 @@ fn only_a_new_entry_of_a_ca_for_people_may_revoke_a_person() {
         assert!(!next.is_related_to(&headings[0]) && !node.may_revoke_person(&next, &[]));
     }
 }
+
+#[tokio::test]
+async fn the_serials_of_a_path_are_revoked_only_by_the_list_of_their_own_ca() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ca, namesake) = (CompanyCa::new("Corp CA"), CompanyCa::new("Corp CA"));
+    let paths = ca.issue(&dir, "spiffe://acme/node/1", 1, &[&ca, &namesake], |_| ());
+    let node = Tls::load(paths.clone()).unwrap();
+    let peer = connect(&node, &ca.client(&dir, 7, &[&ca]), ExpectedPeer::AnyNode).await.server.unwrap();
+    let serials = peer.serials(&node.trust()).unwrap();
+    for (issuer, is_revoked) in [(&namesake, false), (&ca, true)] {
+        write(paths.crl.path().unwrap(), &issuer.list(1, &[7], None));
+        assert_eq!(Tls::load(paths.clone()).unwrap().trust().revokes(&serials), is_revoked);
+    }
+}

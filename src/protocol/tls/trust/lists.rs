@@ -14,6 +14,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, TrustAnchor};
+use serde::{Deserialize, Serialize};
+use strongroom_domain::access::revocation::list_scope;
 use webpki::VerifiedPath;
 
 use super::{TrustAnchors, is_same_authority};
@@ -22,6 +24,25 @@ use crate::tls::error::TlsError;
 use crate::tls::lists::lists_in;
 use crate::tls::revocation::{Parsed, Retained, RevocationList, drop_outdated_deltas, intermediates};
 use crate::tls::unix_now;
+
+/// What revocation lists know of a path: the issuer and the serial number of each certificate. Unlike the
+/// certificates, it fits in a link or a cookie.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathSerials(Vec<(u64, Vec<u8>)>);
+
+impl PathSerials {
+    pub(super) fn of(path: &VerifiedPath<'_>) -> Result<Self, webpki::Error> {
+        let own: &webpki::Cert<'_> = path.end_entity();
+        let (mut issuer, mut serials) = (tag_of(path.anchor()), Vec::new());
+        for certificate in path.intermediate_certificates().rev() {
+            serials.push((issuer, certificate.serial().to_vec()));
+            issuer = tag_of(&webpki::anchor_from_trusted_cert(&certificate.der())?);
+        }
+        serials.push((issuer, own.serial().to_vec()));
+        Ok(Self(serials))
+    }
+}
 
 impl TrustAnchors {
     /// Adds the revocation lists of a file. Each needs the signature of the CA that it names, which must
@@ -178,19 +199,15 @@ impl TrustAnchors {
         self.lists_of(&self.anchors[place]).next()
     }
 
-    /// Checks that no certificate of the path is on a list that the key of its own issuer signed. The scope
+    /// Whether a certificate of a path is on a list that the key of its own issuer signed. The scope
     /// of a list does not matter: it limits the certificates that are valid if they are not on the list, and
     /// a serial number identifies one certificate of a CA.
-    pub(super) fn check_revocation(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
-        let own: &webpki::Cert<'_> = path.end_entity();
-        let mut issuer = path.anchor().to_owned();
-        for certificate in path.intermediate_certificates().rev().chain([own]) {
-            if self.lists_of(&issuer).any(|list| list.revokes(certificate.serial(), &self.revocation_lists)) {
-                return Err(webpki::Error::CertRevoked);
-            }
-            issuer = webpki::anchor_from_trusted_cert(&certificate.der())?.to_owned();
-        }
-        Ok(())
+    #[doc(hidden)]
+    pub fn revokes(&self, path: &PathSerials) -> bool {
+        let in_force = &self.revocation_lists;
+        path.0.iter().any(|(issuer, serial)| {
+            in_force.iter().any(|list| list.revokes(serial, in_force) && tag_of(&list.signer) == *issuer)
+        })
     }
 
     /// CAs without a revocation list, if there are lists of others, known or not.
@@ -220,4 +237,10 @@ impl TrustAnchors {
             .map(Arc::as_ref)
             .filter(move |list| list.is_stale(now, &self.revocation_lists))
     }
+}
+
+/// A short hash of the name and key of a CA. A collision could only refuse a certificate, never admit one.
+fn tag_of(authority: &TrustAnchor<'_>) -> u64 {
+    let hash = list_scope(&authority.subject, &authority.subject_public_key_info, &[], false);
+    u64::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"))
 }

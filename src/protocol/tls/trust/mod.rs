@@ -15,6 +15,7 @@ use strongroom_domain::access::enrolment::PublicKeyHash;
 use strongroom_domain::values::ids::{DeviceId, Identity, Role};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
+pub use self::lists::PathSerials;
 use super::ca::devices::{is_device_authority, public_key_hash};
 use super::ca::is_root_certificate;
 use super::certificate::{CertificateFacts, leaf_facts};
@@ -94,6 +95,7 @@ pub(super) struct PathFacts {
     pub(super) expires_at: u64,
     /// The role that its CA vouches for, unless it does for all.
     pub(super) only_role: Option<Role>,
+    pub(super) serials: PathSerials,
 }
 
 /// When a statement was signed, as far as is known. In Unix seconds.
@@ -315,7 +317,7 @@ impl TrustAnchors {
         };
         let acceptable = |path: &VerifiedPath<'_>| {
             self.check_authority(path, now)?;
-            self.check_revocation(path)
+            if self.revokes(&PathSerials::of(path)?) { Err(webpki::Error::CertRevoked) } else { Ok(()) }
         };
         let path = leaf.verify_for_usage(
             supported_algorithms().all,
@@ -337,7 +339,11 @@ impl TrustAnchors {
             authorities.filter(|(anchor, _)| is_same_authority(anchor, path.anchor())).find_map(|(_, ca)| {
                 ca.is_for_agents.then_some(Role::Agent).or(self.is_of_cluster(ca).then_some(Role::Node))
             });
-        Ok(PathFacts { expires_at: intermediates.fold(authority, u64::min), only_role })
+        Ok(PathFacts {
+            expires_at: intermediates.fold(authority, u64::min),
+            only_role,
+            serials: PathSerials::of(&path)?,
+        })
     }
 
     /// Checks the validity of the CA itself, which webpki ignores.
