@@ -113,6 +113,9 @@ test("without a majority, one node signs in, shows, approves and signs out; the 
   await press(page, "Sign out");
   await says(page, "Your other browsers follow");
   assert.equal(await isAccepted(1), false, BROKEN);
+  await cluster.launch([1]);
+  await eventually(() => cluster.ok(null, "/"));
+  assert.equal(await isAccepted(1), false, BROKEN);
   await cluster.restart([2, 3]);
   await eventually(async () => assert.equal(await isAccepted(2), false));
   await eventually(async () => assert.equal((await cluster.reveals(key(2))).length, 1));

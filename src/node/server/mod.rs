@@ -339,7 +339,8 @@ impl Server {
             guesses: Guesses::default(),
             streams: NodeStreams::default(),
             sessions: Sessions::new(links.map(|web| web.advertise.as_str()))
-                .needing(web.as_ref().and_then(|(_, setup)| setup.other_server())),
+                .needing(web.as_ref().and_then(|(_, setup)| setup.other_server()))
+                .stored_in(&config.data_dir, config.node_id),
             devices: Arc::default(),
             own: Arc::new(own),
             refusals: Default::default(),

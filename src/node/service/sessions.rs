@@ -1,22 +1,27 @@
 //! The cluster's part in sessions of the portal: links that begin one, and sign-outs that end them everywhere.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::access::invitations::{PROFILES_MAX, ProfileRecord};
 use strongroom_domain::access::leavers::stops_staff;
 use strongroom_domain::access::scope::SCOPED_ROLES;
-use strongroom_domain::command::Action;
+use strongroom_domain::command::{Action, Reply};
+use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::{DeviceId, Identity, Role, Timestamp};
+use strongroom_domain::values::ids::{DeviceId, Identity, NodeId, Role, Timestamp};
 use strongroom_protocol::proto::{SignInLinkRequest, SignInLinkResponse};
 use strongroom_protocol::tls::PathSerials;
 use strongroom_util::mutex::lock;
+use strongroom_util::private_file;
+use strongroom_util::task::spawn_blocking;
 use tokio::sync::watch;
 
 use super::authz::Caller;
@@ -32,6 +37,8 @@ use crate::seal::Token;
 pub const LINK_LIFETIME_MS: u64 = 10 * 60 * 1_000;
 /// Most sign-outs that wait for a quorum. Any further one only deletes the cookie of its browser.
 const WAITING_MAX: usize = 10_000;
+/// The file in the data directory that has them, as JSON. It exists only while there are any.
+const WAITING_FILE: &str = "sign-outs.json";
 /// Between two attempts to commit them.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// After this long without a quorum, a node shows keys only to sessions that began without one.
@@ -54,6 +61,8 @@ pub struct Sessions {
     other_server: Option<OtherServer>,
     /// Sign-outs that are not committed yet, by person, with the generation that each ends.
     waiting: Arc<Mutex<BTreeMap<String, (Caller, u64)>>>,
+    /// The copy of `waiting` on disk. Locked while it is written, so that an older copy never follows a newer one.
+    file: Option<Arc<Mutex<PathBuf>>>,
     /// Signals a new entry in `waiting` or `bindings`.
     pub(super) queued: watch::Sender<()>,
     pub(super) bindings: WaitingBindings,
@@ -72,6 +81,38 @@ impl Sessions {
 
     pub(super) fn needs(&self, server: OtherServer) -> bool {
         self.other_server == Some(server)
+    }
+
+    /// Keeps waiting sign-outs in the data directory of `node`, and takes up those from before its restart.
+    pub(crate) fn stored_in(self, data_dir: &Path, node: NodeId) -> Self {
+        let path = data_dir.join(WAITING_FILE);
+        match fs::read(&path).and_then(|json| Ok(serde_json::from_slice::<Vec<(Identity, u64)>>(&json)?)) {
+            Ok(stored) => lock(&self.waiting).extend(stored.into_iter().map(|(identity, ended)| {
+                (identity.person(), (Caller::checked(identity, Source::new(node, "")), ended))
+            })),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            // A damaged file must not keep the node from revealing keys.
+            Err(error) => tracing::warn!(%error, "the sign-outs in {} are lost", path.display()),
+        }
+        Self { file: Some(Arc::new(Mutex::new(path))), ..self }
+    }
+
+    /// Without this, a restart would bring back the sessions whose sign-outs still wait.
+    async fn store_waiting(&self) {
+        let (Some(file), waiting) = (self.file.clone(), self.waiting.clone()) else { return };
+        let stored = spawn_blocking(move || {
+            let path = lock(&file);
+            let all: Vec<_> =
+                lock(&waiting).values().map(|(by, ended)| (by.identity.clone(), *ended)).collect();
+            match all.is_empty() {
+                true if path.exists() => fs::remove_file(&*path),
+                true => Ok(()),
+                false => private_file::write(&path, &serde_json::to_vec(&all)?, 0o600, true),
+            }
+        });
+        if let Ok(Err(error)) = stored.await {
+            tracing::warn!(%error, "the sign-outs that wait for a quorum are not on disk");
+        }
     }
 }
 
@@ -182,18 +223,26 @@ impl Service {
                 self.sessions.queued.send_replace(());
             }
         }
-        self.commit_sign_out(&caller, generation).await.is_ok()
+        let is_committed = self.commit_sign_out(&caller, generation).await.is_ok();
+        if !is_committed {
+            self.sessions.store_waiting().await;
+        }
+        is_committed
     }
 
     async fn commit_sign_out(&self, caller: &Caller, generation: u64) -> Result<(), Failure> {
         // A leader of an older release could not decode the command.
         self.require_level(FeatureLevel::SESSIONS).map_err(|error| Failure::excused(error.message()))?;
-        let committed = self.commit(&caller.bulk_command(Action::SignOut(generation))).await?;
+        let committed = self.node.propose(&caller.bulk_command(Action::SignOut(generation))).await?;
         let person = caller.identity.person();
+        // Also after a refusal, as for a revoked profile: it is final, and would hold up the other sign-outs for ever.
         if self.node.wait_applied(committed.position.index).await.is_ok() {
             lock(&self.sessions.waiting).retain(|other, (_, ended)| *other != person || *ended > generation);
         }
-        Ok(())
+        match committed.reply {
+            Reply::Refused(refusal) => Err(Failure::excused(refusal.to_string())),
+            _ => Ok(()),
+        }
     }
 
     /// Commits the sign-outs and the first sign-ins that found no quorum, for ever.
@@ -212,6 +261,29 @@ impl Service {
             }
             bound?;
         }
+        self.sessions.store_waiting().await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_waiting_sign_out_outlasts_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let start = || Sessions::default().stored_in(dir.path(), 1);
+        let identity: Identity = "spiffe://acme/helpdesk/ada".parse().unwrap();
+        let before = start();
+        let caller = Caller::checked(identity.clone(), Source::new(1, "192.0.2.7"));
+        lock(&before.waiting).insert(identity.person(), (caller, 7));
+        before.store_waiting().await;
+
+        let after = start();
+        let (caller, ended) = lock(&after.waiting).remove(&identity.person()).unwrap();
+        assert_eq!((caller.identity, ended), (identity, 7));
+        after.store_waiting().await;
+        assert!(!dir.path().join(WAITING_FILE).exists());
     }
 }
