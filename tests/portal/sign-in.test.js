@@ -324,6 +324,8 @@ test("the session of a certificate needs that certificate, and ends when it is r
   await assert.rejects(cluster.cli(profile, "portal"), /gives out no sign-in links/);
   await cluster.cli("operator", "cert", "revoke", "--dir", `${cluster.dir}/ca`, "--file", cluster.profile(profile));
   await eventually(() => assert.rejects(cluster.ok(profile, "/approvals", { headers })));
+  assert.match((await cluster.call(profile, "/")).text, /<h1>Sign in/);
+  assert.equal((await cluster.call(profile, "/api/v1/me")).status, 401, BROKEN);
 });
 
 test("a web certificate of another CA is served, and replaced without a restart", async () => {

@@ -109,6 +109,16 @@ impl PeerVerifier {
         (path.only_role == Some(Role::Agent)).then_some((computer, path.expires_at.min(facts.not_after)))
     }
 
+    /// Whether the web port takes `chain` for no certificate, in spite of `fault`. A browser shows a person's certificate
+    /// unasked, and could otherwise not even reach the other ways to sign in. Programs still get the reason as an alert.
+    pub(super) fn ignores(&self, chain: &[CertificateDer<'_>], fault: &CertificateFault) -> bool {
+        use CertificateFault::{AuthorityExpired, Expired, NotYetValid, Revoked};
+        let role = || leaf_facts(chain).ok()?.identity.ok().map(|identity| identity.role);
+        self.expected == Expected::Visitor
+            && matches!(fault, Expired { .. } | NotYetValid { .. } | AuthorityExpired | Revoked)
+            && role().is_some_and(|role| !matches!(role, Role::Agent | Role::Importer | Role::Node))
+    }
+
     /// The same expectation under other credentials.
     pub(super) fn under(&self, trust: Arc<TrustAnchors>, cluster: ClusterName) -> Self {
         Self::new(trust, cluster, self.expected)
@@ -175,11 +185,17 @@ impl PeerVerifier {
         let chain: Vec<_> = std::iter::once(own).chain(others).map(|der| der.clone().into_owned()).collect();
         let judged = match self.judge_foreign(&chain, now.as_secs()) {
             Some(device) => device.map(drop),
-            None => self.judge(&chain, now.as_secs()).map(|verified| {
-                let mut verdicts = lock(&self.verdicts);
-                verdicts.truncate(VERDICTS_MAX - 1);
-                verdicts.push_front((chain, now.as_secs(), verified));
-            }),
+            None => match self.judge(&chain, now.as_secs()) {
+                Ok(verified) => {
+                    let mut verdicts = lock(&self.verdicts);
+                    verdicts.truncate(VERDICTS_MAX - 1);
+                    verdicts.push_front((chain, now.as_secs(), verified));
+                    Ok(())
+                }
+                // It has no verdict, so it is judged again after the handshake.
+                Err(fault) if self.ignores(&chain, &fault) => Ok(()),
+                Err(fault) => Err(fault),
+            },
         };
         judged.map_err(|fault| fault.to_rustls(now.as_secs()))
     }

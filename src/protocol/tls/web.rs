@@ -35,7 +35,8 @@ pub struct WebTls {
 }
 
 impl WebTls {
-    /// As [`Tls::accept`], but the client may also show no certificate, or one of `device_ca`.
+    /// As [`Tls::accept`], but the client may also show no certificate, or one of `device_ca`. A person's
+    /// certificate that has expired or is revoked counts as none.
     pub async fn accept(
         &self,
         tcp: TcpStream,
@@ -53,8 +54,9 @@ impl WebTls {
         if let Some(device) = verifier.judge_foreign(chain, unix_now()) {
             return Ok((stream, None, Some(device.map_err(TlsError::Peer)?)));
         }
-        match PeerCertificate::judged(stream.get_ref().1, verifier, node.generation) {
+        match PeerCertificate::judged(stream.get_ref().1, verifier.clone(), node.generation) {
             Err(TlsError::NoPeerCertificate) => Ok((stream, None, None)),
+            Err(TlsError::Peer(fault)) if verifier.ignores(chain, &fault) => Ok((stream, None, None)),
             judged => Ok((stream, Some(judged?), None)),
         }
     }

@@ -328,3 +328,36 @@ async fn a_revocation_list_is_replaced_only_by_one_for_the_same_distribution_poi
     assert_eq!(taken().await, [true, true, false]);
     assert_eq!(node.problems(), []);
 }
+
+#[tokio::test]
+async fn the_web_port_takes_a_persons_expired_or_revoked_certificate_for_none() {
+    let (dir, ca) = (tempfile::tempdir().unwrap(), CompanyCa::new("Corp CA"));
+    let paths = ca.issue(&dir, "spiffe://acme/node/1", 1, &[&ca], |params| {
+        params.subject_alt_names.push(SanType::DnsName("portal.example".try_into().unwrap()));
+    });
+    write(paths.crl.path().unwrap(), &ca.list(1, &[7], None));
+    let web = WebTls { node: Tls::load(paths).unwrap(), certificate: None, device_ca: None };
+    // The outcome says whether the connection has a certificate, unless it is refused.
+    for (holder, serial, has_expired, outcome) in [
+        ("helpdesk/ada", 6, false, Some(true)),
+        ("helpdesk/ada", 6, true, Some(false)),
+        ("helpdesk/ada", 7, false, Some(false)),
+        ("agent/PC-1", 6, true, None),
+        ("agent/PC-1", 7, false, None),
+    ] {
+        let own = ca.issue(&dir, &format!("spiffe://acme/{holder}"), serial, &[&ca], |params| {
+            params.not_after = date(if has_expired { unix_now() - DAY } else { unix_now() + DAY });
+        });
+        let browser = client_connector(Some(&own.ca), Some((&own.cert, &own.key))).unwrap();
+        let (at_server, at_client) = loopback().await;
+        let call = async {
+            let mut stream = browser.connect("portal.example".try_into().unwrap(), at_client).await.unwrap();
+            // Until the server hangs up.
+            stream.read_u8().await.ok();
+        };
+        let serve =
+            async { web.accept(at_server).await.ok().map(|(_, certificate, _)| certificate.is_some()) };
+        let (served, ()) = Box::pin(async { tokio::join!(serve, call) }).await;
+        assert_eq!(served, outcome, "{holder}, {serial}");
+    }
+}
