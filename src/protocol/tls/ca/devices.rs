@@ -11,7 +11,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use rcgen::{DnType, Issuer, KeyPair, SanType, SubjectPublicKeyInfo};
 use rustls::pki_types::CertificateDer;
 use strongroom_domain::access::enrolment::PublicKeyHash;
-use strongroom_domain::values::ids::{Identity, Invalid};
+use strongroom_domain::values::ids::{Identity, Invalid, Role};
 use x509_parser::prelude::{FromDer as _, X509CertificationRequest};
 
 use super::CLIENT_VALIDITY;
@@ -67,7 +67,9 @@ pub(in crate::tls) fn issue(
     issuer: &Issuer<'_, impl rcgen::SigningKey>,
 ) -> Result<Vec<u8>, TlsError> {
     let serial = random_serial()?;
-    let (not_before, not_after) = super::Validity::For(CLIENT_VALIDITY).bounds(unix_now());
+    let (not_before, end) = super::Validity::For(CLIENT_VALIDITY).bounds(unix_now());
+    // Only its revocation ends a profile. A date would only stop the copy in a browser, which nothing renews.
+    let not_after = if matches!(identity.role, Role::Agent | Role::Node) { end } else { FOR_EVER };
     let record = IndexRecord {
         serial: data_encoding::HEXLOWER.encode(&serial),
         identity,

@@ -167,3 +167,14 @@ fn a_token_is_read_as_people_paste_it_and_no_part_of_it_is() {
     }
     assert!(!format!("{token:?}").contains("secret"));
 }
+
+#[test]
+fn the_certificate_of_a_profile_does_not_expire_but_that_of_a_device_does() {
+    let server = node(1, &ClusterAuthority::generate(acme()).unwrap());
+    let issuer = DeviceAuthority::install(&server, &[5; 32]).unwrap();
+    for (role, expires) in [(Role::Helpdesk, false), (Role::Agent, true)] {
+        let chain = issuer.issue(identity(role, "hanna"), &key(7).public().unwrap()).unwrap();
+        let facts = CertificateFacts::parse(&chain[0].as_slice().into()).unwrap();
+        assert_eq!(facts.not_after < unix_now() + 100 * 365 * 24 * 3_600, expires, "{role}");
+    }
+}
