@@ -249,7 +249,7 @@ mod tests {
     fn retires_the_revealed_key(kind: SecretKind, volume: &str) -> bool {
         let command = testing::command(1, Role::Importer, testing::reveal());
         let sender = CheckinSender {
-            caller: Caller::checked(command.by, command.source),
+            caller: Caller::checked(command.by, command.source.into()),
             proof: CheckinProof::FleetKey,
             network: std::net::Ipv4Addr::LOCALHOST.into(),
             serial: testing::machine(),
