@@ -385,3 +385,28 @@ impl<S: Rows> KeySearch<'_, S> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Action, Escrow, Reply};
+    use crate::state::features::FeatureLevel;
+    use crate::testing::{TestReplica, escrow, machine};
+
+    #[test]
+    fn doubtful_keys_come_last_and_push_no_real_key_out() {
+        let mut replica = TestReplica::new(FeatureLevel::VERSION_0_3);
+        // By its volume and by its age, the real key would come last.
+        for (number, volume) in [(1, "root"), (2, VolumeId::DOUBTFUL), (3, VolumeId::DOUBTFUL)] {
+            let key = Escrow { volume: volume.parse().unwrap(), ..escrow(number) };
+            let reply = replica.apply(Role::Importer, Action::Escrow(key));
+            assert!(matches!(reply, Reply::Escrowed(_)), "{reply:?}");
+        }
+        let found = |limit| {
+            let query = Query { machine: Some(machine()), limit, ..Query::default() };
+            let keys = find(&replica.state, &query).unwrap().keys;
+            Vec::from_iter(keys.iter().map(|found| found.key.id.0.as_u128()))
+        };
+        assert_eq!((found(3), found(1)), (vec![1, 3, 2], vec![1]));
+    }
+}
