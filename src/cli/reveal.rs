@@ -30,7 +30,7 @@ pub(super) struct RevealCommand {
     /// listed and none is revealed.
     #[arg(value_name = "KEY_ID", required_unless_present_any = ["machine", "from", "pattern", "group", "unit"])]
     key_id: Option<KeyReference>,
-    /// List the keys of this machine, to choose from; none is revealed.
+    /// List the keys of this computer, to choose from; none is revealed.
     #[arg(long, value_name = "ID", conflicts_with = "key_id", value_parser = MachineId::called)]
     machine: Option<MachineId>,
     /// Why the key is needed; recorded in the audit trail.
@@ -100,13 +100,15 @@ impl RevealCommand {
             client.recover_with_warning(key_id, &reason, user, with_package).await
         };
         let (recovered, caution) = answer.map_err(|error| refusal(error, user.is_some(), self.escalate))?;
-        if printer.is_watched() {
-            warnings(&recovered.details, &caution).for_each(|warning| printer.note(&warning));
-        }
+        let warn = |warning: &str| {
+            if printer.is_watched() {
+                printer.note(warning);
+            }
+        };
         let package = package_out.map(|file| write_package(file, &recovered));
         let receipt = receipt_out.map(|file| write_receipt(file, &recovered));
         // The reveal is recorded by now: a problem with a file is no reason to withhold the secret.
-        show(&recovered, &caution, matches!(package, Some(Ok(()))), printer.format())?;
+        show(&recovered, &caution, matches!(package, Some(Ok(()))), printer.format(), warn, line)?;
         package.into_iter().chain(receipt).collect()
     }
 
@@ -128,7 +130,7 @@ impl RevealCommand {
         if found.keys.is_empty() {
             let message = match prefix {
                 Some(_) => "no key is known whose id begins so",
-                None => "no key is known of this machine",
+                None => "no key is known of this computer",
             };
             let caveat = if found.incomplete {
                 format!("; {}", find::INCOMPLETE.replace('\n', " "))
@@ -139,7 +141,7 @@ impl RevealCommand {
         }
         printer.result(&found, || find::text_of(&found))?;
         let message = match (prefix, found.keys.len()) {
-            (None, count) => format!("key_id: this machine has {count} keys; nothing was revealed"),
+            (None, count) => format!("key_id: this computer has {count} keys; nothing was revealed"),
             (Some(_), 1) => "key_id: this is the beginning of one key's id; nothing was revealed".to_owned(),
             (Some(_), count) => {
                 format!("key_id: this is the beginning of the ids of {count} keys; nothing was revealed")
@@ -190,14 +192,17 @@ fn is_package(recovered: &RecoveredKey) -> bool {
     recovered.details.kind == SecretKind::BitlockerPackage.as_str()
 }
 
-/// Prints the secret, unless it is a key package that was written to a file. Apart from `key show`, no
-/// other code prints secrets.
+/// Prints the warnings and then the secret, unless it is a key package that was written to a file. Apart from
+/// `key show`, no other code prints secrets.
 fn show(
     recovered: &RecoveredKey,
     caution: &RevealWarning,
     package_written: bool,
     format: OutputFormat,
+    warn: impl Fn(&str),
+    print: impl FnOnce(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
+    warnings(&recovered.details, caution).for_each(|warning| warn(&warning));
     let secret = recovered.secret.expose_text().ok_or_else(|| {
         Failure::failed("the node answered a secret that is not text")
             .with_hint("the reveal is on record; check that client and nodes run versions that go together")
@@ -207,7 +212,7 @@ fn show(
         OutputFormat::Json => {
             let mut report = RevealReport::of(recovered, package_written);
             report.details = report.details.with(caution);
-            line(&shown_json(secret, &serde_json::to_value(report).expect("names and numbers")))
+            print(&shown_json(secret, &serde_json::to_value(report).expect("names and numbers")))
         }
         OutputFormat::Table => {
             let secret = secret.unwrap_or("the key package is in the file");
@@ -216,7 +221,7 @@ fn show(
             for part in [secret, "\n\n", &details] {
                 text.push_str(part);
             }
-            line(&text)
+            print(&text)
         }
     }
 }
@@ -408,6 +413,24 @@ mod tests {
         assert!(above(retired()).is_empty());
         let for_stranger = proto::RecoverResponse { stranger: r"CORP\eve".into(), ..retired() };
         assert_eq!(above(for_stranger), [r"warning: CORP\eve is not recorded as a user of this key"]);
+    }
+
+    #[test]
+    fn the_warning_of_a_stranger_is_printed_before_the_key() {
+        let details = proto::RecoverResponse { stranger: r"CORP\eve".into(), ..retired() };
+        let secret = Secret::from("000000-000011".to_owned());
+        let recovered = RecoveredKey { secret, package: None, receipt: None, details };
+        for format in [OutputFormat::Table, OutputFormat::Json] {
+            let screen = std::cell::RefCell::new(Vec::new());
+            let warn = |text: &str| screen.borrow_mut().push(text.to_owned());
+            let print = |text: &str| {
+                warn(text);
+                Ok(())
+            };
+            show(&recovered, &RevealWarning::default(), false, format, warn, print).unwrap();
+            let [warning, key]: [String; 2] = screen.into_inner().try_into().unwrap();
+            assert!(warning.starts_with(r"warning: CORP\eve") && key.contains("000000-000011"), "{warning}");
+        }
     }
 
     #[test]
