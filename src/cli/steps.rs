@@ -21,8 +21,8 @@ pub(super) async fn run<F: Future<Output = Result<CorrectionStep, ClientError>>>
         let is_first = after.is_empty();
         let CorrectionStep { changes, next } =
             step(after).await.map_err(|error| match Failure::from(error) {
-                failure if is_first || dry_run || failure.exit == Exit::Denied => failure,
-                failure => failure.with_hint("it is not finished: the same command goes on with it"),
+                failure if is_first || dry_run => failure,
+                failure => unfinished(failure),
             })?;
         count += changes.len();
         listed.extend(changes.into_iter().take(LISTED_MAX - listed.len()));
@@ -47,4 +47,24 @@ pub(super) async fn run<F: Future<Output = Result<CorrectionStep, ClientError>>>
             ),
         }
     })
+}
+
+/// The failure of a step after the first. A refusal keeps its own hint, because the same command would be refused again.
+fn unfinished(failure: Failure) -> Failure {
+    if failure.exit == Exit::Denied {
+        return Failure { message: format!("{}; it is not finished", failure.message), ..failure };
+    }
+    failure.with_hint("it is not finished: the same command goes on with it")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_correction_that_is_refused_halfway_says_that_it_is_not_finished() {
+        let refused = unfinished(Failure::new(Exit::Denied, "no").with_hint("ask an officer"));
+        assert_eq!(refused.message, "no; it is not finished");
+        assert_eq!((refused.exit, refused.hint.as_deref()), (Exit::Denied, Some("ask an officer")));
+    }
 }

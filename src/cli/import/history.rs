@@ -25,7 +25,7 @@ pub(super) async fn list(client: &Client, printer: Printer) -> Result<(), Failur
     printer.result(&listed, || match listed.imports.as_slice() {
         [] => "no import is on record".to_owned(),
         all => table(
-            &["IMPORT", "BEGAN", "BY", "KEYS", "MACHINES", "UNDONE"],
+            &["IMPORT", "BEGAN", "BY", "KEYS", "MACHINES", "UNDO BEGAN"],
             &[3, 4],
             all.iter().map(row).collect(),
         ),
