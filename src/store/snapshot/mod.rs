@@ -216,7 +216,8 @@ fn retire(path: &Path) {
         return tracing::warn!(%error, "an older snapshot could not be renamed");
     }
     removal::in_background(move || {
-        if let Err(error) = removal::remove_file(&retired) {
+        // A drill may have removed its whole folder by now.
+        if let Err(error) = removal::remove_file(&retired).or_else(unless_gone) {
             tracing::warn!(%error, path = %retired.display(), "an older snapshot could not be removed");
         }
     });
