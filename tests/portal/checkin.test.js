@@ -339,6 +339,13 @@ test("false keys of a fleet keep no real key out, and it is still rotated", asyn
   );
 });
 
+test("a sender that has used up the hourly limit of a Mac does not keep that Mac's key out", async () => {
+  for (let n = 0; n <= 10; n++) assert.equal((await checkIn("MAC92", fileVault(n))).status, n < 10 ? 200 : 429);
+  const mac = { ...FLEET, tls: { localAddress: "127.0.0.7" } };
+  assert.equal((await checkIn("MAC92", fileVault(11), mac)).json.new_secret_escrowed, true, BROKEN);
+  assert.equal((await checkIn("MAC92", fileVault(12), mac)).status, 429);
+});
+
 test("the key of another volume makes no key wait", async () => {
   await cluster.escrow({ ...key(18), volume: "D:" });
   await checkIn("PC-0018", key(19).secret);
@@ -648,6 +655,9 @@ test("the settings limit a fleet and an address", async () => {
     [200, 429, 200, 429],
   );
   assert.ok(answers[1].headers["retry-after"] > 600);
+  const elsewhere = { ...FLEET, node: 3, tls: { localAddress: "127.0.0.7" } };
+  assert.equal((await checkIn("MAC14", fileVault(2), elsewhere)).status, 200, BROKEN);
+  assert.equal((await checkIn("MAC14", fileVault(3), elsewhere)).status, 429);
 });
 
 test("a node that cannot record a proof answers in time, and a later check-in finishes the rotation", async () => {

@@ -33,13 +33,23 @@ impl HourlyLimit {
 
     /// Counts an event, unless `subject` has reached the limit.
     pub fn take(&self, subject: impl Hash) -> Result<(), ServiceError> {
+        self.count(subject, self.max).map(drop)
+    }
+
+    /// Counts an event, even beyond the limit. Returns whether it is known to be within the limit.
+    pub fn add(&self, subject: impl Hash) -> bool {
+        matches!(self.count(subject, u64::MAX), Ok(Some(count)) if count <= self.max)
+    }
+
+    /// Returns the new count of `subject`, or `None` if there are too many subjects.
+    fn count(&self, subject: impl Hash, max: u64) -> Result<Option<u64>, ServiceError> {
         let (began, counts) = &mut *lock(&self.counts);
         if began.elapsed() >= HOUR {
             (*began, *counts) = (Instant::now(), HashMap::new());
         }
         let subject = counts.hasher().hash_one(subject);
         let count = counts.get(&subject).copied().unwrap_or(0);
-        if count >= self.max {
+        if count >= max {
             let again = Timestamp(now().0 + HOUR.saturating_sub(began.elapsed()).as_millis() as u64);
             let why = format!(
                 "the limit of {} {} in an hour is reached; the next one is possible at {again}",
@@ -47,10 +57,11 @@ impl HourlyLimit {
             );
             return Err(ServiceError::permission_denied(why).with_cause(DenialCause::Limit(again)));
         }
-        if count > 0 || counts.len() < SUBJECTS_MAX {
-            counts.insert(subject, count + 1);
+        if count == 0 && counts.len() >= SUBJECTS_MAX {
+            return Ok(None);
         }
-        Ok(())
+        counts.insert(subject, count + 1);
+        Ok(Some(count + 1))
     }
 
     /// Uncounts the last event of `subject`.

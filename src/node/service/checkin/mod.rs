@@ -89,6 +89,8 @@ pub struct Checkins {
     requests: HourlyLimit,
     keys_of_fleet: HourlyLimit,
     keys_of_machine: HourlyLimit,
+    /// A fleet's keys within this limit pass the two above. Otherwise a thief of the fleet key could lock every device out.
+    keys_of_address: HourlyLimit,
     contacts: HourlyLimit,
     failed_envelopes: HourlyLimit,
 }
@@ -106,6 +108,7 @@ impl Checkins {
             requests: HourlyLimit::new(settings.requests_per_hour, "requests from one address"),
             keys_of_fleet: HourlyLimit::new(settings.new_keys_per_hour, "new keys of one fleet"),
             keys_of_machine: HourlyLimit::new(WRITES_PER_HOUR_MAX, "new keys of one machine"),
+            keys_of_address: HourlyLimit::new(1, "new keys from one address"),
             contacts: HourlyLimit::new(WRITES_PER_HOUR_MAX, "contacts of one machine"),
             failed_envelopes: HourlyLimit::new(FAILED_ENVELOPES_PER_HOUR_MAX, "refused envelopes"),
             settings,
@@ -323,18 +326,25 @@ impl Checkins {
 
     /// Counts a new key towards the limits.
     fn reserve(&self, sender: &CheckinSender) -> Result<(), ServiceError> {
-        self.keys_of_machine.take(sender.with_machine())?;
-        if sender.proof == CheckinProof::FleetKey {
-            self.keys_of_fleet
-                .take(&sender.caller.identity)
-                .inspect_err(|_| self.keys_of_machine.give_back(sender.with_machine()))?;
+        let (machine, fleet) = (sender.with_machine(), &sender.caller.identity);
+        if sender.proof != CheckinProof::FleetKey {
+            return self.keys_of_machine.take(machine);
         }
-        Ok(())
+        if self.keys_of_address.add((fleet, sender.network)) {
+            self.keys_of_machine.add(machine);
+            self.keys_of_fleet.add(fleet);
+            return Ok(());
+        }
+        let taken = self.keys_of_machine.take(&machine).and_then(|()| {
+            self.keys_of_fleet.take(fleet).inspect_err(|_| self.keys_of_machine.give_back(&machine))
+        });
+        taken.inspect_err(|_| self.keys_of_address.give_back((fleet, sender.network)))
     }
 
     fn release(&self, sender: &CheckinSender) {
         self.keys_of_machine.give_back(sender.with_machine());
         self.keys_of_fleet.give_back(&sender.caller.identity);
+        self.keys_of_address.give_back((&sender.caller.identity, sender.network));
     }
 
     /// Writes something beside a stored key. The key is safe even if this fails, and the next check-in tries again.
