@@ -41,9 +41,9 @@ pub(crate) fn keep_with_key<S: State>(
     Ok(())
 }
 
-/// Call this before a merge takes `key` to another machine. Under the control, an officer's word does not prove that both are
-/// one computer, so a grant for many keys of the other does not cover it.
-pub(crate) fn note_merge<S: State>(
+/// Call this before a merge or a rename takes `key` to another machine. Under the control, an officer's word does not prove that
+/// both are one computer, so a grant for many keys of the other does not cover it.
+pub(crate) fn note_former_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
 ) -> Result<(), StateError> {

@@ -82,9 +82,7 @@ fn move_all<S: State>(
         }
         begin(context, from, into, is_rename)?;
         for (old, new) in keys.iter().zip(&moved) {
-            if !is_rename {
-                need::note_merge(context, old)?;
-            }
+            need::note_former_machine(context, old)?;
             refile::store(context, old, new)?;
             let mut sources = KeySources::read(context.state, new.id)?;
             sources

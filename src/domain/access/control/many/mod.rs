@@ -100,7 +100,7 @@ pub enum Omission {
     Newer,
     #[error("the key also opens a machine that is not on the list")]
     Shared,
-    #[error("the key was moved or merged from a machine that is not on the list: ask for it by itself")]
+    #[error("the key was moved from a machine or a name that is not on the list: ask for it by itself")]
     Moved,
     #[error("the policy does not give this kind of secret to your role")]
     Kind,
@@ -385,7 +385,8 @@ impl Terms<'_> {
         })
     }
 
-    /// One person could gather the keys of many machines on a few, and ask for those. With the control off, she needs no such trick.
+    /// One person could gather the keys of many machines on a few, or rename one, and ask for those. With the control off, she
+    /// needs no such trick.
     fn is_from_elsewhere<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
         for former in KeyPast::of(rows, key.id)?.machines {
             if !self.many.lists(rows, &former)? {

@@ -150,6 +150,22 @@ fn keys_that_one_person_has_gathered_before_asking_are_left_out() {
 }
 
 #[test]
+fn under_the_control_a_rename_hides_no_machine_from_the_approver() {
+    for is_on in [false, true] {
+        let mut fleet = Fleet::with_pcs(2, "{}");
+        if is_on {
+            fleet.does(&ann(), require(true));
+        }
+        fleet.does(&ann(), correct(Correction::Rename { machine: id("PC-2"), to: id("LAB-1") }));
+        fleet.granted(&["PC-1", "LAB-1"]);
+        let page = fleet.page_after(None);
+        let left_out = is_on.then_some((id("LAB-1"), Some(key_id(2)), Omission::Moved));
+        assert_eq!(page.left_out, Vec::from_iter(left_out));
+        assert!(page.keys.contains(&key_id(1)), "{page:?}");
+    }
+}
+
+#[test]
 fn a_grant_that_the_policy_no_longer_accepts_can_be_given_anew() {
     let mut fleet = Fleet::with_pcs(1, "{}");
     let request = fleet.granted(&["PC-1"]);
