@@ -1,6 +1,6 @@
 //! The part of the state file that only Linux uses. Its types build on every system, because the file has one form.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use strongroom_dialog::Topic;
@@ -43,6 +43,9 @@ pub(crate) struct LuksNotes {
     pub forgotten: BTreeMap<Uuid, (u8, String)>,
     /// By volume, an enrolment of the TPM that has begun.
     pub enrolments: BTreeMap<Uuid, Enrolment>,
+    /// By volume, this agent's former own keys, until they are removed. Their folder may have those of another machine too.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_own_keys: BTreeMap<Uuid, BTreeSet<KeyId>>,
 }
 
 /// The data that is needed to finish an enrolment of the TPM after a crash.
@@ -87,6 +90,7 @@ impl AgentState {
         let is_known = |id: &Uuid| self.volumes.iter().any(|known| known.volume == *id);
         self.luks.forgotten.retain(|id, _| is_known(id));
         self.luks.enrolments.retain(|id, _| is_known(id));
+        self.luks.former_own_keys.retain(|id, _| is_known(id));
     }
 
     /// The line for the boot prompt. A script reads it from JSON, so it needs no escapes.

@@ -168,17 +168,26 @@ async fn no_key_of_a_swap_volume_is_stored_on_the_system_volume() {
 #[tokio::test(flavor = "multi_thread")]
 async fn machines_that_share_a_disk_keep_their_own_keys() {
     let test = one_node().await;
-    let (first, second) = (taken_over(&test, "LNX-1", "luks2"), laptop(&test, "LNX-2", "luks2", ""));
-    let plug = |from: &Device, to: &Device| to.sh(&format!("cp {} .", from.path("disk").display()));
-    plug(&first, &second);
-    second.agent("rotate --unlock-key-file own", 0);
-    assert_eq!(second.slots(), 5);
-    plug(&second, &first);
-    first.restart();
-    first.agent("rotate", 0);
-    assert_eq!(first.slots(), 5);
-    first.agent("remove-other-keys disk", 0);
-    assert_eq!(first.slots(), 3);
+    for (one, two, shares_folder) in [("LNX-1", "LNX-2", false), ("LNX-3", "LNX-4", true)] {
+        let (first, second) = (taken_over(&test, one, "luks2"), laptop(&test, two, "luks2", ""));
+        let plug = |from: &Device, to: &Device| {
+            to.sh(&format!("cp {} .", from.path("disk").display()));
+            if shares_folder {
+                let folder = from.path("state/own-keys");
+                to.sh(&format!("rm -rf state/own-keys; cp -a {} state", folder.display()));
+            }
+        };
+        let files = || first.sh("ls state/own-keys | grep -v TAG").lines().count();
+        plug(&first, &second);
+        second.agent("rotate --unlock-key-file own", 0);
+        assert_eq!(second.slots(), 5);
+        plug(&second, &first);
+        first.restart();
+        first.agent("rotate", 0);
+        assert_eq!((first.slots(), files()), (5, 1 + usize::from(shares_folder)));
+        first.agent("remove-other-keys disk", 0);
+        assert_eq!((first.slots(), files()), (3, 1));
+    }
 }
 
 /// The commands are those of "Lock the former user out" in `docs/daily/problems.md`.

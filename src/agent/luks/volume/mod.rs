@@ -336,8 +336,9 @@ impl<'a> VolumeWork<'a> {
             // Its user may have remembered the passphrase, so the next recovery must not remove it.
             let id = self.volume().volume;
             self.state.luks.forgotten.remove(&id);
+            self.give_up_own_key();
             let volume = self.volume_mut();
-            (volume.key, volume.has_asked, volume.luks.own_key) = (volume.next.take(), false, None);
+            (volume.key, volume.has_asked) = (volume.next.take(), false);
             let key_id = volume.key.as_ref().map(|key| key.id);
             volume.luks.recovery.take_if(|recovery| Some(recovery.key_id) != key_id);
         }

@@ -55,27 +55,28 @@ impl VolumeWork<'_> {
         let header = self.cryptsetup.header().await?;
         let folder = self.own_keys(&header).await.filter(|_| header.check_may_change().is_ok());
         let Some(folder) = folder else {
-            self.luks().own_key = None;
+            self.give_up_own_key();
             return Ok(());
         };
         let known = self.volume().luks.own_key;
         let (id, slot, key) = match self.find_working_own_key(&header, &folder, known).await? {
             Some(own) => own,
             None => {
-                self.luks().own_key = None;
+                self.give_up_own_key();
+                // Otherwise each attempt that fails would leave an id behind.
+                let (volume, files) = (self.volume().volume, folder.ids());
+                if let Some(former) = self.state.luks.former_own_keys.get_mut(&volume) {
+                    former.retain(|id| files.contains(id) || header.slots_of(*id).next().is_some());
+                }
                 // The last free slot is reserved for the next recovery key. It may be used if removing an older own key
                 // will free another.
-                let will_be_removed =
-                    |id| folder.ids().contains(&id) || !may_be_shared(&header, self.volume());
                 let has_spare_slot = header.free_slots().count() > 1
-                    || header.agent_keys(true).any(|(id, _)| will_be_removed(id));
+                    || header.agent_keys(true).any(|(id, _)| self.may_remove_own_key(&header, id));
                 let slot = header.free_slots().next().filter(|_| has_spare_slot);
                 let (Some(slot), Some(unlocker)) = (slot, self.silent_unlocker(&header).await?) else {
                     return Ok(());
                 };
-                self.add_own_key(&folder, &unlocker, slot)
-                    .await
-                    .inspect_err(|_| self.luks().own_key = None)?
+                self.add_own_key(&folder, &unlocker, slot).await.inspect_err(|_| self.give_up_own_key())?
             }
         };
         self.cryptsetup.put_token(LuksToken::own_key(slot, id)).await?;
@@ -90,7 +91,18 @@ impl VolumeWork<'_> {
         {
             tracing::debug!("the agent's own key is not sealed: {error}");
         }
-        self.remove_own_keys_but(id, &key, &folder).await
+        self.remove_own_keys_but(id, &key, &folder).await?;
+        let volume = self.volume().volume;
+        self.state.luks.former_own_keys.remove(&volume);
+        Ok(())
+    }
+
+    /// Stops using the own key. It is removed once there is another.
+    pub(super) fn give_up_own_key(&mut self) {
+        if let Some(id) = self.luks().own_key.take() {
+            let volume = self.volume().volume;
+            self.state.luks.former_own_keys.entry(volume).or_default().insert(id);
+        }
     }
 
     /// Any own key that opens the volume. After a crash, the state may not name it.
@@ -125,8 +137,8 @@ impl VolumeWork<'_> {
         Ok(added)
     }
 
-    /// Removes all own keys except `kept`. A slot is removed before its token and its file, because only those identify it
-    /// after a crash.
+    /// Removes this machine's own keys except `kept`. A slot is removed before its token and its file, because only those
+    /// identify it after a crash.
     async fn remove_own_keys_but(
         &self,
         kept: KeyId,
@@ -135,6 +147,9 @@ impl VolumeWork<'_> {
     ) -> Result<(), AgentError> {
         for id in folder.ids().into_iter().filter(|id| *id != kept) {
             let header = self.cryptsetup.header().await?;
+            if !self.may_remove_own_key(&header, id) {
+                continue;
+            }
             if let Some((_, slot, _)) = self.find_working_own_key(&header, folder, [id]).await? {
                 self.cryptsetup.remove_slot(slot, Some(key)).await?;
                 kill_switch("own-key-removed");
@@ -145,8 +160,7 @@ impl VolumeWork<'_> {
         for (number, token) in header.tokens.iter().filter(|(_, token)| token.is_for_own_key()) {
             let Some(id) = token.key_id.filter(|id| *id != kept) else { continue };
             let slots = Vec::from_iter(token.slots().filter(|slot| header.is_slot_of(*slot, id)));
-            // Its file is lost, or in a place that only the other machine sees.
-            if !slots.is_empty() && may_be_shared(&header, self.volume()) {
+            if !slots.is_empty() && !self.may_remove_own_key(&header, id) {
                 continue;
             }
             for slot in slots {
@@ -155,6 +169,12 @@ impl VolumeWork<'_> {
             self.cryptsetup.remove_token(*number).await?;
         }
         Ok(())
+    }
+
+    /// On a shared volume, a key that this agent has not made may be in use by the other machine.
+    fn may_remove_own_key(&self, header: &LuksHeader, id: KeyId) -> bool {
+        let former = self.state.luks.former_own_keys.get(&self.volume().volume);
+        former.is_some_and(|former| former.contains(&id)) || !may_be_shared(header, self.volume())
     }
 
     /// The first of these keys that opens a slot with its mark.
