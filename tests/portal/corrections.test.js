@@ -229,8 +229,13 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   await page.getByLabel("Why it is no longer used").fill("Sold to a dealer");
   await confirm(page, "Retire");
   await says(page, "Retired on", "Sold to a dealer");
-  const compliant = page.locator(".head .state", { hasText: /^Compliant/ });
-  assert.equal(await compliant.count(), 0);
+  const desk = await pageOf("helpdesk", pc);
+  /** How often the officer and the help desk are told that it is compliant. */
+  const compliant = async () => {
+    await desk.reload();
+    return Promise.all([page, desk].map((own) => own.locator(".head .state", { hasText: /^Compliant/ }).count()));
+  };
+  assert.deepEqual(await compliant(), [0, 0]);
   assert.deepEqual((await shown(pc)).keys[0].users, []);
   await act(page, "It is in use again");
   assert.deepEqual((await shown(pc)).keys[0].users, [pc.user]);
@@ -238,7 +243,7 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   await page.getByLabel("How it was lost or stolen").fill("Left on a train");
   await press(page, "Mark as lost");
   await says(page, "Lost or stolen on", "Left on a train", "It was encrypted");
-  assert.equal(await compliant.count(), 0);
+  assert.deepEqual(await compliant(), [0, 0]);
   assert.equal(await secretOf(pc), undefined, BROKEN);
   await act(page, "Retire");
   await confirm(page, "Retire");

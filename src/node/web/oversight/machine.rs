@@ -41,6 +41,9 @@ pub struct MachineAnswer {
     pub last_contact: Option<UtcTime>,
     /// The device that sent its last report is revoked, so its status may no longer be true. False for the past.
     pub is_revoked: bool,
+    /// It is lost or retired, so its last report says nothing about its present state. False for the past.
+    #[serde(skip)]
+    pub has_left: bool,
     pub volumes: Vec<VolumeAnswer>,
     /// Up to 100: those that are not replaced first, and then the newest.
     pub keys: Vec<KeptKeyAnswer>,
@@ -100,6 +103,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
     let keys = keys.iter().take(LISTED_MAX).enumerate();
     let keys: Vec<_> =
         keys.map(|(place, (key, state))| describe_key(by, &line, key, *state, place < PROVED_MAX)).collect();
+    let life = bundle.access.as_ref().filter(|_| past.is_none()).map(|access| &access.life);
     Ok(MachineAnswer {
         keys: join_all(keys).await,
         summary: MachineSummary::of(&line, by.reader),
@@ -111,6 +115,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
         serial: bundle.access.as_ref().and_then(|access| access.serial.clone()).map(String::from),
         last_contact: bundle.contact.as_ref().filter(|_| past.is_none()).map(|contact| UtcTime(contact.at)),
         is_revoked: past.is_none() && by.service().is_reporter_revoked(&bundle.machine)?,
+        has_left: life.is_some_and(|life| life.loss.is_some() || life.retirement().is_some()),
         volumes: state
             .iter()
             .flat_map(|state| &state.volumes)

@@ -266,11 +266,6 @@ impl MachinePage<'_> {
         access.departure.as_ref().is_some_and(|departure| departure.lost_at_ms.is_some())
     }
 
-    /// Whether it is lost or retired. Its last report then says nothing about its present state.
-    fn has_left(&self) -> bool {
-        self.access.as_ref().is_some_and(|access| self.is_lost(access) || self.is_retired(access))
-    }
-
     /// Advice and commands that store the key of the first disk without one.
     fn rescue(&self, machine: &MachineAnswer) -> Vec<(Text, String)> {
         let Some(VolumeAnswer { volume, .. }) = machine
