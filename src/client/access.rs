@@ -116,4 +116,18 @@ impl Client {
         let result = |(place, answer)| (super::machines::read(answer), ended.contains(&place));
         Ok((0_u32..).zip(answers).map(result).collect())
     }
+
+    /// A page of the accounts that have not ended, in the domain with the SID `domain`. The last name of each is its SID.
+    #[doc(hidden)]
+    pub async fn list_accounts(
+        &self,
+        domain: &str,
+        after: Option<&UserName>,
+    ) -> Result<Vec<Vec<UserName>>, ClientError> {
+        let after = after.map(ToString::to_string).unwrap_or_default();
+        let request = proto::latest::ListAccountsRequest { domain: domain.to_owned(), after };
+        let proto::latest::ListAccountsResponse { accounts } = self.call(|_| request.clone()).await?;
+        let read = accounts.iter().map(|own| own.names.iter().map(|name| name.parse().ok()).collect());
+        read.collect::<Option<_>>().ok_or(ClientError::Malformed { what: "an account has an invalid name" })
+    }
 }

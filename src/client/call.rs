@@ -23,9 +23,10 @@ use strongroom_protocol::proto::latest::escrow_service_client::EscrowServiceClie
 use strongroom_protocol::proto::latest::policy_service_client::PolicyServiceClient as LatestPolicyClient;
 use strongroom_protocol::proto::latest::{
     CountImportRequest, CountImportResponse, ImportAccountsRequest, ImportAccountsResponse,
-    JoinSourcesRequest, JoinSourcesResponse, LiftBlockRequest, LiftBlockResponse, ListRequestsRequest,
-    ListRequestsResponse, RequireApprovalRequest, SalvageChangesRequest, SalvageChangesResponse,
-    SalvageKeyringRequest, SalvageKeyringResponse, ShowRequestRequest, ShowRequestResponse, TwoPersonControl,
+    JoinSourcesRequest, JoinSourcesResponse, LiftBlockRequest, LiftBlockResponse, ListAccountsRequest,
+    ListAccountsResponse, ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest,
+    SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest, SalvageKeyringResponse,
+    ShowRequestRequest, ShowRequestResponse, TwoPersonControl,
 };
 use strongroom_protocol::proto::policy_service_client::PolicyServiceClient;
 use strongroom_protocol::proto::portal_service_client::PortalServiceClient;
@@ -98,6 +99,7 @@ macro_rules! unary {
 unary! {
     LatestAccessClient {
         import_accounts(ImportAccountsRequest) -> ImportAccountsResponse;
+        list_accounts(ListAccountsRequest) -> ListAccountsResponse;
     }
     AccessServiceClient {
         change_machine(ChangeMachineRequest) -> MachineFacts;

@@ -205,6 +205,15 @@ async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_a
     import(&[]);
     assert!(reveal().status.success());
 
+    let deleted = controller.state().objects.remove(1);
+    assert!(import(&["--dry-run"]).1.contains(r"would end: CORP\user1"));
+    assert_eq!(run(import_ldap(&test, &["--max-leavers", "0"]), "").status.code(), Some(5));
+    assert_eq!(import(&[]).0["people"]["ended"], 1);
+    assert_eq!(failure(&reveal()).0, 4);
+    controller.state().objects.push(deleted);
+    import(&[]);
+    assert!(reveal().status.success());
+
     let undone =
         test.strongroom("importer", &[1], &["import", "undo", first["import"].as_str().expect("an id")]);
     assert!(

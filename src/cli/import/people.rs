@@ -189,11 +189,14 @@ impl PeopleImport {
     pub(super) async fn end_run(&mut self, sids: Option<BTreeSet<String>>) -> Result<(), Failure> {
         let Some(client) = self.client.clone() else { return Ok(()) };
         let Some(sids) = sids else {
-            self.printer.note("warning: no deleted account ends, because directory.user may not read every objectSid");
+            self.printer.note(
+                "warning: no deleted account ends, because directory.user may not read every objectSid",
+            );
             return Ok(());
         };
         let absent = if self.counts.dry_run {
-            let Ok(Ok(absent)) = tokio::time::timeout(DRY_RUN_TIMEOUT, absent_from(&client, &sids)).await else {
+            let Ok(Ok(absent)) = tokio::time::timeout(DRY_RUN_TIMEOUT, absent_from(&client, &sids)).await
+            else {
                 self.do_without_cluster();
                 return Ok(());
             };
@@ -293,7 +296,8 @@ async fn absent_from(client: &Client, sids: &BTreeSet<String>) -> Result<Vec<Acc
         if after.is_none() {
             return Ok(absent);
         }
-        let gone = page.into_iter().filter(|names| names.last().is_some_and(|sid| !sids.contains(sid.name())));
+        let gone =
+            page.into_iter().filter(|names| names.last().is_some_and(|sid| !sids.contains(sid.name())));
         absent.extend(gone.map(|names| ((OF_DIRECTORY, Ok(names)), Ok(AccountStatus::DISABLED))));
     }
 }

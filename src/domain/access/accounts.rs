@@ -18,6 +18,8 @@ use crate::values::refusal::Refusal;
 
 /// Most accounts in the mark of one person. A further one is noted when one of them is enabled.
 pub(crate) const ENDED_ACCOUNTS_MAX: usize = 8;
+/// Most accounts in one page of [`enabled_in`].
+const LISTED_ACCOUNTS_MAX: usize = 1_000;
 
 /// What a source says about an account. `None` is what it does not know.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +154,31 @@ pub struct EndedAccount {
     pub is_by_sid: bool,
     /// What the imports have said about it.
     pub status: AccountStatus,
+}
+
+/// A page of the accounts that have not ended, in the domain with the SID `domain`. Each has a present name of its person, if there is
+/// one, and then its SID. The next page begins `after` the last SID.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn enabled_in<R: Rows>(
+    rows: &R,
+    domain: &str,
+    after: Option<&UserName>,
+) -> Result<Vec<Vec<UserName>>, StateError> {
+    let (mut accounts, mut after) = (Vec::new(), after.cloned());
+    while accounts.len() < LISTED_ACCOUNTS_MAX
+        && let Some((sid, person)) = Person::next_sid(rows, domain, after.as_ref())?
+    {
+        let present = || person.names.iter().filter(|own| own.until.is_none()).map(|own| &own.name);
+        let has_ended = Disabled::of(rows, &person)?
+            .is_some_and(|mark| mark.accounts.iter().any(|ended| ended.sids.contains(&sid)));
+        if sid.is_sid() && sid.sid_domain() == domain && present().any(|name| *name == sid) && !has_ended {
+            accounts.push(present().find(|name| !name.is_sid()).into_iter().chain([&sid]).cloned().collect());
+        }
+        after = Some(sid);
+    }
+    Ok(accounts)
 }
 
 /// The last import of a whole directory that has left no leaver out, or else the first one.

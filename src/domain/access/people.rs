@@ -168,6 +168,20 @@ impl Person {
         Ok(names)
     }
 
+    /// The first known name after `after` that begins as a SID of the domain with the SID `domain` does, and its holder.
+    pub(super) fn next_sid<R: Rows>(
+        rows: &R,
+        domain: &str,
+        after: Option<&UserName>,
+    ) -> Result<Option<(UserName, Self)>, StateError> {
+        let (prefix, after) = (format!("name\0{}-", lower(domain)), after.map(name_key));
+        let next = rows.rows::<PersonIndex>(prefix.as_bytes(), after.as_deref().map(str::as_bytes), 1)?.pop();
+        let Some(PersonIndex { key, person }) = next else { return Ok(None) };
+        let person: Self = rows.required(person.0.as_bytes())?;
+        let name = person.names.iter().map(|own| &own.name).find(|name| name_key(name) == key).cloned();
+        Ok(name.map(|name| (name, person)))
+    }
+
     fn indexed<R: Rows>(rows: &R, key: &str) -> Result<Option<Self>, StateError> {
         let index: Option<PersonIndex> = rows.row(key.as_bytes())?;
         index.map(|index| rows.required(index.person.0.as_bytes())).transpose()

@@ -53,6 +53,7 @@ adapter! {
         release_person(ReleasePersonRequest) -> PersonFacts, ChangeAssignments;
         import_people(ImportPeopleRequest) -> ImportPeopleResponse, EscrowMany;
         import_accounts(ImportAccountsRequest) -> ImportAccountsResponse, EscrowMany;
+        list_accounts(ListAccountsRequest) -> ListAccountsResponse, EscrowMany;
         compare_machines(ImportMachinesRequest) -> ImportMachinesResponse, EscrowMany;
     }
 }

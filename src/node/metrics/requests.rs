@@ -37,7 +37,8 @@ const WEB_METHODS: [(&str, &str, &str, bool); 2] =
     [("page", "Web", "Page", false), ("api", "Web", "Api", false)];
 const PEER_SERVICE: &str = "PeerService";
 /// The calls around an import. Many sites never make them.
-const IMPORT_METHODS: [&str; 4] = ["CompareMachines", "CountImport", "ImportAccounts", "JoinSources"];
+const IMPORT_METHODS: [&str; 5] =
+    ["CompareMachines", "CountImport", "ImportAccounts", "JoinSources", "ListAccounts"];
 /// The name of any unknown method.
 const UNKNOWN: &str = "unknown";
 

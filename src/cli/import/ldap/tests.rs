@@ -82,7 +82,7 @@ async fn disabled_and_expired_accounts_are_not_enabled() {
         Object::person("cem", 1_003).replacing("accountExpires", "132000000000000000"),
     ])
     .await;
-    let people = read_people(&directory(&controller), now()).await.unwrap();
+    let people = read_people(&directory(&controller), now()).await.unwrap().rows;
     assert_eq!(
         Vec::from_iter(people.iter().map(|(_, state)| state.clone().unwrap())),
         [AccountStatus::ENABLED, AccountStatus::DISABLED, AccountStatus::EXPIRED]
@@ -90,4 +90,14 @@ async fn disabled_and_expired_accounts_are_not_enabled() {
     let ((_, names), _) = &people[0];
     let names = Vec::from_iter(names.iter().flatten().map(ToString::to_string));
     assert_eq!(names, [r"CORP\ada", r"corp.example\ada", r"SID\S-1-5-21-1-2-3-1001"]);
+}
+
+#[tokio::test]
+async fn an_account_without_a_usable_row_or_a_readable_sid_does_not_look_deleted() {
+    let hidden = Object::person("ben", 1_002).replacing("userAccountControl", "");
+    let controller = Controller::start(vec![Object::person("service$", 1_001), hidden]).await;
+    let sids = async || read_people(&directory(&controller), now()).await.unwrap().sids;
+    assert_eq!(Vec::from_iter(sids().await.unwrap()), ["S-1-5-21-1-2-3-1001", "S-1-5-21-1-2-3-1002"]);
+    controller.state().objects[1].values.retain(|(name, _)| name != "objectSid");
+    assert_eq!(sids().await, None);
 }

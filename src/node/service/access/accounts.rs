@@ -1,7 +1,7 @@
 //! Imports the accounts of a directory. A timer repeats all of them, so each message is tried on the replica first, and
 //! committed only if it changes something.
 
-use strongroom_domain::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes};
+use strongroom_domain::access::accounts::{self, AccountStatus, DirectoryRun, ImportedAccount, Stakes};
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Answer, AnyAction, Command};
@@ -13,7 +13,9 @@ use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::values::ids::{Invalid, Role, Timestamp, UserName};
 use strongroom_domain::values::tally::HOUR_MS;
-use strongroom_protocol::proto::latest::{self, ImportAccountsRequest, ImportAccountsResponse};
+use strongroom_protocol::proto::latest::{
+    self, ImportAccountsRequest, ImportAccountsResponse, ListAccountsRequest, ListAccountsResponse,
+};
 use strongroom_store::view::Transaction;
 
 use crate::raft::{Committed, NodeError, on_own_thread};
@@ -65,6 +67,23 @@ impl Service {
             Reply::Refused(refusal) => Err(refusal.into()),
             other => Err(unexpected(&other)),
         }
+    }
+
+    /// Lists a page of the accounts of a domain that have not ended.
+    pub async fn list_accounts(
+        &self,
+        caller: &Caller,
+        request: ListAccountsRequest,
+    ) -> Result<ListAccountsResponse, ServiceError> {
+        self.authorize_change(caller, Operation::EscrowMany).await?;
+        let ListAccountsRequest { domain, after } = request;
+        let after = (!after.is_empty()).then(|| after.parse::<UserName>()).transpose()?;
+        let page =
+            self.read_state(move |view| Ok(accounts::enabled_in(view, &domain, after.as_ref())?)).await?;
+        let message = |names: Vec<UserName>| latest::ImportedPerson {
+            names: names.into_iter().map(String::from).collect(),
+        };
+        Ok(ListAccountsResponse { accounts: page.into_iter().map(message).collect() })
     }
 
     /// The advice that the imports of the directory have stopped, if this node knows one.

@@ -7,6 +7,7 @@ use strongroom_protocol::proto::METHODS;
 /// They change nothing, and return no secret that the caller could open.
 const READ_ONLY: &[&str] = &[
     "AccessService/CompareMachines",
+    "AccessService/ListAccounts",
     "AccessService/ListLapsed",
     "AccessService/ShowMachine",
     "AccessService/ShowPerson",

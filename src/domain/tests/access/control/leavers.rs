@@ -1,7 +1,7 @@
 //! Accounts that an import calls disabled.
 
 use super::*;
-use crate::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes};
+use crate::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes, enabled_in};
 use crate::access::disclosure::reason_for;
 use crate::access::invitations::ProfileRecord;
 use crate::access::leavers::{Disabled, FormerHolder, stops_caller, stops_sign_in, stops_staff};
@@ -73,6 +73,23 @@ fn neither_absence_nor_a_row_without_a_state_changes_the_mark() {
     fleet.import_account(&[BEN], false);
     fleet.does(&directory(), Action::Access(AccessAction::ImportPeople(vec![vec![user(BEN)]])));
     assert_eq!([ADA, BEN].map(|name| fleet.is_disabled(name)), [false, true]);
+}
+
+#[test]
+fn an_account_is_listed_under_its_own_domain_until_it_has_ended() {
+    let (mut fleet, of_ben) = (with_ada(), "S-1-5-21-1-2-3-2002");
+    fleet.import_person(&[BEN, of_ben]);
+    fleet.import_person(&[r"LAB\cem", "S-1-5-21-1-2-33-1001"]);
+    let listed = |fleet: &Fleet, after: Option<&str>| {
+        enabled_in(&fleet.replica.state, "S-1-5-21-1-2-3", after.map(user).as_ref()).unwrap()
+    };
+    let (ada, ben) = ([UPN, SID].map(user), [BEN, of_ben].map(user));
+    assert_eq!(listed(&fleet, None), [ada.clone(), ben.clone()]);
+    assert_eq!(listed(&fleet, Some(SID)), std::slice::from_ref(&ben));
+    fleet.import_account(&[UPN, SID], false);
+    assert!(fleet.gets(ADA).is_empty() && listed(&fleet, None) == [ben]);
+    fleet.import_account(&[ADA, UPN, SID], true);
+    assert!(fleet.gets(ADA) == [1] && listed(&fleet, None)[0] == ada);
 }
 
 #[test]
