@@ -7,7 +7,9 @@ use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::assignments::{Assignment, EndCause};
 use crate::access::control::LINK_WAITS;
 use crate::access::credential::SessionGeneration;
+use crate::access::leavers::Disabled;
 use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
+use crate::access::rights::Rights;
 use crate::apply::control::{endings, names, need};
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;
@@ -17,7 +19,7 @@ use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::{Invalid, UserName};
+use crate::values::ids::{Invalid, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 
 /// Most people of one command.
@@ -107,7 +109,10 @@ pub(crate) fn release<S: State>(
     let names: Vec<UserName> =
         all.iter().filter(|own| remaining.is_none() || forms.contains(own)).cloned().collect();
     let had_links = keeps_machines && need::forget_links(context, &names)?;
-    let machines = if keeps_machines { 0 } else { end_assignments(context, &names, remaining.is_none())? };
+    let holder =
+        person.as_ref().map(|own| held_at(context, own, &names)).transpose()?.flatten().zip(Some(&all));
+    let machines =
+        if keeps_machines { 0 } else { end_assignments(context, &names, holder, remaining.is_none())? };
     if machines > 0 || person.is_some() || had_links {
         context.audit(AuditEvent::PersonReleased {
             name: name.clone(),
@@ -166,19 +171,46 @@ pub(crate) fn remove_names<S: State>(
     save(context, &person)
 }
 
+/// The earliest time by which the account of `person` is known to have had `names`.
+fn held_at<S: State>(
+    context: &ApplyContext<'_, S>,
+    person: &Person,
+    names: &[UserName],
+) -> Result<Option<Timestamp>, StateError> {
+    let ended = Disabled::of(context.state, person)?.map(|mark| mark.since);
+    let renamed = person.names.iter().filter(|own| names.contains(&own.name)).filter_map(|own| own.until);
+    Ok(renamed.chain(ended).chain(person.binding.as_ref().map(|binding| binding.at)).min())
+}
+
 /// Ends assignments under `names`, and returns on how many machines. `is_leaver` says that the person keeps no name.
+///
+/// A successor keeps theirs: they have another SID than the `holder`, and began after the holder had the name. Those of an earlier
+/// namesake end, because the next holder of the name could get them.
 fn end_assignments<S: State>(
     context: &mut ApplyContext<'_, S>,
     names: &[UserName],
+    holder: Option<(Timestamp, &UserNames)>,
     is_leaver: bool,
 ) -> Result<usize, StateError> {
     let (mut machines, at) = (0, context.at);
     for name in names.iter().filter(|_| !Mutation::KeepLeaversMachines.is_active()) {
-        let rows: Vec<UserMachine> =
-            context.state.rows(&UserMachine::prefix(name), None, RELEASED_PER_ENTRY_MAX - machines)?;
-        for row in rows {
+        let (prefix, mut after) = (UserMachine::prefix(name), None);
+        while machines < RELEASED_PER_ENTRY_MAX
+            && let Some(row) = context.state.rows::<UserMachine>(&prefix, after.as_deref(), 1)?.pop()
+        {
+            after = Some(row.key());
             let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
-            let is_named = |own: &Assignment| names.contains(&own.user);
+            let rights = Rights::read(context.state, &machine, at)?;
+            let is_of_successor = |own: &&Assignment| {
+                let other = holder.zip(rights.sid_of(own));
+                other.is_some_and(|((held_at, holder), sid)| holder.lack_sid(sid) && own.first > held_at)
+            };
+            let (kept, ended): (Vec<&Assignment>, Vec<_>) =
+                rights.current().filter(|own| names.contains(&own.user)).partition(is_of_successor);
+            if ended.is_empty() && !kept.is_empty() {
+                continue;
+            }
+            let is_named = |own: &Assignment| names.contains(&own.user) && !kept.contains(&own);
             edit(context, &machine, |access| {
                 if is_leaver {
                     access.end_with_other_names(at, EndCause::Released, is_named);

@@ -16,6 +16,27 @@ fn a_joiner_with_the_name_of_a_leaver_inherits_nothing() {
 }
 
 #[test]
+fn a_late_release_spares_a_successor_and_no_earlier_namesake() {
+    let joiner = "S-1-5-21-1-2-3-4711";
+    for is_later in [true, false] {
+        let mut fleet = Fleet::new();
+        let pc = fleet.install(1);
+        fleet.escrow(&named("PC-2"), 2, Some(ADA));
+        for is_her_turn in [is_later, !is_later] {
+            fleet.wait(1);
+            if is_her_turn {
+                assert!(fleet.signs_in("ada", &[ADA, &sid(ADA)]));
+            } else {
+                fleet.round(&pc, &[joiner, ADA]);
+            }
+        }
+        assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
+        assert!(fleet.signs_in("joiner", &[ADA, joiner]));
+        assert_eq!(fleet.gets(ADA), Vec::from_iter(is_later.then_some(1)));
+    }
+}
+
+#[test]
 fn a_sid_of_another_domain_decides_nothing() {
     let (mut fleet, _) = adas_pc();
     assert!(fleet.signs_in("ada", &[ADA, "S-1-12-1-1-2-3-4"]));
