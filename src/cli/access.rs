@@ -255,6 +255,9 @@ mod tests {
             Profile { name: name.to_owned(), roles: vec![role.to_owned()], ..Profile::default() }
         });
         let cases = [(1, "hanna"), (2, "hanna"), (2, "ann"), (3, "ann")];
-        assert_eq!(cases.map(|(count, name)| is_last_officer(&profiles[..count], name)), [false, false, true, false]);
+        assert_eq!(
+            cases.map(|(count, name)| is_last_officer(&profiles[..count], name)),
+            [false, false, true, false]
+        );
     }
 }
