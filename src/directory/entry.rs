@@ -20,6 +20,15 @@ const TICKS_PER_MS: i64 = 10_000;
 /// The attempts before a lockout that we leave to the owner, and to other nodes that try at the same moment.
 const LOCKOUT_MARGIN: i64 = 3;
 
+/// When wrong passwords lock an account.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Lockout {
+    /// Zero means never.
+    pub threshold: i64,
+    /// How long a wrong password counts.
+    pub window_ms: i64,
+}
+
 /// Whether an account may be used. A locked account is enabled: its owner has not left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names describe them")]
@@ -92,13 +101,19 @@ impl Entry {
         Some(if has_expired { AccountState::Expired } else { AccountState::Enabled })
     }
 
-    /// Whether this account has had so many wrong passwords, by the `rules` of its domain, that we send no further one.
-    pub(crate) fn is_near_lockout(&self, rules: &Self, now: Timestamp) -> bool {
-        let threshold = rules.number("lockoutThreshold").unwrap_or(0).clamp(0, i32::MAX.into());
+    /// The rules in these attributes of a domain or a password policy; `None` if our account may not read them.
+    pub(crate) fn lockout(&self, [threshold, window]: [&str; 2]) -> Option<Lockout> {
+        // Windows writes a duration as a negative number.
+        let window_ms = (self.number(window)? / TICKS_PER_MS).abs();
+        Some(Lockout { threshold: self.number(threshold)?.clamp(0, i32::MAX.into()), window_ms })
+    }
+
+    /// Whether this account has had so many wrong passwords, by its `rules`, that we send no further one.
+    pub(crate) fn is_near_lockout(&self, rules: Lockout, now: Timestamp) -> bool {
+        let Lockout { threshold, window_ms } = rules;
         // A low threshold must still forgive a typing error.
         let allowed = (threshold - LOCKOUT_MARGIN).max((threshold + 1) / 2);
-        // Windows writes a duration as a negative number, and keeps a count that no longer matters.
-        let window_ms = (rules.number("lockOutObservationWindow").unwrap_or(0) / TICKS_PER_MS).abs();
+        // Windows keeps a count that no longer matters.
         let end = self.number("badPasswordTime").unwrap_or(0) / TICKS_PER_MS - UNIX_EPOCH_MS + window_ms;
         threshold > 0
             && self.number("badPwdCount").unwrap_or(0) >= allowed

@@ -8,10 +8,17 @@ use strongroom_domain::values::ids::{Role, UserName};
 use strongroom_domain::values::typed::{composed, lower};
 use strongroom_protocol::clock::now;
 
+use crate::entry::Lockout;
 use crate::{AccountState, Connection, DirectoryError, PEOPLE, PERSON_ATTRIBUTES, Search, escaped, sid_text};
 
 /// Longest name that is looked up.
 const TYPED_MAX_BYTES: usize = 512;
+/// The attributes with the threshold and the window of a domain.
+const DOMAIN_LOCKOUT: [&str; 2] = ["lockoutThreshold", "lockOutObservationWindow"];
+/// The same of a fine-grained password policy, which replaces the domain's rules for its accounts.
+const POLICY_LOCKOUT: [&str; 2] = ["msDS-LockoutThreshold", "msDS-LockoutObservationWindow"];
+/// Stands in for a policy that we may not read. By default, only administrators may.
+const STRICT_LOCKOUT: Lockout = Lockout { threshold: 3, window_ms: 30 * 60 * 1_000 };
 
 /// What the directory says about a person who wants to sign in.
 #[derive(Debug)]
@@ -100,13 +107,26 @@ impl Connection {
         Ok(Some(member))
     }
 
-    /// Whether one more wrong password would bring the account close to the domain's lockout. The controller's own count
+    /// Whether one more wrong password would bring the account close to its lockout. The controller's own count
     /// includes the attempts at other nodes and in other programs.
     pub async fn is_near_lockout(&mut self, member: &Member) -> Result<bool, DirectoryError> {
         let base = self.domain.base.clone();
-        let rules = self.read(&base, &["lockoutThreshold", "lockOutObservationWindow"]).await?;
-        let account = self.read(&member.dn, &["badPwdCount", "badPasswordTime"]).await?;
-        Ok(rules.zip(account).is_some_and(|(rules, account)| account.is_near_lockout(&rules, now())))
+        let account = self.read(&member.dn, &["badPwdCount", "badPasswordTime", "msDS-ResultantPSO"]).await?;
+        let Some(account) = account else { return Ok(false) };
+        let rules = match account.text("msDS-ResultantPSO") {
+            None => self.lockout(&base, DOMAIN_LOCKOUT).await?.unwrap_or_default(),
+            Some(policy) => match self.lockout(policy, POLICY_LOCKOUT).await {
+                // A controller may deny that a hidden object exists.
+                Ok(None) | Err(DirectoryError::Answer(_)) => STRICT_LOCKOUT,
+                Ok(Some(rules)) => rules,
+                Err(error) => return Err(error),
+            },
+        };
+        Ok(account.is_near_lockout(rules, now()))
+    }
+
+    async fn lockout(&mut self, dn: &str, attributes: [&str; 2]) -> Result<Option<Lockout>, DirectoryError> {
+        Ok(self.read(dn, &attributes).await?.and_then(|rules| rules.lockout(attributes)))
     }
 
     /// The attributes that `typed` may be a value of, in the order in which Windows tries them.

@@ -258,6 +258,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_fine_grained_policy_replaces_the_domains_rules_and_a_hidden_one_counts_as_strict() {
+        let dn = format!("CN=Desk,CN=Password Settings Container,CN=System,{BASE}");
+        for (threshold, allowed) in [(Some("5"), 3), (Some("0"), 5), (None, 2)] {
+            let (controller, settings) = domain().await;
+            let policy = threshold.map(|threshold| {
+                let policy = Object::new(&dn).with("msDS-LockoutThreshold", threshold);
+                policy.with("msDS-LockoutObservationWindow", "-18000000000")
+            });
+            let ada = controller.state().objects.remove(1).with("msDS-ResultantPSO", &dn);
+            controller.state().objects.extend(policy.into_iter().chain([ada]));
+            let node = Passwords::new(&settings).unwrap();
+            join_all((0..5).map(|_| node.verify("ada", "wrong", HERE))).await;
+            assert_eq!(tried(&controller), allowed, "{threshold:?}");
+        }
+    }
+
+    #[tokio::test]
     async fn a_frozen_controller_and_our_own_wrong_password_fail_the_check() {
         let (controller, settings) = domain().await;
         let passwords = Passwords::new(&settings).unwrap();
