@@ -125,7 +125,7 @@ function Write-Keys([hashtable] $Layout, [IO.TextWriter] $Writer) {
     $count = $packages = $unreadable = $disclosed = $unfiled = 0
     $byType, $doubtful = @{}, @{}
     $columns = 'Volumes.Id', 'Volumes.VolumeTypeId', 'VolumeTypes.Id', 'VolumeTypes.TypeName'
-    $consequence = 'Keys of removable drives stay under a machine, whose users can get them'
+    $consequence = 'Removable drives cannot be told from others, so every drive has the type "unknown"'
     $hasTypes = Test-Part $Layout 'Types' $consequence $columns
     $reader = Open-Reader (Get-KeysQuery $Layout $hasTypes)
     try {
@@ -144,7 +144,7 @@ function Write-Keys([hashtable] $Layout, [IO.TextWriter] $Writer) {
             $name = if ($type) { $type } else { 'unknown' }
             if ($name -match 'remov') {
                 $machine = $domain = ''
-            } elseif ($hasTypes -and $machine -and $name -notmatch '^os|system|fixed' -and $name -notin $FixedTypes) {
+            } elseif ($machine -and $name -notmatch '^os|system|fixed' -and $name -notin $FixedTypes) {
                 # Microsoft does not publish the names of the types, so this drive may be removable too.
                 $doubtful[$name] += 1
                 $machine = $domain = ''

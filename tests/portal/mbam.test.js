@@ -116,15 +116,19 @@ for (const layout of [MBAM, MANAGER]) {
     const sql = `ALTER TABLE Keys DROP RecoveryKeyPackage; ALTER TABLE Machines DROP TpmPasswordHash;
       DROP TABLE Users; DROP TABLE VolumeTypes;`;
     const { keys, machines, warnings } = await exported(layout, { sql });
-    assert.deepEqual(keys(), new Set([line(1, PC1), line(3, PC1), ...PLAIN]));
+    assert.deepEqual(keys(), new Set([line(2, ",", 1), ...[1, 3, 4, 5, 6].map((n) => line(n))]), BROKEN);
     assert.equal(machines()[0], `${PC1},`);
     assert.deepEqual(warnings, [
-      "Keys of removable drives stay under a machine, whose users can get them. " +
+      'Removable drives cannot be told from others, so every drive has the type "unknown". ' +
         "Not found: VolumeTypes.Id, VolumeTypes.TypeName.",
       "Key packages are not exported. Not found: Keys.RecoveryKeyPackage.",
+      "Keys of the drive type 'unknown' that get no machine, and so no users: 4. " +
+        "If these drives are not removable, export again with -FixedTypes 'unknown'.",
       "TPM owner hashes are not exported. Not found: Machines.TpmPasswordHash.",
       "Users are not exported. Not found: Users.Id, Users.Name, Users.DomainId.",
     ]);
+    const told = await exported(layout, { sql, parameters: { FixedTypes: ["unknown"] } });
+    assert.deepEqual(told.keys(), new Set([line(1, PC1), line(3, PC1), ...PLAIN]));
   });
 
   test(`${layout}: an empty table, or one key without a password, fails the export`, pwsh, async () => {
