@@ -56,7 +56,7 @@ impl PersonCommand {
                 let machines = if keep_machines {
                     "keeps its computers"
                 } else if !left.assignments.is_empty() {
-                    "keeps only the machines of a later account with another SID"
+                    "keeps only the computers of a later account with another SID"
                 } else {
                     "has no computers: `strongroom machine user add` assigns those of its next holder"
                 };
