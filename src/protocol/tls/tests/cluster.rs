@@ -174,7 +174,7 @@ fn the_certificate_of_a_profile_does_not_expire_but_that_of_a_device_does() {
     let issuer = DeviceAuthority::install(&server, &[5; 32]).unwrap();
     for (role, expires) in [(Role::Helpdesk, false), (Role::Agent, true)] {
         let chain = issuer.issue(identity(role, "hanna"), &key(7).public().unwrap()).unwrap();
-        let facts = CertificateFacts::parse(&chain[0].as_slice().into()).unwrap();
+        let facts = CertificateFacts::parse(&chain[0]).unwrap();
         assert_eq!(facts.not_after < unix_now() + 100 * 365 * 24 * 3_600, expires, "{role}");
     }
 }
