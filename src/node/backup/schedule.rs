@@ -47,12 +47,12 @@ const TAG: &str = "Signature: 8a477f597d28d172789f06886806bc55\n# A running Stro
 impl BackupKeeper {
     /// Follows the schedule, for ever.
     pub async fn run(self: Arc<Self>) {
-        let (duties, on_change) = (self.node.duties().optional(), || self.node.on_change(TICK));
+        let (duties, on_change) = (self.node.duties(), || self.node.on_change(TICK));
         tokio::join!(
-            duties.run("backup-freeze", on_change().repeat(|| self.stay_aside())),
-            duties.run("backup-record", on_change().repeat(|| self.record_verified())),
-            duties.run("backups", self.keep_writing()),
-            duties.run("backup-drills", self.keep_drilling()),
+            duties.run_optional("backup-freeze", || on_change().repeat(|| self.stay_aside())),
+            duties.run_optional("backup-record", || on_change().repeat(|| self.record_verified())),
+            duties.run_optional("backups", || self.keep_writing()),
+            duties.run_optional("backup-drills", || self.keep_drilling()),
         );
     }
 

@@ -4,8 +4,8 @@
 //! [`Schedule`] repeats. Any other has its own loop, and calls [`report`] after each attempt. The tasks of single
 //! requests and connections are no duties.
 //!
-//! A panic ends its duty, and [`Duties::panicked`] then makes the node stop, unless the duty is [optional](Duties::optional).
-//! That includes a panic in blocking work that the duty waits for.
+//! A panic ends its duty, and [`Duties::panicked`] then makes the node stop, unless the duty is
+//! [optional](Duties::start_optional). That includes a panic in blocking work that the duty waits for.
 
 mod schedule;
 
@@ -22,13 +22,15 @@ use strongroom_util::mutex::lock;
 use strongroom_util::task::{passing_on_panics, spawn};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::schedule::{Next, Schedule};
 
 /// A duty keeps failing once its failures span this time without a success. Elections and restarts are far shorter.
 pub(crate) const FAILING_AFTER: Duration = Duration::from_secs(60);
+/// The pause before an optional duty starts again after a panic.
+const RESTART_AFTER: Duration = Duration::from_secs(60);
 /// Longest error that is kept.
 const ERROR_MAX_CHARS: usize = 500;
 
@@ -45,8 +47,6 @@ pub(crate) struct Duties {
     panicked: watch::Sender<Option<String>>,
     /// Ends the duties that are started through this handle.
     stop: CancellationToken,
-    /// The node goes on without the duties that are started through this handle.
-    is_optional: bool,
 }
 
 struct Duty {
@@ -101,12 +101,6 @@ impl Duties {
         Self { stop: stop.clone(), ..self.clone() }
     }
 
-    /// A handle for duties that no reveal needs. After a panic, such a duty counts as failing, and the node goes on.
-    /// Replicas are identical, so a row that causes the panic would otherwise stop every node after each restart.
-    pub fn optional(&self) -> Self {
-        Self { is_optional: true, ..self.clone() }
-    }
-
     /// Runs `work` as the duty `name`, in a task of its own.
     pub fn start(&self, name: &str, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         spawn(self.run(name, work))
@@ -117,23 +111,48 @@ impl Duties {
         self.supervise(name, work.boxed())
     }
 
+    /// As [`Duties::start`], for a duty that no reveal needs. After a panic it counts as failing, and starts again after a
+    /// pause. Replicas are identical, so a row that causes the panic would otherwise stop every node after each restart.
+    pub fn start_optional<T: Clone + Send + 'static, F: Future<Output = ()> + Send + 'static>(
+        &self,
+        name: &str,
+        owner: &T,
+        work: fn(T) -> F,
+    ) -> JoinHandle<()> {
+        let owner = owner.clone();
+        self.start(name, self.run_optional(name, move || work(owner.clone())))
+    }
+
+    /// As [`Duties::start_optional`], in the task that awaits the result.
+    pub fn run_optional<'a, F: Future<Output = ()> + Send + 'a>(
+        &self,
+        name: &str,
+        mut work: impl FnMut() -> F + Send + 'a,
+    ) -> BoxFuture<'a, ()> {
+        let duty = self.named(name);
+        self.run(name, async move {
+            while duty.panics_in(work().boxed()).await {
+                duty.note_panic();
+                sleep(RESTART_AFTER).await;
+            }
+        })
+    }
+
     fn supervise<'a>(&self, name: &str, work: BoxFuture<'a, ()>) -> BoxFuture<'a, ()> {
-        let new = || Arc::new(Duty { name: name.to_owned(), history: Mutex::default() });
-        let duty = lock(&self.all).entry(name.to_owned()).or_insert_with(new).clone();
-        let Self { stop, panicked, is_optional, .. } = self.clone();
+        let (duty, Self { stop, panicked, .. }) = (self.named(name), self.clone());
         Box::pin(async move {
-            let work = AssertUnwindSafe(CURRENT.scope(duty.clone(), passing_on_panics(work))).catch_unwind();
-            // The message of the panic is not repeated: nobody has checked it for secrets.
-            if let Some(Err(_)) = stop.run_until_cancelled(work).await {
-                if is_optional {
-                    return duty.note_panic();
-                }
+            if stop.run_until_cancelled(duty.panics_in(work)).await == Some(true) {
                 tracing::error!(duty = duty.name, "a background duty has panicked: this node stops");
                 panicked.send_modify(|first| {
                     first.get_or_insert_with(|| duty.name.clone());
                 });
             }
         })
+    }
+
+    fn named(&self, name: &str) -> Arc<Duty> {
+        let new = || Arc::new(Duty { name: name.to_owned(), history: Mutex::default() });
+        lock(&self.all).entry(name.to_owned()).or_insert_with(new).clone()
     }
 
     /// Resolves once a duty has panicked, and returns its name.
@@ -166,6 +185,11 @@ pub(crate) fn report(outcome: Result<(), Failure>) {
 }
 
 impl Duty {
+    /// Runs `work` as this duty. The message of a panic is dropped: nobody has checked it for secrets.
+    async fn panics_in(self: &Arc<Self>, work: BoxFuture<'_, ()>) -> bool {
+        AssertUnwindSafe(CURRENT.scope(self.clone(), passing_on_panics(work))).catch_unwind().await.is_err()
+    }
+
     fn note_success(&self) {
         let mut history = lock(&self.history);
         (history.last_success, history.first_failure) = (Some(Instant::now()), None);
@@ -199,10 +223,10 @@ impl Duty {
     }
 
     fn note_panic(&self) {
-        tracing::error!(duty = self.name, "a background duty has panicked: this node goes on without it");
+        tracing::error!(duty = self.name, "a background duty has panicked: it starts again after a pause");
         let mut history = lock(&self.history);
         history.first_failure.get_or_insert_with(|| (Instant::now(), now()));
-        history.last_error = Some("it has panicked: restart the node, and report this bug".to_owned());
+        history.last_error = Some("it has panicked, and starts again by itself: report this bug".to_owned());
         history.keeps_failing = true;
     }
 

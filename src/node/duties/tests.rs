@@ -3,7 +3,6 @@
 use std::future::pending;
 
 use strongroom_util::task::spawn_blocking;
-use tokio::time::sleep;
 
 use super::*;
 
@@ -139,12 +138,21 @@ async fn a_panic_names_its_duty_even_inside_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_in_an_optional_duty_shows_as_a_failure_and_stops_no_node() {
-    let duties = Duties::default();
-    duties.optional().start("census", async { panic!("on purpose") }).await.unwrap();
+async fn a_panic_in_an_optional_duty_shows_as_a_failure_until_the_duty_has_started_again() {
+    let (duties, is_broken) = (Duties::default(), Arc::new(Mutex::new(true)));
+    let duty = duties.start_optional("census", &is_broken, |is_broken| async move {
+        assert!(!*lock(&is_broken), "on purpose");
+        report(Ok(()));
+    });
+    sleep(2 * RESTART_AFTER + SECOND).await;
     assert_eq!(duties.panicked().now_or_never(), None);
     let status = duties.status().remove(0);
     assert!(status.failing_since.is_some() && status.last_error.unwrap().contains("panicked"));
+    *lock(&is_broken) = false;
+    let mended = Instant::now();
+    duty.await.unwrap();
+    assert!(mended.elapsed() > RESTART_AFTER / 2, "it pauses");
+    assert_eq!(duties.status().remove(0).failing_since, None);
 }
 
 #[tokio::test(start_paused = true)]

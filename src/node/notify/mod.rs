@@ -101,8 +101,9 @@ impl Notifier {
     /// Starts the duty of each receiver. They end at `stop`.
     pub fn start(&self, node: &Node, stop: &CancellationToken) {
         for receiver in self.receivers.values() {
-            let courier = Courier::new(node.clone(), receiver.clone());
-            node.duties().until(stop).optional().start(&format!("notify-{}", receiver.name), courier.run());
+            let (name, both) = (format!("notify-{}", receiver.name), (node.clone(), receiver.clone()));
+            let deliver = |(node, receiver)| Courier::new(node, receiver).run();
+            node.duties().until(stop).start_optional(&name, &both, deliver);
         }
     }
 

@@ -26,8 +26,8 @@ pub(super) async fn start_before_ports(service: &Service) {
 pub(super) fn start_for_clients(service: &Service) {
     let duties = while_serving(service);
     duties.start("device-ca", service.clone().accept_devices());
-    duties.optional().start("census", service.clone().keep_census());
-    duties.optional().start("backups", service.backups.clone().run());
+    duties.start_optional("census", service, Service::keep_census);
+    duties.start("backups", service.backups.clone().run());
     service.notifier.start(&service.node, &service.draining);
 }
 
@@ -41,8 +41,8 @@ pub(super) fn start_for_web(service: &Service, setup: &WebSetup) {
     }
     setup.watch_other_servers(&duties);
     duties.start("sign-outs", service.clone().retry_sign_outs());
-    duties.optional().start("sign-ins", service.clone().audit_sign_ins());
-    duties.optional().start("audit-chain", service.clone().keep_checking_chain());
+    duties.start_optional("sign-ins", service, Service::audit_sign_ins);
+    duties.start_optional("audit-chain", service, Service::keep_checking_chain);
 }
 
 /// The node's certificate files are watched until the returned guard is dropped: it needs them while it stops.

@@ -43,8 +43,6 @@ pub struct CensusKeeper {
     now: Timestamp,
     noted: u64,
     changes: u64,
-    /// Still set after a panic in a step, which has lost the machines that it had taken.
-    is_reading: bool,
 }
 
 /// The progress of a count of all machines.
@@ -117,11 +115,7 @@ impl CensusKeeper {
         position: LogPosition,
         now: Timestamp,
     ) -> Result<(), StateError> {
-        if std::mem::replace(&mut self.is_reading, true) {
-            self.count_again();
-        }
         let result = self.read(rows, now).inspect_err(|_| self.count_again());
-        self.is_reading = false;
         let (is_done, census) = (self.is_done(), Arc::make_mut(&mut self.census));
         census.is_current = is_done;
         if is_done {
@@ -160,7 +154,9 @@ impl CensusKeeper {
         self.recount == Recount::Done && self.machines.is_empty() && self.keys.is_empty()
     }
 
-    fn count_again(&mut self) {
+    /// Drops the waiting work, and counts all machines again.
+    #[doc(hidden)]
+    pub fn count_again(&mut self) {
         (self.recount, self.counted_to, self.machines, self.keys) = Default::default();
     }
 

@@ -11,7 +11,7 @@
 //! | `index_secrets` | adds the keys that older releases stored to the index of secrets |
 //! | `join_machines` | joins machines that older releases stored under several names |
 //! | [`key_check`] | opens every stored key every few hours |
-//! | `log_trimming` | takes snapshots and purges the log by its size |
+//! | `log_trimming` | takes snapshots and purges the log, by its size and after an erasure |
 //! | `progress` | finds voters that no longer catch up |
 //! | [`reports`] | copies the replica for reports, without holding up writes |
 //! | `rescue` | starts a node without a usable state, by fetching that of another member |
@@ -101,9 +101,10 @@ impl Maintenance {
         duties.start("handover", handover::watch(consensus.clone(), files.journal.clone()));
         duties.start("call-back", call_back::watch(consensus.clone(), membership.clone()));
         duties.start("feature-level", feature_level::watch(consensus.clone()));
-        duties.optional().start("audit-expiry", audit_expiry::watch(consensus.clone()));
-        duties.optional().start("join-machines", join_machines::watch(consensus.clone()));
-        duties.optional().start("index-secrets", index_secrets::watch(consensus.clone()));
+        duties.start_optional("log-erasure", consensus, log_trimming::cut_erased);
+        duties.start_optional("audit-expiry", consensus, audit_expiry::watch);
+        duties.start_optional("join-machines", consensus, join_machines::watch);
+        duties.start_optional("index-secrets", consensus, index_secrets::watch);
         let disk_usage = UsageMeter::start(consensus);
         let divergence = Divergence::start(consensus, membership, &disk_usage);
         Self {

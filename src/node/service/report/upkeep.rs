@@ -3,7 +3,7 @@
 //! Writes come first. In a burst, such as an import, the census only notes what it has to do afterwards.
 
 use std::io::ErrorKind;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -54,6 +54,14 @@ pub struct Censuses {
     pub(super) past: Arc<tokio::sync::Mutex<Option<PastCount>>>,
 }
 
+impl Censuses {
+    /// Runs `work` with the keeper locked. A panic loses the changes that `work` had taken, so all machines are counted again.
+    fn locked<T>(&self, work: impl FnOnce(&mut CensusKeeper) -> T) -> std::thread::Result<T> {
+        let mut keeper = lock(&self.keeper);
+        catch_unwind(AssertUnwindSafe(|| work(&mut keeper))).inspect_err(|_| keeper.count_again())
+    }
+}
+
 pub(super) type PastCount = (Instant, Timestamp, Arc<KeptCensus>);
 
 /// How long a reader waits for the census to catch up.
@@ -70,20 +78,23 @@ impl Service {
     pub(in crate::service) fn caught_up(&self, effort: Effort) -> Arc<KeptCensus> {
         let mut steps = 0;
         loop {
-            let mut keeper = lock(&self.censuses.keeper);
-            let most = match effort {
-                Effort::Visit => VISIT_MACHINES_MAX,
-                Effort::Report => VISIT_MACHINES_MAX.max(keeper.census().machines() / REPORT_SHARE),
-            };
-            // The upkeep logs failures. A search by key id must not depend on the rows of other machines.
-            let step = AssertUnwindSafe(|| follow(&mut keeper, &self.node, most));
-            let goes_on = matches!(catch_unwind(step), Ok(Ok(true)));
             steps += 1;
-            // Keys take steps of their own, and writes go on meanwhile.
-            if !goes_on || steps > 3 * most / STEP_MACHINES || self.draining.is_cancelled() {
-                return keeper.census().clone();
+            let step = self.censuses.locked(|keeper| {
+                let most = match effort {
+                    Effort::Visit => VISIT_MACHINES_MAX,
+                    Effort::Report => VISIT_MACHINES_MAX.max(keeper.census().machines() / REPORT_SHARE),
+                };
+                // Keys take steps of their own, and writes go on meanwhile.
+                let goes_on = matches!(follow(keeper, &self.node, most), Ok(true))
+                    && steps <= 3 * most / STEP_MACHINES
+                    && !self.draining.is_cancelled();
+                (!goes_on).then(|| keeper.census().clone())
+            });
+            // The upkeep logs failures. A search by key id must not depend on the rows of other machines.
+            if let Some(census) = step.unwrap_or_else(|_| Some(lock(&self.censuses.keeper).census().clone()))
+            {
+                return census;
             }
-            drop(keeper);
             std::thread::sleep(TURN_OF_OTHERS);
         }
     }
@@ -112,7 +123,8 @@ impl Service {
         work: impl FnOnce(&mut CensusKeeper, &Node) -> Result<T, NodeError> + Send + 'static,
     ) -> Result<T, NodeError> {
         let (censuses, node) = (self.censuses.clone(), self.node.clone());
-        on_own_thread(move || work(&mut lock(&censuses.keeper), &node)).await
+        let locked = move || censuses.locked(|keeper| work(keeper, &node));
+        on_own_thread(move || locked().unwrap_or_else(|panic| resume_unwind(panic))).await
     }
 }
 
@@ -140,6 +152,8 @@ impl Upkeep {
                 Err(error) if has_file => tracing::info!(%error, "the saved census is not used"),
                 _ => {}
             }
+            // A panic may have ended this duty during a pass.
+            keeper.end_pass();
             // The saved one lacks the policy.
             follow(keeper, node, usize::MAX)?;
             Ok((has_file, keeper.census().machines(), keeper.noted()))
@@ -200,12 +214,13 @@ impl Upkeep {
             while !draining.is_cancelled() {
                 let (began, next) =
                     (Instant::now(), bundles.by_ref().take(STEP_MACHINES).collect::<Result<Vec<_>, _>>()?);
-                let mut keeper = lock(&censuses.keeper);
-                keeper.note(&node.take_changes()?.0);
-                if !keeper.take_machines(&next) {
+                let goes_on = censuses.locked(|keeper| {
+                    keeper.note(&node.take_changes()?.0);
+                    Ok::<_, NodeError>(keeper.take_machines(&next))
+                });
+                if !goes_on.unwrap_or_else(|panic| resume_unwind(panic))? {
                     break;
                 }
-                drop(keeper);
                 std::thread::sleep(rest_after(began.elapsed()));
             }
             Ok(())
@@ -258,4 +273,29 @@ fn rest_after(work: Duration) -> Duration {
 
 fn cluster_of(node: &Consensus) -> Result<ClusterId, NodeError> {
     Ok(lookup::cluster(&node.view()?)?.ok_or(NodeError::NoCluster)?.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_domain::reports::kept::ChangedRows;
+    use strongroom_domain::state::LogPosition;
+    use strongroom_domain::state::memory::Memory;
+
+    use super::*;
+
+    #[test]
+    fn after_a_panic_with_the_keeper_all_machines_are_counted_again() {
+        let censuses = Censuses::default();
+        let mut changed = ChangedRows::default();
+        changed.take();
+        let is_current = |keeper: &mut CensusKeeper| {
+            keeper.note(&changed);
+            keeper.census().is_current
+        };
+        let count = |keeper: &mut CensusKeeper| keeper.step(&Memory::new(), LogPosition::default(), now());
+        censuses.locked(count).unwrap().unwrap();
+        assert!(censuses.locked(is_current).unwrap());
+        assert!(censuses.locked::<()>(|_| panic!("on purpose")).is_err());
+        assert!(!censuses.locked(is_current).unwrap());
+    }
 }
