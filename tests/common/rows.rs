@@ -91,7 +91,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
     compare_added!(control::Control, control::UserChanges, control::Request, control::Listed);
     compare_added!(control::need::KeyPast, control::need::FormerLinks, Overruled);
     compare_added!(control::many::wave::Wave);
-    compare_added!(salvage::Decision, salvage::HandedOver, salvage::LastEnding);
+    compare_added!(salvage::Decision, salvage::HandedOver, salvage::LastEnding, salvage::LastErasure);
     // Its table also has the added rows.
     let (has, should) = (found.row::<ReviewRecord>(ONLY_ROW).unwrap(), expected.row(ONLY_ROW).unwrap());
     if has != should {

@@ -8,8 +8,8 @@ use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use strongroom::domain::machines::{USERS_PER_MACHINE_MAX, UserMachine};
 use strongroom::domain::reports::lookup;
 use strongroom::domain::state::{LogPosition, Rows as _};
-use strongroom::raft::storage::StorageOptions;
 use strongroom::raft::storage::state_machine::snapshot_of;
+use strongroom::raft::storage::{ErasureStep, StorageOptions};
 use strongroom::store::StoreError;
 use strongroom::store::format::{self, Payload};
 use strongroom::store::scan::ScanLimits;
@@ -373,6 +373,51 @@ async fn the_log_before_a_snapshot_is_bounded_by_entries_and_bytes() {
     assert_eq!(cut(3).await.last(), Some(&(snapshot.index - 3)));
     assert_eq!(cut(3).await, [0; 0]);
     assert_eq!(storage.log.state().unwrap().last, Some(snapshot));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erasure_takes_the_log_before_it_off_the_disk_and_no_crash_meanwhile_loses_a_key() {
+    let has_secret = |dir: &Path| {
+        let chunks = files(dir, |name| name.ends_with(".wal"));
+        let is_secret = |bytes: &[u8]| bytes == [4; 80];
+        chunks.iter().any(|chunk| fs::read(chunk).unwrap().windows(80).any(is_secret))
+    };
+    // With one open chunk, and with several closed ones.
+    for keys in [2, 100] {
+        let mut dir = tempfile::tempdir().unwrap();
+        let mut node = node_with(dir.path(), keys).await;
+        let erasure = node.storage.state_store.applied().position.unwrap();
+        let unapplied = LogPosition { index: erasure.index + 1, ..erasure };
+        assert_eq!(node.storage.next_erasure_step(unapplied).unwrap(), None);
+        assert!(has_secret(dir.path()));
+        let mut steps = Vec::new();
+        while let Some(step) = node.storage.next_erasure_step(erasure).unwrap() {
+            steps.push(step);
+            assert!(steps.len() < 50, "{steps:?}");
+            let (log, state_store) = (node.storage.log.clone(), node.storage.state_store.clone());
+            match step {
+                ErasureStep::FillChunk => log.fill_chunk().await.unwrap(),
+                ErasureStep::Snapshot => drop(state_store.snapshot().await.unwrap()),
+                ErasureStep::Purge(index) => {
+                    assert!(index <= state_store.snapshots().newest().unwrap().position().unwrap().index);
+                    log.purge(LogPosition { term: 1, index }).await.unwrap();
+                }
+            }
+            // Writes go on between the steps.
+            node.apply(&sample::reveal(node.next, 0)).await;
+            log.sync().await.unwrap();
+            let (copy, expected) = (crash_copy(dir.path()), node.expected.clone());
+            drop((log, state_store));
+            node = Node::open(copy.path(), manual()).await.unwrap();
+            (dir, node.expected) = (copy, expected);
+            node.assert_state();
+        }
+        assert_eq!(steps.iter().filter(|step| **step == ErasureStep::Snapshot).count(), 1, "{steps:?}");
+        // The second sync comes after the removal of files that the first has queued.
+        node.storage.log.sync().await.unwrap();
+        node.storage.log.sync().await.unwrap();
+        assert!(!has_secret(dir.path()), "{steps:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,9 +11,10 @@ use crate::cluster::ClusterRecord;
 use crate::keys::KeyState;
 use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
-use crate::state::{Rows, State, StateError};
+use crate::state::{LogPosition, Rows, State, StateError};
 use crate::values::digest::Canonical;
 use crate::values::ids::{ClusterId, DeviceId, KeyId, MachineId, Role, Timestamp, UserName};
+use crate::values::tally::DAY_MS;
 use crate::values::typed::lower;
 
 /// The most that old nodes hand over to one cluster, all together. An old node may be a stolen one. The rest needs
@@ -56,6 +57,34 @@ pub struct LastEnding {
 
 impl AddedRow for LastEnding {
     const TABLE: u8 = 142;
+}
+
+/// The last entry that purged a machine or erased a person: one row. The log up to there still holds what was deleted.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LastErasure {
+    /// Its position.
+    pub position: LogPosition,
+    /// When the nodes remove that part of their logs.
+    pub due: Timestamp,
+}
+
+impl AddedRow for LastErasure {
+    const TABLE: u8 = 143;
+}
+
+impl LastErasure {
+    /// The erasures of a day share one time, so that they cost one snapshot, and none postpones another.
+    pub(crate) fn note<S: State>(
+        state: &mut S,
+        position: LogPosition,
+        at: Timestamp,
+    ) -> Result<(), StateError> {
+        let shared = Self::read(state, ONLY_ROW)?.map(|last| last.due).filter(|due| *due > at);
+        Self { position, due: shared.unwrap_or(Timestamp(at.0.saturating_add(DAY_MS))) }.put(state, ONLY_ROW);
+        Ok(())
+    }
 }
 
 /// Amounts that are handed over.
@@ -185,6 +214,7 @@ pub fn is_ending(event: &Event) -> bool {
         event.released(),
         Some(
             AccessRevoked { .. }
+                | CompliancePolicySet { .. }
                 | DeviceRevoked { .. }
                 | DeviceSettled { accepted: false, .. }
                 | EnrolmentKeyRevoked { .. }

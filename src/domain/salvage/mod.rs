@@ -26,7 +26,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::decisions::{Cost, Subject};
-pub use self::decisions::{Decision, HANDED_OVER_MAX, HandedOver, LastEnding, Quota, is_ending};
+pub use self::decisions::{Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
 pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
@@ -142,6 +142,8 @@ pub enum Change {
     KeyGuarded { key_id: KeyId, fingerprint: Fingerprint, past: KeyPast },
     /// An import called an account disabled.
     AccountDisabled { name: UserName, mark: Disabled },
+    /// The compliance policy was replaced. Only its limits on what agents may change come back.
+    CompliancePolicySet { policy: String },
 }
 
 impl LostChange {
@@ -224,6 +226,7 @@ impl Change {
             Self::KeyMoved { .. } => "key-moved",
             Self::ImportUndone { .. } => "import-undone",
             Self::PolicySet { .. } => "policy-set",
+            Self::CompliancePolicySet { .. } => "compliance-policy-set",
             Self::ControlSwitchedOn => "control-switched-on",
             Self::SignedOut { .. } => "signed-out",
             Self::KeyGuarded { .. } => "key-guarded",
@@ -270,6 +273,11 @@ impl Change {
                  set the policy again"
                     .to_owned()
             }
+            Self::CompliancePolicySet { .. } => {
+                "only its limits on agents come back, so they may change less than before; check `strongroom compliance \
+                 policy show`, and set the policy again"
+                    .to_owned()
+            }
             _ => "repeat it".to_owned(),
         }
     }
@@ -310,6 +318,7 @@ impl fmt::Display for Change {
             | Self::KeyGuarded { key_id, .. }
             | Self::KeyMoved { key_id, .. } => key_id.fmt(f),
             Self::PolicySet { .. } => f.write_str("the policy of reveals"),
+            Self::CompliancePolicySet { .. } => f.write_str("the compliance policy"),
             Self::ControlSwitchedOn => f.write_str("two-person control"),
         }
     }

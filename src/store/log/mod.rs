@@ -16,6 +16,7 @@
 //!   reads; `settle` does that.
 //! - *Memory.* Payloads of the open chunk always stay in memory, so the chunk size bounds memory too.
 
+mod chunks;
 pub mod scan;
 mod settle;
 mod shared;

@@ -18,7 +18,7 @@ use crate::watermark::WatermarkFile;
 /// The log that all clones share.
 pub(super) struct SharedLog {
     wal: RwLock<RaftLog<Wal>>,
-    chunk_max_bytes: u64,
+    pub chunk_max_bytes: u64,
     /// Bytes until the open chunk is full: the write that fills it creates a file and syncs a directory.
     chunk_space: AtomicU64,
     /// Flushes that have not been reported yet. Shared with the callbacks, which must not hold the log

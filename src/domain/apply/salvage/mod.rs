@@ -38,7 +38,7 @@ use crate::legacy;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::policy::Operation;
 use crate::reports::lookup;
-use crate::salvage::{AwaitedPast, Cost, Decision, HandedOver, LastEnding, Subject, is_ending};
+use crate::salvage::{AwaitedPast, Cost, Decision, HandedOver, LastEnding, LastErasure, Subject, is_ending};
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
@@ -202,6 +202,7 @@ pub(crate) struct Decided {
     /// The row keys of their subjects.
     subjects: Vec<[u8; 32]>,
     has_ending: bool,
+    has_erasure: bool,
 }
 
 impl Decided {
@@ -209,12 +210,16 @@ impl Decided {
         self.subjects
             .extend(Subject::decided_by(&record.event, record.by.role).into_iter().map(Subject::row_key));
         self.has_ending |= is_ending(&record.event);
+        self.has_erasure |= matches!(
+            record.event.released(),
+            Some(AuditEvent::MachinePurged { .. } | AuditEvent::PersonForgotten { .. })
+        );
     }
 }
 
 /// Stores what the command has decided. A change that comes back is no new decision, so it overrules no other.
 pub(crate) fn note_decisions<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
-    let Decided { subjects, has_ending } = std::mem::take(&mut context.decided);
+    let Decided { subjects, has_ending, has_erasure } = std::mem::take(&mut context.decided);
     if (subjects.is_empty() && !has_ending) || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
         return Ok(());
     }
@@ -223,6 +228,9 @@ pub(crate) fn note_decisions<S: State>(context: &mut ApplyContext<'_, S>) -> Res
     }
     if has_ending {
         LastEnding { index: context.position.index }.put(context.state, ONLY_ROW);
+    }
+    if has_erasure {
+        LastErasure::note(context.state, context.position, context.at)?;
     }
     Ok(())
 }

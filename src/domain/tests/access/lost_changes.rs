@@ -1,6 +1,7 @@
 //! Endings and enrolments that come back to a cluster which has lost them.
 
 use super::*;
+use crate::access::control::need::KeyPast;
 use crate::access::enrolment::is_enrolled;
 use crate::access::invitations::{InvitationAction, Invitee};
 use crate::access::revocation::{ListHeading, ListVersion, list_digest};
@@ -9,13 +10,15 @@ use crate::command::{SalvageOutcome, SalvagedKey};
 use crate::latest::{self, AddedAction, AddedEvent, AuditRecord};
 use crate::policy::document::WithoutQuorum;
 use crate::salvage::{
-    Change, ChangeReader, HANDED_OVER_MAX, HandedOver, LastEnding, LostChange, Quota, Revealers,
+    Change, ChangeReader, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange, Quota, Revealers,
 };
 use crate::state::LogPosition;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::memory::Memory;
 use crate::state::rows::ONLY_ROW;
 use crate::testing::day;
+use crate::tests::pinned::recorder;
+use crate::values::sealed::Fingerprint;
 
 fn changes_of(state: &Memory) -> Vec<LostChange> {
     let changes = ChangeReader::all(state).flat_map(Result::unwrap);
@@ -40,7 +43,7 @@ impl Fleet {
     /// Does `work`, loses it, and returns what the lost state offers.
     pub(super) fn losing(&mut self, work: impl FnOnce(&mut Self)) -> Vec<LostChange> {
         let backup = self.replica.state.clone();
-        work(self);
+        recorder::unrecorded(|| work(self));
         changes_of(&std::mem::replace(&mut self.replica.state, backup))
     }
 
@@ -407,6 +410,31 @@ fn lists_come_back_in_parts_that_fit_a_message_and_delta_lists_last() {
 }
 
 #[test]
+fn a_change_about_the_cluster_or_about_something_unknown_takes_no_key_from_a_user() {
+    let (mut fleet, _) = with_laptop();
+    let (unknown, der) = (RequestId(Uuid::from_u128(404)), b"list".to_vec());
+    let version = ListVersion { number: None, made_at: fleet.now };
+    let (name, bytes, digest) = ("CA".to_owned(), der.len(), list_digest(&der));
+    let heading = ListHeading { scope: [1; 32], version, name, entries: 1, bytes, digest };
+    let past = KeyPast { was_lost: true, ..KeyPast::default() };
+    let changes = [
+        Change::ApprovalUsed { approval: unknown },
+        Change::ImportUndone { import: unknown },
+        Change::KeyUnimported { key_id: key_id(1), import: unknown },
+        Change::KeyGuarded { key_id: key_id(9), fingerprint: Fingerprint([9; 32]), past },
+        Change::NodeRemoved { id: 9 },
+        Change::NodeRevoked { id: 9 },
+        Change::RecipientRemoved { recipient: "age1unknown".to_owned() },
+        Change::AuthorityChanged { fingerprint: "0a2a".to_owned(), descent: Vec::new() },
+        Change::ListStored { heading, offset: 0, der },
+        Change::ControlSwitchedOn,
+    ];
+    let lost = changes.map(|change| LostChange { origin: None, at: fleet.now, by: None, change });
+    assert_eq!(fleet.merge(&lost), ["key-guarded", "ca-changed", "revocation-list?", "control-switched-on"]);
+    assert_eq!(fleet.gets(ADA), [1]);
+}
+
+#[test]
 fn old_nodes_hand_over_only_so_much_and_salvage_brings_the_rest() {
     let (mut fleet, people) = (Fleet::new(), HANDED_OVER_MAX.people as u8 + 2);
     (0..people).for_each(|n| fleet.admit("olga", &format!("desk{n}"), &[Role::Helpdesk], n));
@@ -438,6 +466,25 @@ fn only_an_ending_asks_for_a_backup() {
     assert_eq!(last(&fleet), None);
     fleet.revoke_device("PC-1");
     assert_eq!(last(&fleet), Some(fleet.replica.index));
+}
+
+#[test]
+fn the_log_is_due_a_day_after_an_erasure_and_the_next_one_does_not_postpone_that() {
+    let last = |state: &Memory| LastErasure::read(state, ONLY_ROW).unwrap();
+    let (mut fleet, _) = with_laptop();
+    fleet.revoke_device("PC-1");
+    assert_eq!(last(&fleet.replica.state), None);
+    fleet.correct_as("olga", Correction::Forget { name: ADA.parse().unwrap(), machines: vec![id("PC-1")] });
+    let first = last(&fleet.replica.state).unwrap();
+    assert_eq!(first.position.index, fleet.replica.index);
+    let at = lookup::heads(&fleet.replica.state).unwrap().last_stamp;
+    assert_eq!(first.due.0, at.0 + crate::values::tally::DAY_MS);
+
+    let (state, position) = (&mut fleet.replica.state, LogPosition { term: 9, index: 99 });
+    LastErasure::note(state, position, Timestamp(first.due.0 - 1)).unwrap();
+    assert_eq!(last(state), Some(LastErasure { position, due: first.due }));
+    LastErasure::note(state, position, first.due).unwrap();
+    assert!(last(state).unwrap().due > first.due);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use strongroom_store::cut_off::CutOff;
 use strongroom_store::directory::DataDir;
 use strongroom_store::format::{FormatError, Payload, VERSION};
 use strongroom_store::log::{Log, LogOptions};
-use strongroom_store::policy::SnapshotPolicy;
+use strongroom_store::policy::{SnapshotPolicy, space_for_snapshot};
 use strongroom_store::quarantine::{Quarantine, QuarantineNote};
 use strongroom_store::snapshot::Snapshots;
 use strongroom_store::state_store::{StateStore, StateStoreOptions};
@@ -68,6 +68,18 @@ pub struct HeldLog {
     pub max_bytes: u64,
     /// Why the node is quarantined.
     pub quarantine: Quarantine,
+}
+
+/// The next step that removes erased data from the log and the snapshots.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErasureStep {
+    /// Fill the open chunk of the log, so that it closes.
+    FillChunk,
+    /// Take a snapshot.
+    Snapshot,
+    /// Purge the log up to this index, which the newest snapshot covers.
+    Purge(u64),
 }
 
 impl fmt::Display for HeldLog {
@@ -207,6 +219,33 @@ impl Storage {
         let Some(cut) = self.log.next_cut(snapshot)? else { return Ok(None) };
         let kept = self.log.bytes_since(Some(cut))?.saturating_sub(self.log.bytes_since(Some(snapshot))?);
         Ok((kept >= self.policy.floor_bytes).then_some(cut))
+    }
+
+    /// The next step towards a log and a snapshot without what the entry at `erasure` has deleted; `None` if nothing can
+    /// be done now. It follows from the files alone, so the work goes on after a restart. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Log`] if the log cannot be read; [`StoreError::DiskFull`] if a snapshot would not fit.
+    #[doc(hidden)]
+    pub fn next_erasure_step(&self, erasure: LogPosition) -> Result<Option<ErasureStep>, StoreError> {
+        let (applied, snapshots) = (self.state_store.applied(), self.state_store.snapshots());
+        // The log of such a node may be all that can repair it.
+        let is_sound = self.quarantine.current().is_none() && self.doubt.current().is_none();
+        let is_applied = applied.position >= Some(erasure);
+        if !is_sound || !is_applied || !self.log.has_chunk_up_to(erasure).map_err(StoreError::Log)? {
+            return Ok(None);
+        }
+        let covered = snapshots.newest().and_then(|file| file.position()).map(|position| position.index);
+        let step = match self.log.end_of_chunk(erasure).map_err(StoreError::Log)? {
+            None => ErasureStep::FillChunk,
+            Some(end) if covered >= Some(end.index) => {
+                return Ok(self.log.next_cut(end.index).map_err(StoreError::Log)?.map(ErasureStep::Purge));
+            }
+            Some(end) if applied.index() >= end.index => ErasureStep::Snapshot,
+            Some(_) => return Ok(None),
+        };
+        let (needed, free) = (space_for_snapshot(&applied), snapshots.free_bytes()?);
+        if free < needed { Err(StoreError::DiskFull { needed, free }) } else { Ok(Some(step)) }
     }
 
     /// The log that a quarantined node keeps until it is repaired; `None` if the node is not quarantined.

@@ -3,7 +3,9 @@
 use strongroom_domain::access::credential::Subject;
 use strongroom_domain::access::scope::Scope;
 use strongroom_domain::latest::{self, Answer, AuditFields, Credential, Denial, LevelFields, RequestFields};
-use strongroom_domain::salvage::{Change, Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LostChange};
+use strongroom_domain::salvage::{
+    Change, Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange,
+};
 use strongroom_domain::state::growth::{AddedRow as _, Grown};
 use strongroom_domain::state::{self, State, StateError};
 use strongroom_domain::values::ids::{DeviceId, Role};
@@ -42,7 +44,7 @@ fn a_move_of_a_node_keeps_its_bytes() {
 #[test]
 fn the_sources_and_the_counts_of_imports_keep_their_bytes() {
     let label = strongroom_domain::access::labels::MachineLabel::read(machine(), "a", "b", "SN-1");
-    let links = vec![latest::SourceLink { source: "host-fleet-7".parse().unwrap(), label }];
+    let links = vec![latest::SourceLink { source: "host-fleet-7".parse().unwrap(), label, key: None, is_apart: false }];
     let action: latest::AnyAction =
         Grown::Added(latest::AddedAction::JoinSources { links, sealings: Vec::new() });
     let mut written = Written(Vec::new());
@@ -189,6 +191,9 @@ fn lost_changes_keep_their_bytes() {
     HandedOver { cluster: ClusterId(Uuid::from_u128(7)), used: HANDED_OVER_MAX }.put(&mut written, &[]);
     LastEnding { index: 4 }.put(&mut written, &[]);
     check("lost changes", &(action, written.0));
+    let mut written = Written(Vec::new());
+    LastErasure { position: LogPosition { term: 2, index: 4 }, due: Timestamp(3) }.put(&mut written, &[]);
+    check("last erasure", &written.0);
 }
 
 #[test]
