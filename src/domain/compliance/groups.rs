@@ -44,7 +44,7 @@ pub struct GroupSettings {
     pub grace_days: Option<u32>,
     /// Private, because it is newer than this type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    may_change: Option<MayChange>,
+    pub(super) may_change: Option<MayChange>,
     /// Empty until [`CompliancePolicy::with_members`] has read them.
     #[serde(skip)]
     members: MachinePatterns,

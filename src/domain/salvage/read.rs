@@ -29,7 +29,7 @@ use crate::state::growth::Grown;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
 use crate::values::refusal::Refusal;
-use crate::{cluster, policy};
+use crate::{cluster, compliance, policy};
 
 /// Rows that are read at once.
 const PAGE_ROWS: usize = 256;
@@ -297,6 +297,9 @@ fn of_event<R: Rows>(
         PolicySet { version, policy } => {
             (policy::lookup::policy_version(rows)? == version).then_some(Change::PolicySet { policy })
         }
+        CompliancePolicySet { version, policy } => compliance::lookup::compliance_policy_record(rows)?
+            .filter(|record| record.version == version)
+            .map(|_| Change::CompliancePolicySet { policy }),
         _ => None,
     })
 }

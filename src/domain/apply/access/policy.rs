@@ -83,12 +83,20 @@ pub(crate) fn apply_compliance<S: State>(
     let (version, is_new) = version_of("policy of compliance", &policy, current, set.replaces)?;
     if is_new {
         wanted.check_members(&lookup::policy(context.state)?)?;
-        context.audit(AuditEvent::CompliancePolicySet { version, policy: policy.clone() });
-        let record =
-            CompliancePolicyRecord { version, policy, set_at: context.at, set_by: context.by().clone() };
-        context.state.put(&record);
+        replace_compliance(context, policy, version, context.at);
     }
     requests::remember(context, Reply::CompliancePolicySet { version })
+}
+
+/// Stores another policy of compliance.
+pub(crate) fn replace_compliance<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    policy: String,
+    version: u64,
+    set_at: Timestamp,
+) {
+    context.audit(AuditEvent::CompliancePolicySet { version, policy: policy.clone() });
+    context.state.put(&CompliancePolicyRecord { version, policy, set_at, set_by: context.by().clone() });
 }
 
 /// The version of `policy`, and whether it is a new one. The policy that is in force keeps its version.

@@ -55,8 +55,8 @@ fn take<S: State>(
     if has_key || is_in_trail(context.state, lost)? || is_overruled(context, lost)? {
         return Ok(SalvageOutcome::KnownBefore);
     }
-    let max =
-        CHANGE_MAX_BYTES + if matches!(change, Change::PolicySet { .. }) { POLICY_MAX_BYTES } else { 0 };
+    let is_policy = matches!(change, Change::PolicySet { .. } | Change::CompliancePolicySet { .. });
+    let max = CHANGE_MAX_BYTES + if is_policy { POLICY_MAX_BYTES } else { 0 };
     if lost.to_bytes().len() > max || !is_plain(&change.to_string()) {
         return Err(Invalid::new("change", format!("at most {max} bytes, with plain names")).into());
     }
@@ -98,13 +98,13 @@ fn take<S: State>(
     Ok(if is_open { SalvageOutcome::Differs } else { SalvageOutcome::Kept })
 }
 
-/// A stolen node must not decide which identities open the backups, close the help desk, or make sessions last.
+/// A stolen node must not decide which identities open the backups, close the help desk, stop agents, or make sessions last.
 fn is_too_much_for_old_node<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &LostChange,
 ) -> Result<bool, ApplyError> {
     Ok(match &lost.change {
-        Change::RecipientRemoved { .. } => is_open(context, lost)?,
+        Change::RecipientRemoved { .. } | Change::CompliancePolicySet { .. } => is_open(context, lost)?,
         Change::PolicySet { policy } => policy::is_lost(context, policy, lost.at)?,
         Change::SignedOut { cluster, .. } => people::is_own_cluster(context, *cluster)?,
         _ => false,
@@ -212,6 +212,7 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         }
         Change::KeyUnimported { key_id, import } => undo::withdraw_only(context, *import, *key_id)?,
         Change::PolicySet { policy } => policy::restrict(context, policy, lost.at)?,
+        Change::CompliancePolicySet { policy } => policy::restrict_agents(context, policy, lost.at)?,
         // Unless somebody has switched it since.
         Change::ControlSwitchedOn
             if Control::read(context.state, ONLY_ROW)?.is_some_and(|own| own.since > lost.at) => {}
@@ -250,6 +251,7 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
             rows.row::<ImportLog>(&import.row_key())?.is_some_and(|log| log.undone_at.is_none())
         }
         Change::PolicySet { policy } => policy::is_lost(context, policy, at)?,
+        Change::CompliancePolicySet { policy } => policy::is_may_change_lost(context, policy, at)?,
         _ => false,
     })
 }

@@ -1,9 +1,9 @@
-//! A lost policy of reveals. Its restrictions come back; the rest would give rights, so an officer sets it.
+//! A lost policy. Its restrictions come back; the rest would give rights, so an officer sets it.
 
 use crate::access::control;
 use crate::apply::access::policy;
 use crate::apply::{ApplyContext, ApplyError};
-use crate::latest::Policy;
+use crate::latest::{CompliancePolicy, Policy};
 use crate::policy::PolicyRecord;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
@@ -45,6 +45,37 @@ pub(super) fn restrict<S: State>(
         return Err(Refusal::Denied(why.to_owned()).into());
     }
     policy::replace(context, &both, version + 1, set_at)
+}
+
+/// Whether the compliance policy `lost` is later than the one in force, and lets agents change something else.
+pub(super) fn is_may_change_lost<S: State>(
+    context: &ApplyContext<'_, S>,
+    lost: &str,
+    at: Timestamp,
+) -> Result<bool, StateError> {
+    let is_later = lookup::compliance_policy_record(context.state)?.is_none_or(|own| own.set_at < at);
+    let own = CompliancePolicy::in_force(context.state)?;
+    Ok(is_later && !CompliancePolicy::from_json(lost).is_ok_and(|lost| lost.has_may_change_of(&own)))
+}
+
+/// Stops the agents that the compliance policy `lost` had stopped. The record keeps its time, as in [`restrict`].
+pub(super) fn restrict_agents<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    lost: &str,
+    at: Timestamp,
+) -> Result<(), ApplyError> {
+    if !is_may_change_lost(context, lost, at)? {
+        return Ok(());
+    }
+    let (own, version, set_at) = match lookup::compliance_policy_record(context.state)? {
+        Some(record) => (CompliancePolicy::stored(&record.policy)?, record.version, record.set_at),
+        None => (CompliancePolicy::default(), 0, Timestamp(0)),
+    };
+    let both = own.restricted_by(&CompliancePolicy::from_json(lost)?);
+    if both != own {
+        policy::replace_compliance(context, both.to_json(), version + 1, set_at);
+    }
+    Ok(())
 }
 
 fn is_later(lost: &str, at: Timestamp, own: Option<&PolicyRecord>) -> bool {

@@ -75,6 +75,37 @@ impl CompliancePolicy {
         }
     }
 
+    /// Whether both policies have the same values of `may_change`, for the same groups.
+    pub(crate) fn has_may_change_of(&self, other: &Self) -> bool {
+        self.added.may_change == other.added.may_change && self.group_values().eq(other.group_values())
+    }
+
+    /// This policy, in which no agent may change more than in `lost`.
+    ///
+    /// Patterns cannot be compared. So from the first group in which the two differ, the lowest value that `lost` has from
+    /// there on limits all further machines.
+    pub(crate) fn restricted_by(&self, lost: &Self) -> Self {
+        let pairs = || self.group_values().zip(lost.group_values());
+        let shared = pairs().take_while(|((own, _), (lost, _))| own == lost).count();
+        let further = lost.group_values().skip(shared).map(|(_, value)| value).chain(lost.added.may_change);
+        let rest = further.min().unwrap_or(MayChange::Everything);
+        let limits = lost.group_values().take(shared).map(|(_, value)| value).chain(std::iter::repeat(rest));
+        let mut both = self.clone();
+        for (own, limit) in both.groups.iter_mut().filter_map(|group| group.may_change.as_mut()).zip(limits) {
+            *own = limit.min(*own);
+        }
+        // Where nothing is set, `everything` would give a right.
+        if rest < MayChange::Everything {
+            both.added.may_change = Some(self.added.may_change.map_or(rest, |own| own.min(rest)));
+        }
+        both
+    }
+
+    /// The groups that set `may_change`, in their order.
+    fn group_values(&self) -> impl Iterator<Item = (&str, MayChange)> {
+        self.groups.iter().filter_map(|settings| Some((settings.group.as_str(), settings.may_change?)))
+    }
+
     /// Checks that the policy `text` does not end `may_change` only by leaving it out, as an older file or program would.
     /// That would release agents which an officer has stopped.
     ///

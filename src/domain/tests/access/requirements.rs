@@ -335,3 +335,33 @@ fn only_an_authoritative_device_changes_the_state_of_the_tpm() {
         assert_eq!((access.tpm, access.is_new_label(by.1.device(), &label)), (stored, false));
     }
 }
+
+#[test]
+fn a_lost_policy_stops_its_agents_again_and_releases_none() {
+    use MayChange::{Everything, Nothing, Passwords};
+    let policy = |all: &str, groups: &[(&str, &str)]| {
+        let group =
+            |(name, value): &(&str, &str)| format!(r#"{{"group": "{name}", "may_change": "{value}"}}"#);
+        let groups: Vec<_> = groups.iter().map(group).collect();
+        format!(r#"{{"may_change": "{all}", "groups": [{}]}}"#, groups.join(","))
+    };
+    let pilot = policy("passwords", &[("lab", "everything")]);
+    let pilot = pilot.as_str();
+    let wider = policy("passwords", &[("lab", "everything"), ("kiosks", "everything")]);
+    let (done, open) = (&["compliance-policy-set"][..], &["compliance-policy-set?"][..]);
+    for (own, lost, kinds, expected) in [
+        ("{}", policy("nothing", &[]), done, [Some(Nothing); 3]),
+        ("{}", policy("everything", &[]), open, [None; 3]),
+        (pilot, policy("nothing", &[]), open, [Some(Nothing); 3]),
+        (pilot, policy("passwords", &[("lab", "nothing")]), done, [Nothing, Passwords, Passwords].map(Some)),
+        (pilot, wider, open, [Everything, Passwords, Passwords].map(Some)),
+        (pilot, policy("everything", &[("kiosks", "nothing")]), open, [Some(Nothing); 3]),
+        ("{}", r#"{"stale_days": 40}"#.to_owned(), &[], [None; 3]),
+    ] {
+        let mut fleet = Fleet::with_groups(own);
+        let changes = fleet.losing(|fleet| fleet.set_compliance(&lost).unwrap());
+        assert_eq!(fleet.merge(&changes), kinds, "{lost}");
+        let told = |name| latest::Requirements::read(&fleet.replica.state, &id(name), fleet.now).unwrap().0;
+        assert_eq!(["PC-LAB", "KIOSK-1", "PC-1"].map(|name| told(name).may_change), expected, "{lost}");
+    }
+}
