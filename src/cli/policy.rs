@@ -1,11 +1,12 @@
 //! `strongroom policy`: the rules for reveals.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 use strongroom_domain::access::control::PURGE_DAYS_MIN;
 use strongroom_domain::latest;
 use strongroom_domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
@@ -31,7 +32,7 @@ pub(super) enum PolicyCommand {
 /// The flags of `policy set` and `compliance policy set`.
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
-    /// The policy as JSON, as `policy show --output json` prints it under "policy".
+    /// The policy as JSON, as `policy show --output json` prints it.
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// The version to replace, as `policy show` prints it; by default the one in force.
@@ -62,27 +63,55 @@ impl SetArgs {
             return print_valid(printer);
         }
         let client = global.client()?;
-        let replaces = match self.replaces {
-            Some(version) => version,
-            None => client.policy(proto::Consistency::Quorum).await?.version,
-        };
+        let old = client.policy(self.consistency()).await?;
+        let replaces = self.replaces.unwrap_or(old.version);
         let version = client.set_policy(&policy.to_json(), replaces).await?;
+        if let Some(old) = latest::Policy::stored(&old.policy).ok().filter(|_| old.version == replaces) {
+            note_changes(&json!(old), &json!(policy), printer);
+        }
         print_set("the policy", version, printer)
     }
 
-    /// The text of the file. Of one with more than `max` bytes, one more is read, so that it is refused as
-    /// too long.
+    /// How to read the policy in force. With `--replaces`, it only serves the list of changes.
+    pub(super) fn consistency(&self) -> proto::Consistency {
+        if self.replaces.is_some() { proto::Consistency::Local } else { proto::Consistency::Quorum }
+    }
+
+    /// The policy in the file. More than `max` bytes are read: the output of `show` is longer than its policy, and a
+    /// policy that is too long must be refused as such.
     pub(super) fn document(&self, max: usize) -> Result<String, Failure> {
         let mut text = String::new();
         let file = File::open(&self.file).map(Utf8::new);
-        match file.and_then(|file| file.take(max as u64 + 1).read_to_string(&mut text)) {
-            Ok(_) => Ok(text),
+        match file.and_then(|file| file.take(4 * max as u64).read_to_string(&mut text)) {
+            Ok(_) => Ok(policy_in(&text).unwrap_or(text)),
             Err(error) => {
                 let message = format!("policy: {}: {error}", shown_path(&self.file));
                 Err(Failure::new(Exit::Invalid, message))
             }
         }
     }
+}
+
+/// The policy in `text`, if that is the whole output of `show --output json`.
+fn policy_in(text: &str) -> Option<String> {
+    let shown: Value = serde_json::from_str(text).ok()?;
+    shown.get("version").and(shown.get("policy")).map(Value::to_string)
+}
+
+/// Lists the settings that have changed, because a file also resets those that it omits.
+pub(super) fn note_changes(old: &Value, new: &Value, printer: Printer) {
+    changes("", old, new).iter().for_each(|change| printer.note(change));
+}
+
+fn changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
+    if old.is_object() || new.is_object() {
+        let names: BTreeSet<_> =
+            [old, new].into_iter().filter_map(Value::as_object).flatten().map(|(name, _)| name).collect();
+        let below = |name: &String| changes(&format!("{path}.{name}"), &old[name], &new[name]);
+        return names.into_iter().flat_map(below).collect();
+    }
+    let path = path.trim_start_matches('.');
+    if old == new { Vec::new() } else { vec![format!("changed {path}: from {old} to {new}")] }
 }
 
 pub(super) fn print_valid(printer: Printer) -> Result<(), Failure> {
@@ -213,6 +242,29 @@ mod tests {
         let policy = Policy::from_json(r#"{"limits": {"person_per_hour": "many"}}"#).unwrap_err();
         let said = Failure::from(policy).message;
         assert_eq!(said, "policy.limits.person_per_hour: expected a whole number at line 1 column 37");
+    }
+
+    #[test]
+    fn a_setting_that_a_file_omits_is_named_as_changed() {
+        let policy = |text| json!(latest::Policy::from_json(text).unwrap());
+        let old = policy(r#"{"limits": {"person_per_hour": 5}, "groups": {"board": ["CEO-*"]}}"#);
+        assert_eq!(
+            changes("", &old, &policy("{}")),
+            [
+                r#"changed groups.board: from ["CEO-*"] to null"#,
+                "changed limits.person_per_hour: from 5 to null"
+            ]
+        );
+        assert_eq!(changes("", &old, &old), [""; 0]);
+    }
+
+    #[test]
+    fn the_whole_output_of_show_is_a_file_for_set() {
+        let policy = latest::Policy::from_json(r#"{"limits": {"person_per_hour": 5}}"#).unwrap();
+        let shown = proto::ShowPolicyResponse { policy: policy.to_json(), ..Default::default() };
+        let text = policy_in(&serde_json::to_string_pretty(&shown).unwrap()).unwrap();
+        assert_eq!(latest::Policy::from_json(&text).unwrap(), policy);
+        assert_eq!(policy_in(&policy.to_json()), None);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! `strongroom compliance policy`: the requirements on every machine.
 
 use clap::Subcommand;
+use serde_json::json;
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::compliance::groups::GroupSettings;
 use strongroom_domain::compliance::policy::POLICY_MAX_BYTES;
@@ -12,7 +13,7 @@ use strongroom_protocol::proto::latest as proto;
 
 use crate::cli::args::ConsistencyArgs;
 use crate::cli::output::{facts, freshness};
-use crate::cli::policy::{SetArgs, print_set, print_valid, unknown_policy};
+use crate::cli::policy::{SetArgs, note_changes, print_set, print_valid, unknown_policy};
 use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -41,10 +42,8 @@ impl CompliancePolicyCommand {
                     return print_valid(printer);
                 }
                 let client = global.client()?;
-                let replaces = match set.replaces {
-                    Some(version) => version,
-                    None => client.compliance_policy(proto::Consistency::Quorum).await?.version,
-                };
+                let old = client.compliance_policy(set.consistency()).await?;
+                let replaces = set.replaces.unwrap_or(old.version);
                 // Older nodes refuse even the defaults of newer settings, but a `null` for `may_change` must arrive.
                 let text = if latest::CompliancePolicy::names(&text, "may_change") {
                     text
@@ -52,6 +51,11 @@ impl CompliancePolicyCommand {
                     policy.to_json()
                 };
                 let version = client.set_compliance_policy(&text, replaces).await?;
+                if let Some(old) =
+                    latest::CompliancePolicy::stored(&old.policy).ok().filter(|_| old.version == replaces)
+                {
+                    note_changes(&json!(old), &json!(policy), printer);
+                }
                 print_set("the compliance policy", version, printer)
             }
             Self::Show { machine: Some(machine), .. } => {
