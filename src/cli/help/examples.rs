@@ -207,7 +207,10 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
     ),
     (RoleFor(BackUp), &["backup create acme.backup", "backup drill"]),
     (RoleFor(RotateKeyring), &["keyring rotate", "cert rotate"]),
-    (RoleFor(ChangeRecipients), &["keyring recipient add RECIPIENT", "keyring recipient remove RECIPIENT"]),
+    (
+        RoleFor(ChangeRecipients),
+        &["keyring recipient add RECIPIENT", "keyring recipient remove RECIPIENT --identity -"],
+    ),
     (RoleFor(ManageReceivers), &["notify test --endpoints host-1:7420", "notify forget siem"]),
     (
         Other("no role, only the directory of your own CA"),

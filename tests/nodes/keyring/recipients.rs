@@ -126,7 +126,9 @@ async fn a_removal_that_the_cluster_has_lost_comes_back_from_a_disk() {
     site.add(&recipient);
     let earlier = image_of_first(&mut site.test, "earlier").await;
     site.test.cluster.start(1).await.expect("started");
-    done(&site.recipient("ann", "remove", &recipient));
+    let untested = site.recipient("ann", "remove", &recipient);
+    done(&untested);
+    assert!(String::from_utf8_lossy(&untested.stderr).contains("no remaining identity was tested"));
     let later = image_of_first(&mut site.test, "later").await;
     restart_with(&mut site.test, 1, &earlier).await;
     assert_eq!(site.opens([&identity]), [true]);
@@ -168,7 +170,11 @@ async fn a_replaced_offline_identity_opens_no_later_backup() {
     assert_eq!(site.opens([&first, &second]), [true, true]);
     fs::rename(site.test.dir.path().join("saved"), site.test.dir.path().join("earlier")).expect("moved");
 
-    assert_eq!(done(&site.recipient("bob", "remove", &first_recipient))["key_version"], 3);
+    let remove = format!("keyring recipient remove {first_recipient} --identity -");
+    for wrong in [&first, &Site::identity().0] {
+        refused(&run(site.command("bob", &remove), wrong), 2, &["nothing was removed"]);
+    }
+    assert_eq!(done(&run(site.command("bob", &remove), &second))["key_version"], 3);
     site.until_resealed().await;
     assert_eq!(site.opens([&first, &second]), [false, true]);
     done(&run(site.command("operator", "backup verify earlier --identity -"), &first));

@@ -1,13 +1,16 @@
 //! `strongroom keyring recipient`: the offline recipients, whose identities open backups and disks.
 
+use std::path::{Path, PathBuf};
+
 use clap::Subcommand;
 use strongroom_domain::values::ids::Timestamp;
-use strongroom_node::seal::offline_recipient;
-use strongroom_protocol::proto::{RecipientFacts, RecipientList};
+use strongroom_node::seal::{Keyring, SealError, offline_recipient};
+use strongroom_protocol::proto::{Consistency, RecipientFacts, RecipientList};
 
 use crate::cli::args::ConsistencyArgs;
+use crate::cli::host::identity::{load_identity, wrong_identity};
 use crate::cli::output::{facts, wrapped};
-use crate::cli::{Failure, Global, Printer};
+use crate::cli::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum RecipientCommand {
@@ -32,6 +35,9 @@ pub(in crate::cli) enum RecipientCommand {
         /// The public keys, as `list` shows them.
         #[arg(value_name = "age1…", required = true)]
         recipients: Vec<String>,
+        /// Remove them only if this offline identity stays: its file, or - to type it.
+        #[arg(long, value_name = "FILE")]
+        identity: Option<PathBuf>,
     },
 }
 
@@ -54,10 +60,25 @@ impl RecipientCommand {
                 };
                 (list, Some(next.to_owned()))
             }
-            Self::Remove { recipients } => {
+            Self::Remove { recipients, identity } => {
                 let recipients: Vec<_> =
                     recipients.iter().map(|text| offline_recipient(text)).collect::<Result<_, _>>()?;
-                let list = global.client()?.remove_recipients(&recipients).await?;
+                let client = global.client()?;
+                let before = client.recipients(Consistency::Quorum).await?.recipients;
+                let in_use = before.into_iter().filter(|one| one.waits_until_ms.is_none());
+                let (removed, left): (Vec<_>, Vec<_>) =
+                    in_use.map(|one| one.recipient).partition(|one| recipients.contains(one));
+                // The cluster refuses to remove the last one, and says why.
+                if let Some(identity) = identity.as_ref().filter(|_| !left.is_empty()) {
+                    check_opens(identity, &left)?;
+                }
+                let list = client.remove_recipients(&recipients).await?;
+                if identity.is_none() && !removed.is_empty() {
+                    printer.note(
+                        "warning: no remaining identity was tested. Keep the removed one until a new backup passes \
+                         `strongroom backup verify FILE --identity -`; if none does, add its recipient again",
+                    );
+                }
                 let next = format!(
                     "Data key {} seals new keys. A removed identity still opens earlier backups and copies of disks. \
                      Make a new backup once `strongroom keyring status` says \"the only one\".",
@@ -67,6 +88,22 @@ impl RecipientCommand {
             }
         };
         printer.result(&list, || text_of(&list, next))
+    }
+}
+
+/// Checks that the identity at `path` opens what is sealed to `recipients`. A plugin's identity does not name its recipient,
+/// so only a trial can tell.
+fn check_opens(path: &Path, recipients: &[String]) -> Result<(), Failure> {
+    let identity = load_identity(path)?;
+    let trial = Keyring::generate().and_then(|keyring| keyring.seal_despite_plugins(recipients));
+    match trial.and_then(|(sealed, _)| Keyring::open(&sealed, &identity)) {
+        Ok(_) => Ok(()),
+        Err(SealError::NotARecipient) => Err(Failure::new(
+            Exit::Invalid,
+            "identity: its recipient would not be in use; nothing was removed",
+        )
+        .with_hint("give an identity that stays: see `strongroom keyring recipient list`")),
+        Err(error) => Err(wrong_identity(error)),
     }
 }
 
