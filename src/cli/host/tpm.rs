@@ -103,6 +103,13 @@ pub(super) fn reseal(path: &Path, is_dry_run: bool) -> Result<Sealing, Failure> 
     Ok(Sealing::Resealed)
 }
 
+/// Whether the credential at `path` still waits for [`reseal`]. It asks no TPM.
+pub(super) fn is_outdated(path: &Path) -> bool {
+    let header = fs::read(path).ok().and_then(|text| Header::parse(&text));
+    header.is_some_and(|header| (header.kind, header.pcrs) == (TPM_ONLY, PCR_7))
+        && !path.with_extension(KEEP_EXTENSION).exists()
+}
+
 impl Sealing {
     /// The text for a person, about the credential at `path`.
     pub(super) fn text(self, path: &Path) -> String {
@@ -165,5 +172,26 @@ impl Header {
         let iv_bytes = u32::from_le_bytes(*sizes[8..].first_chunk()?).checked_next_multiple_of(8)?;
         let pcrs = rest.get(iv_bytes as usize..)?.first_chunk()?;
         Some(Self { kind: u128::from_be_bytes(*kind), pcrs: u64::from_le_bytes(*pcrs) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_credential_is_outdated_while_it_is_bound_to_pcr_7_unless_the_operator_wants_that() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("identity.cred");
+        assert!(!is_outdated(&path));
+        let is_outdated_with = |kind: u128, pcrs: u64| {
+            let header = [&kind.to_be_bytes()[..], &[0; 16], &pcrs.to_le_bytes()].concat();
+            fs::write(&path, BASE64.encode(&header)).unwrap();
+            is_outdated(&path)
+        };
+        assert!(is_outdated_with(TPM_ONLY, PCR_7));
+        assert!(!is_outdated_with(TPM_ONLY, 1 << UNUSED_PCR) && !is_outdated_with(1, PCR_7));
+        fs::write(path.with_extension(KEEP_EXTENSION), "").unwrap();
+        assert!(!is_outdated_with(TPM_ONLY, PCR_7));
     }
 }

@@ -62,12 +62,17 @@ pub(super) fn why_down(path: &Path) -> Option<String> {
     Some(format!("node {} on this host does not get its identity ({why}): {UNSEAL_ADVICE}", config.node_id))
 }
 
-/// Tells root if the installed node is down for lack of its identity.
+/// Tells root if the installed node is down for lack of its identity, or if an update of Secure Boot would cause that.
 pub(in crate::cli) fn warn_if_sealed(printer: Printer) {
-    if rustix::process::geteuid().is_root()
-        && let Some(why) = why_down(Path::new(INSTALLED_CONFIG))
-    {
+    if !rustix::process::geteuid().is_root() {
+        return;
+    }
+    if let Some(why) = why_down(Path::new(INSTALLED_CONFIG)) {
         printer.note(&format!("warning: {why}"));
+    } else if tpm::is_outdated(Path::new(tpm::SEALED_IDENTITY)) {
+        printer.note(
+            "warning: an update of Secure Boot would stop the node on this host: run `strongroom keyring reseal-identity`",
+        );
     }
 }
 
