@@ -410,7 +410,7 @@ impl Server {
         notify::stopping(drain + STOP_TIMEOUT);
         // If the node failed, openraft may be the one to log why, so its errors stay visible.
         let quiet = failed.is_none().then(telemetry::orderly_stop);
-        ports.stop(&service, failed.is_some(), drain, &stop.now).await;
+        ports.stop(&service, drain, &stop.now).await;
         // They hold the node, and consensus has stopped.
         drop((feeding, service.backups));
         release(service.node).await;
@@ -476,13 +476,14 @@ impl OpenPorts {
     /// elsewhere. Then it hands over the leadership. Then it finishes current requests, through the new
     /// leader if need be, for at most `drain` or until `now`. The peer port stays open until the node has
     /// stopped: until then it is a voter, and a follower that forwards those requests.
-    async fn stop(self, service: &Service, failed: bool, drain: Duration, now: &CancellationToken) {
+    async fn stop(self, service: &Service, drain: Duration, now: &CancellationToken) {
         let Self { api, peer, admin, web, health } = self;
         service.draining.cancel();
         health.not_serving().await;
         let clients = || web.iter().chain([&api]);
         let gently = async {
-            if !failed {
+            // Also after a panic in a duty: only a consensus core that has ended cannot hand over.
+            if service.node.running().is_ok() {
                 service.node.membership.resign().await;
             }
             health.end().await;
