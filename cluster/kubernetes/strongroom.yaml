@@ -72,11 +72,10 @@ spec:
   serviceName: strongroom-nodes
   replicas: 3
   ordinals: {start: 1}
-  # All at once, because no node is ready without a second one. Updates go one by one, but may replace a pod while
-  # another is down: check `strongroom status` first.
+  # All at once, because no node is ready without a second one.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
-  minReadySeconds: 10
+  # A rolling update ignores the disruption budget, and would replace a pod while another is down. Evict the pods instead.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: strongroom}
   template:

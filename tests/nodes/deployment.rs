@@ -235,6 +235,7 @@ fn the_kubernetes_objects_agree_with_each_other() {
     let label = &spec["template"]["metadata"]["labels"];
     let disruption = &of_kind(&all, "PodDisruptionBudget")["spec"];
     assert_eq!(disruption["maxUnavailable"].as_i64(), Some(1));
+    assert_eq!(text(&spec["updateStrategy"]["type"]), "OnDelete", "a rolling update ignores the budget");
     assert_eq!(&disruption["selector"]["matchLabels"], label);
     assert_eq!(&spec["selector"]["matchLabels"], label);
     let open = &list(&of_kind(&all, "NetworkPolicy")["spec"]["ingress"])[0];
