@@ -171,6 +171,8 @@ pub struct ImportRows {
     again: Option<SecondPass>,
     /// That has happened. In a pipe, only the earlier records count.
     has_read_all: bool,
+    /// The name and the domain from which the last row's key was kept apart.
+    left_name: Option<(MachineId, String)>,
 }
 
 type SecondPass = Box<dyn FnOnce() -> Result<Box<dyn FormatRows + Send>, ImportError> + Send>;
@@ -211,6 +213,10 @@ pub(crate) struct SourceId {
     pub(crate) shares_name: bool,
     /// The row's user is only the one who has set the device up.
     pub(crate) names_owner: bool,
+    /// The name and the domain of the row's key, which another device of the file has too. The key is kept apart, under `id`.
+    pub(crate) left_name: Option<(MachineId, String)>,
+    /// The row has only this id, and the cluster has told its machine.
+    pub(crate) is_followed: bool,
 }
 
 impl ImportRows {
@@ -235,12 +241,18 @@ impl ImportRows {
         self.owners.is_contested(row)
     }
 
-    /// The source's id of the machine of `row`, if it holds beyond this file.
+    /// The source's id of the machine of `row`, which is the last one, if the cluster must hear of it.
     pub(crate) fn source_of(&self, row: &ImportRow) -> Option<SourceId> {
+        let id = match &row.record {
+            ImportRecord::Key(key) if self.left_name.is_some() => key.deposit.machine.clone(),
+            _ => row.device.parse().ok().filter(MachineId::is_source_id)?,
+        };
         Some(SourceId {
-            id: row.device.parse().ok().filter(MachineId::is_source_id)?,
+            id,
             shares_name: self.owners.shares_name(row),
             names_owner: self.rows.names_only_owner(&row.device),
+            left_name: self.left_name.clone(),
+            is_followed: false,
         })
     }
 
@@ -259,7 +271,7 @@ impl ImportRows {
         }
         self.retired.correct(&mut row);
         let is_by_serial = self.rows.is_by_serial(&row.device);
-        self.owners.correct(&mut row, is_by_serial);
+        self.left_name = self.owners.correct(&mut row, is_by_serial);
         Ok(row)
     }
 }
@@ -301,6 +313,7 @@ pub fn rows(
         owners: Owners::default(),
         again,
         has_read_all: false,
+        left_name: None,
     })
 }
 

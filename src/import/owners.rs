@@ -103,9 +103,9 @@ impl Owners {
     }
 
     /// Takes the users out of `row` who must not be assigned by it, and its key away from the users of another device. With
-    /// `is_by_serial`, the id of its machine is a serial number.
-    pub(super) fn correct(&self, row: &mut ImportRow, is_by_serial: bool) {
-        let Some(all) = self.rivals(row) else { return };
+    /// `is_by_serial`, the id of its machine is a serial number. Returns the name and the domain that such a key has left.
+    pub(super) fn correct(&self, row: &mut ImportRow, is_by_serial: bool) -> Option<(MachineId, String)> {
+        let (all, mut left) = (self.rivals(row)?, None);
         let is_comparable = all.len() <= DEVICES_MAX && all[0].1.seen_at.is_some();
         let newest = match all[..] {
             [.., (_, before), last] if is_comparable && before.seen_at < last.1.seen_at => Some(last),
@@ -117,21 +117,22 @@ impl Owners {
         let is_same_computer =
             is_by_serial || (own.0 != NO_SERIAL && newest.is_none_or(|(place, _)| place.0 == own.0));
         match (&mut row.record, is_same_computer) {
-            (ImportRecord::Key(_), _) if is_newest => return,
+            (ImportRecord::Key(_), _) if is_newest => return None,
             (ImportRecord::Key(key), true) => {
                 // The cluster ends the assignment of an older key's user when a newer key names another.
                 let is_replaced = key.made_at.zip(newest_key).is_some_and(|(own, (newer, _))| own < newer);
                 if is_replaced || key.deposit.user.take().is_none() {
-                    return;
+                    return None;
                 }
             }
             (ImportRecord::Key(key), false) => {
                 let name = key.deposit.machine.parts().0.to_owned();
                 let by_id = row.device.parse().ok().filter(MachineId::is_source_id);
                 let apart = by_id.or_else(|| format!("{name}-{}", row.device).parse().ok());
-                key.deposit.machine = apart.unwrap_or_else(MachineId::none);
+                let named =
+                    std::mem::replace(&mut key.deposit.machine, apart.unwrap_or_else(MachineId::none));
+                left = Some((named, std::mem::take(&mut key.machine_domain)));
                 key.deposit.user = None;
-                key.machine_domain.clear();
                 if row.label.name.is_empty() {
                     row.label.name = name;
                 }
@@ -140,17 +141,17 @@ impl Owners {
                 // This row has no date. It would take the date from the assignment that the key has made.
                 let dated = newest_key.map(|(_, user)| user);
                 machine.users.retain(|user| Some(hash(user.folded())) != dated);
-                return;
+                return None;
             }
-            (ImportRecord::Machine(machine), true) if machine.users.is_empty() => return,
+            (ImportRecord::Machine(machine), true) if machine.users.is_empty() => return None,
             (ImportRecord::Machine(machine), _) => {
                 // Its keys in another file must not join the machine of other users.
                 row.device.clear();
                 if std::mem::take(&mut machine.users).is_empty() {
-                    return;
+                    return None;
                 }
             }
-            (ImportRecord::Other | ImportRecord::Rejected(_), _) => return,
+            (ImportRecord::Other | ImportRecord::Rejected(_), _) => return None,
         }
         let why = match newest {
             Some(_) => "a newer device of this name has other users, so this row assigns nobody",
@@ -162,6 +163,7 @@ impl Owners {
             Some(other) => Invalid::new("user", format!("{why}; {other}")),
             None => Invalid::new("user", why),
         });
+        left
     }
 }
 

@@ -81,20 +81,21 @@ impl ImportRun {
         (record, written): &mut (impl Record, Label),
         answer: &JoinedRow,
     ) {
-        let Some(source) = &label.source else { return };
+        let Some(source) = &mut label.source else { return };
         if source.names_owner && answer.has_primary_user && record.drop_users() {
             self.state().owners_left_out += 1;
         }
         self.state().shares_numbers |= answer.is_shared;
         let Ok(machine) = answer.machine.parse::<MachineId>() else { return };
         let name = std::mem::replace(&mut label.machine, machine.clone());
+        source.is_followed = name.has_host_of(&source.id);
         if machine.has_host_of(&source.id) && self.purpose != Purpose::Verify {
             let remark = format!(
                 "another device has the name {name}, so this one is the computer {machine}; an officer can merge them"
             );
             self.remark(label.line, None, Some(remark));
         }
-        record.move_to(machine, Some(name.as_str()).filter(|_| !name.has_host_of(&source.id)), written);
+        record.move_to(machine, Some(name.as_str()).filter(|_| !source.is_followed), written);
     }
 }
 
@@ -108,7 +109,14 @@ pub(super) struct DeviceLinks {
 impl DeviceLinks {
     /// The line of `record` stays unanswered until the links are sent, so that a resumed import comes to it again.
     pub(super) fn add(&mut self, run: &ImportRun, record: &(RecordLabel, (impl Record, Label))) {
-        let Some(row) = source_row(record) else { return };
+        let (Some(mut row), Some(source)) = (source_row(record), &record.0.source) else { return };
+        if let Some((name, domain)) = &source.left_name {
+            (row.machine, row.domain, row.is_apart) = (name.to_string(), domain.clone(), true);
+            // An earlier file without serial numbers may have stored the key under the name.
+            row.serial.clear();
+        } else if source.is_followed {
+            row.machine = source.id.to_string();
+        }
         *run.state().unanswered.entry(record.0.line).or_default() += 1;
         self.lines.push(record.0.line);
         self.rows.push(row);
@@ -132,5 +140,6 @@ fn source_row((label, (record, written)): &(RecordLabel, (impl Record, Label))) 
         serial: written.serial.clone(),
         key_id: label.key_id.map(|id| id.to_string()).unwrap_or_default(),
         shares_name: source.shares_name,
+        is_apart: false,
     })
 }

@@ -140,8 +140,8 @@ impl ImportRun {
                 self.join(client, &mut chunk).await?;
                 count += chunk.len();
                 // A machine that its key makes gets its id only afterwards. Without it, a later namesake would take it over.
-                let named = chunk.iter().filter(|(label, _)| self.is_import() && label.names_device());
-                named.for_each(|key| links.add(self, key));
+                let linked = chunk.iter().filter(|(label, _)| self.is_import() && label.needs_link());
+                linked.for_each(|key| links.add(self, key));
                 chunk.iter().for_each(|(label, key)| self.state().note_machine_of(label, key));
                 for key in chunk {
                     // If nobody takes it, the other half has failed, and ends this one.

@@ -45,11 +45,13 @@ pub(super) struct RecordLabel {
 }
 
 impl RecordLabel {
-    /// Whether the record has both the GUID of a device and another name for it.
-    pub(super) fn names_device(&self) -> bool {
-        self.source
-            .as_ref()
-            .is_some_and(|own| !own.id.is_source_number() && !own.id.has_host_of(&self.machine))
+    /// Whether the cluster must hear of the device again once this key is stored.
+    pub(super) fn needs_link(&self) -> bool {
+        self.source.as_ref().is_some_and(|own| {
+            own.is_followed
+                || own.left_name.is_some()
+                || (!own.id.is_source_number() && !own.id.has_host_of(&self.machine))
+        })
     }
 }
 
@@ -59,7 +61,7 @@ impl ImportState {
         let Deposit { machine, key_id, kind, .. } = &key.deposit;
         let is_under_source = label.source.as_ref().is_some_and(|source| source.id.has_host_of(machine));
         let is_nameless = *machine == MachineId::none() || (is_under_source && machine.is_source_number());
-        self.under_source_id += u64::from(is_under_source && written.name.is_empty());
+        self.under_source_id += u64::from(is_under_source && (written.name.is_empty() || is_nameless));
         self.counts.unfindable +=
             u64::from(is_nameless && written.name.is_empty() && key_id.is_none() && kind.opens_volume());
     }

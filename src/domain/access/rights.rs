@@ -212,6 +212,12 @@ impl Rights {
         {
             return Ok(Some(Reason::OtherInstallation));
         }
+        if past.namesake_since.is_some_and(|since| since <= self.known_since(&own.user))
+            && !own.source.is_officer()
+            && self.senders(key.id).next().is_none()
+        {
+            return Ok(Some(Reason::BeforeTheirTime));
+        }
         // A row with the date of an earlier disk's key says nothing of the later installation.
         let later = self.senders(key.id).find(|sender| sender.began_at.is_some());
         let first_key = later.and_then(|later| self.device(later.device?)?.proved.first().copied());

@@ -1,35 +1,45 @@
 //! The id that another system has for a machine. It joins that system's keys to their machine, whichever file comes first.
 //!
-//! | source | id | a key without its machine is stored under |
-//! |---|---|---|
-//! | Microsoft Graph | the GUID of the device | that id |
-//! | Fleet | `SERVER-host-fleet-701`. Its reply with a key has only the number, so the export must add the server | that id |
-//! | Jamf | `NAME-jamf-716`. Another server has the same numbers, so the name must agree | the name, or that id if another computer has taken the name |
+//! | source | id |
+//! |---|---|
+//! | Microsoft Graph | the GUID of the device |
+//! | Fleet | `SERVER-host-fleet-701`. Its replies have only the number, so the export must add the server |
+//! | Jamf | `SERVER-computer-jamf-716`, likewise |
 //!
+//! A key without its machine is stored under that id.
 //! A row that has both the id and the machine makes the id one of that machine's former ids. If keys have come first, their
 //! machine joins it. A machine that only imports know follows its GUID to a new name. Otherwise the id moves no key.
 //! A device whose name another device has brought in an earlier file is a machine of its own, under its GUID.
 //!
+//! An id rests on the imports that have stated it. When all are undone, the keys that came by it go back to it.
+//!
 //! Each server of Fleet or Jamf counts from 1, and so does one that is installed again. So every machine that has come with a
 //! number keeps it, and a number that several have joins no key.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use super::control::need::KeyPast;
 use super::enrolment::devices_of;
 use super::labels::MachineLabel;
 use super::names::{NamedMachine, machines_of_host, resolve};
+use super::usage::Usage;
 use super::{FORMER_IDS_MAX, MachineAccess, lookup};
 use crate::keys::rotation::first_keys_of;
+use crate::keys::sources::{CLAIMS_MAX, KeySources};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, KeyId, MachineId};
+use crate::values::ids::{Invalid, KeyId, MachineId, RequestId};
 use crate::{keys, machines};
 
 /// Most ids of sources that one machine keeps. Entra makes a new one with each installation, and the other former ids must stay.
 pub(crate) const SOURCE_IDS_MAX: usize = FORMER_IDS_MAX / 2;
 /// What stands between the server and the number of a host of Fleet.
 pub const FLEET_INFIX: &str = "-host-fleet-";
-/// What stands between the name and the number of a computer of Jamf.
-pub const JAMF_INFIX: &str = "-jamf-";
+/// What stands between the server and the number of a computer of Jamf.
+pub const JAMF_INFIX: &str = "-computer-jamf-";
 
 impl MachineId {
     /// Whether it has the form of another system's id.
@@ -41,18 +51,8 @@ impl MachineId {
     /// Whether it is an id of Fleet or Jamf. Nobody who looks for a key knows those.
     #[doc(hidden)]
     pub fn is_source_number(&self) -> bool {
-        self.without_number().is_some_and(|rest| rest.ends_with(FLEET_INFIX) || rest.ends_with(JAMF_INFIX))
-    }
-
-    fn without_number(&self) -> Option<&str> {
         let rest = self.as_str().trim_end_matches(|letter: char| letter.is_ascii_digit());
-        (rest != self.as_str()).then_some(rest)
-    }
-
-    /// Whether keys that have only this id of a source are stored under `machine`.
-    fn stands_for(&self, machine: &Self) -> bool {
-        let name = self.without_number().and_then(|rest| rest.strip_suffix(JAMF_INFIX));
-        self.has_host_of(machine) || name.is_some_and(|name| name.eq_ignore_ascii_case(machine.parts().0))
+        rest != self.as_str() && (rest.ends_with(FLEET_INFIX) || rest.ends_with(JAMF_INFIX))
     }
 }
 
@@ -64,6 +64,12 @@ pub struct SourceLink {
     pub source: MachineId,
     /// What else the row calls the machine.
     pub label: MachineLabel,
+    /// The id of the row's key, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<KeyId>,
+    /// The file has another device of this name with other users, so it has stored the key under `source`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_apart: bool,
 }
 
 /// What an import does with the row of a [`SourceLink`].
@@ -86,6 +92,12 @@ pub(crate) enum LinkChange {
     Join(MachineId),
     /// This machine has got the row's name in its source.
     Rename(MachineId),
+    /// One more import states the id that the row's machine has.
+    Restated,
+    /// These new keys have come to the row's machine by the id alone.
+    Followed(Vec<KeyRecord>),
+    /// These keys are under the row's name, but are of another device than its next users.
+    OfNamesake(Vec<KeyRecord>),
 }
 
 impl SourceLink {
@@ -94,24 +106,23 @@ impl SourceLink {
     /// # Errors
     /// [`Invalid`] naming the field.
     pub fn check(&self) -> Result<(), Invalid> {
-        if !self.source.is_source_id() || self.label.machine.is_stand_in() {
+        if !(self.is_apart || self.source.is_source_id()) || self.label.machine.is_stand_in() {
             return Err(Invalid::new("source_id", "it must be the id of a machine of Entra, Fleet or Jamf"));
         }
         self.label.machine.check_is_one().and(self.label.check())
     }
 
-    /// What to do with the row. It may have a `key`. With `shares_name`, its file has other devices of that name, with the same
-    /// users.
+    /// What `import` does with the row. With `shares_name`, its file has other devices of that name, with the same users.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn plan<R: Rows>(
         &self,
         rows: &R,
-        key: Option<KeyId>,
+        import: Option<RequestId>,
         shares_name: bool,
     ) -> Result<LinkPlan, StateError> {
-        let stored = key.map(|id| keys::lookup::key(rows, id)).transpose()?.flatten().map(|key| key.machine);
+        let stored = self.stored_key(rows)?.map(|key| key.machine);
         let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
         let access_of = |id: &MachineId| {
@@ -121,18 +132,19 @@ impl SourceLink {
         let is_alike = |other: &MachineId| {
             other.is_source_id() && other.is_source_number() == self.source.is_source_number()
         };
-        let is_of_other_device = named.former_ids.iter().any(is_alike) && meant.as_ref() != Some(&id);
+        let stated = stated_ids_of(rows, &id)?;
+        let is_of_other_device =
+            named.former_ids.iter().chain(stated.keys()).any(is_alike) && meant.as_ref() != Some(&id);
         let holders = self.holders_of_number(rows)?;
         let is_shared = if self.lacks_machine() {
             holders.len() > 1
         } else {
-            holders.iter().any(|holder| *holder != id && !self.source.stands_for(holder))
+            holders.iter().any(|holder| *holder != id && !self.source.has_host_of(holder))
         };
         let machine = if self.lacks_machine() && is_shared {
             Some(MachineId::none())
         } else if self.lacks_machine() {
-            let stored = stored.filter(|machine| !machine.is_stand_in());
-            meant.or(stored).or(is_of_other_device.then(|| self.source.clone()))
+            meant.or(stored.filter(|machine| !machine.is_stand_in()))
         } else if self.source.is_source_number() {
             None
         } else if is_known {
@@ -165,24 +177,88 @@ impl SourceLink {
             access.serial.is_some() && access.current().any(|own| own.source.is_import())
         };
         Ok(LinkPlan {
-            is_news: (machine.is_none() || self.lacks_machine()) && self.change(rows)?.is_some(),
+            is_news: (machine.is_none() || self.lacks_machine() || self.is_apart)
+                && self.change(rows, import)?.is_some(),
             has_primary_user: of_id.as_ref().is_some_and(is_described),
             is_shared,
             machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),
         })
     }
 
-    pub(crate) fn change<R: Rows>(&self, rows: &R) -> Result<Option<LinkChange>, StateError> {
+    pub(crate) fn change<R: Rows>(
+        &self,
+        rows: &R,
+        import: Option<RequestId>,
+    ) -> Result<Option<LinkChange>, StateError> {
+        let id = self.label.place(rows)?.id();
+        let (ids, stated) = (source_ids_of(rows, &id)?, stated_ids_of(rows, &id)?);
+        let has_id = ids.iter().any(|own| own.has_host_of(&self.source));
+        let imports = stated.iter().find(|(own, _)| has_id && own.has_host_of(&self.source));
+        let is_unstated = imports
+            .zip(import)
+            .is_some_and(|((_, imports), own)| imports.len() < CLAIMS_MAX && !imports.contains(&own));
+        let restated = is_unstated.then_some(LinkChange::Restated);
+        if self.is_apart && !(has_id && ids.len() == 1) {
+            let keys = self.keys_of_namesake(rows, &id, has_id)?;
+            return Ok((!keys.is_empty()).then_some(LinkChange::OfNamesake(keys)));
+        }
+        if !self.lacks_machine() {
+            return Ok(self.change_of_machine(rows)?.or(restated));
+        }
+        let mut new = Vec::new();
+        for key in if is_unstated { self.keys_on(rows, &id)? } else { Vec::new() } {
+            if KeyPast::of(rows, key.id)?.joined.is_some() {
+                continue;
+            }
+            match &KeySources::read(rows, key.id)?.claims[..] {
+                [only] if only.import == import => new.push(key),
+                // The key was there before, so this row shows that the id is right.
+                _ => return Ok(restated),
+            }
+        }
+        Ok((!new.is_empty()).then_some(LinkChange::Followed(new)))
+    }
+
+    /// The keys of `machine` that the row may mean. The id of a key that comes without one is derived from its secret.
+    fn keys_on<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<Vec<KeyRecord>, StateError> {
+        let mut keys = match self.key {
+            Some(_) => Vec::from_iter(self.stored_key(rows)?),
+            None => first_keys_of(rows, machine, KEYS_PER_MACHINE_MAX)?,
+        };
+        keys.retain(|key| key.machine == *machine && (self.key.is_some() || key.id.is_derived()));
+        Ok(keys)
+    }
+
+    /// The copies of the row's key that earlier imports have stored under `machine`, which may have the row's id.
+    fn keys_of_namesake<R: Rows>(
+        &self,
+        rows: &R,
+        machine: &MachineId,
+        has_id: bool,
+    ) -> Result<Vec<KeyRecord>, StateError> {
+        let (mut keys, mut found) = (self.keys_on(rows, machine)?, Vec::new());
+        let apart = first_keys_of(rows, &self.source, KEYS_PER_MACHINE_MAX)?;
+        if self.key.is_none() && !has_id {
+            keys.clear();
+        }
+        let is_copy = |key: &KeyRecord| apart.iter().any(|own| own.fingerprint == key.fingerprint);
+        keys.extend(first_keys_of(rows, machine, KEYS_PER_MACHINE_MAX)?.into_iter().filter(is_copy));
+        let access = lookup::access(rows, machine)?;
+        for key in keys {
+            if access.as_ref().is_none_or(|access| access.rests_on_imports(&key))
+                && !KeySources::read(rows, key.id)?.is_vouched()
+                && KeyPast::of(rows, key.id)?.namesake_since.is_none()
+            {
+                found.push(key);
+            }
+        }
+        Ok(found)
+    }
+
+    /// What a row changes that has both the id and the machine.
+    fn change_of_machine<R: Rows>(&self, rows: &R) -> Result<Option<LinkChange>, StateError> {
         let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
-        if self.lacks_machine() {
-            // Keys that are under the name already may be those of another computer.
-            let takes_name = meant.is_none()
-                && !self.source.has_host_of(&id)
-                && source_ids_of(rows, &id)?.is_empty()
-                && first_keys_of(rows, &id, 1)?.is_empty();
-            return Ok(takes_name.then_some(LinkChange::Id(None)));
-        }
         let former = lookup::access(rows, &id)?.map_or(0, |access| access.former_ids.len());
         let takes_id =
             is_known && former < FORMER_IDS_MAX && source_ids_of(rows, &id)?.len() < SOURCE_IDS_MAX;
@@ -200,7 +276,7 @@ impl SourceLink {
         // Fleet and Jamf have one key for a machine, so two may come from two servers.
         let may_be_of_several =
             holders.len() > 1 || (holders.len() == 1 && first_keys_of(rows, &meant, 2)?.len() > 1);
-        let has_only_keys = self.source.stands_for(&meant)
+        let has_only_keys = self.source.has_host_of(&meant)
             && !may_be_of_several
             && access.assignments.is_empty()
             && access.serial.is_none()
@@ -235,7 +311,11 @@ impl SourceLink {
     }
 
     fn lacks_machine(&self) -> bool {
-        self.label.serial.is_none() && self.source.stands_for(&self.label.machine)
+        self.label.serial.is_none() && self.source.has_host_of(&self.label.machine)
+    }
+
+    fn stored_key<R: Rows>(&self, rows: &R) -> Result<Option<KeyRecord>, StateError> {
+        Ok(self.key.map(|id| keys::lookup::key(rows, id)).transpose()?.flatten())
     }
 
     fn meant<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
@@ -246,6 +326,14 @@ impl SourceLink {
 
 fn has_no_device<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
     Ok(machines::lookup::last_contact(rows, machine)?.is_none() && devices_of(rows, machine)?.is_empty())
+}
+
+/// [`Usage::source_imports`] of `machine`.
+pub(crate) fn stated_ids_of<R: Rows>(
+    rows: &R,
+    machine: &MachineId,
+) -> Result<BTreeMap<MachineId, Vec<RequestId>>, StateError> {
+    Ok(Usage::read(rows, &machine.row_key())?.map(|own| own.source_imports).unwrap_or_default())
 }
 
 /// The ids that sources have for `machine`, the oldest first.

@@ -37,9 +37,10 @@ pub struct Usage {
     /// time, also if the name itself waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_needs: Option<(WaitingTime, Vec<String>)>,
-    /// The import that has brought each id of a source, so that the undo of another one leaves that id.
+    /// The imports that have stated each id of a source. An id that [`CLAIMS_MAX`](crate::keys::sources::CLAIMS_MAX) have stated, or
+    /// that is missing here, stays when they are undone. An id that has gone to another machine is here while its keys are.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub source_imports: BTreeMap<MachineId, RequestId>,
+    pub source_imports: BTreeMap<MachineId, Vec<RequestId>>,
 }
 
 /// The time in which imports wait for a second person.
@@ -183,6 +184,8 @@ impl Usage {
     pub(super) fn absorb(&mut self, other: Self) {
         self.listed_serial = self.listed_serial.take().or(other.listed_serial);
         self.observed_since = self.observed_since.max(other.observed_since);
+        let room = super::FORMER_IDS_MAX.saturating_sub(self.source_imports.len());
+        self.source_imports.extend(other.source_imports.into_iter().take(room));
         for (user, theirs) in other.waiting_ends {
             let own = self.waiting_ends.entry(user).or_insert(theirs);
             *own = own.with(theirs);

@@ -27,6 +27,13 @@ pub(super) struct ReferredMachine {
     pub(super) enrolled_at: Option<Timestamp>,
 }
 
+impl ReferredMachine {
+    /// Whether only a key has named it, and no serial number or user is known.
+    pub(super) fn has_only_name(&self) -> bool {
+        self.rank == 0 && self.is_by_serial && self.serial.is_empty() && self.users.is_empty()
+    }
+}
+
 /// Machines by their references.
 #[derive(Default)]
 pub(super) struct MachineIndex {

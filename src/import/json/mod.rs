@@ -29,7 +29,7 @@ mod vendors;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::io::Read;
 
-use strongroom_domain::values::ids::{Invalid, KeyId, Timestamp};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
 
 use self::gaps::{Gaps, error_reply};
 use self::headers::HeaderCache;
@@ -186,13 +186,24 @@ impl<R: Read> JsonRows<R> {
             Err(_) => None,
         };
         let referred = known.unwrap_or(&own);
-        let (machine, serial) = self.machines.id_of(&reference, referred);
+        let (mut machine, serial) = self.machines.id_of(&reference, referred);
+        // Only a key of Jamf has a name without its computer. Many Macs have one name, so the key waits under its id.
+        let mut has_only_name = shape.is_key() && names_machine && referred.has_only_name();
+        let source_id = record.value("deviceid").and_then(|id| id.parse().ok());
+        if let Some(id) = source_id.filter(|id: &MachineId| has_only_name && id.is_source_number()) {
+            (machine, has_only_name) = (id.into(), false);
+        }
         if !shape.is_key() {
             record.set("user", &referred.users);
         }
         record.set_machine(&machine, &serial, referred);
         let header = self.vendor_headers.of(&record, &[])?;
-        Ok(RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits))
+        let mut rows = RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits);
+        for row in rows.iter_mut().filter(|row| has_only_name && matches!(row.record, ImportRecord::Key(_))) {
+            let expected = "the file lacks the computer of this key, so it has only a name and no user: export both into one file";
+            row.remark.get_or_insert_with(|| Invalid::new("machine", expected));
+        }
+        Ok(rows)
     }
 
     /// Reads a record of no known shape as a row of a table.

@@ -117,7 +117,29 @@ fn a_key_of_jamf_is_joined_to_its_computer() {
             r"2 C02TEST7002 is |Mac-7002|TestMake|TestModel|unknown||corp.example\user7002"
         ]
     );
-    assert!(rows.iter().all(|row| row.device == "Mac-7002-jamf-7002"));
+    assert!(rows.iter().all(|row| row.device == "jamf-7002" && row.remark.is_none()));
+}
+
+#[test]
+fn a_key_of_jamf_is_joined_only_to_a_computer_of_its_server() {
+    for (of_computer, of_key, is_joined) in [
+        ("jamf.corp.example", "https://Jamf.corp.example/", true),
+        ("jamf.corp.example", "jamf.lab.example", false),
+        ("jamf.corp.example", "", false),
+    ] {
+        let (mut computer, mut key) = (record!("jamf-inventory"), jamf_key("7002", "Mac-7002"));
+        (computer["server"], key["server"]) = (json!(of_computer), json!(of_key));
+        let rows = read(&[computer, key]);
+        let ImportRecord::Key(key) = &rows[1].record else { panic!("{:?}", rows[1]) };
+        let waits_under = if of_key.is_empty() { "Mac-7002" } else { &rows[1].device };
+        assert_eq!(key.deposit.machine.as_str(), if is_joined { "C02TEST7002" } else { waits_under });
+        assert_eq!(
+            [rows[0].device == rows[1].device, key.deposit.user.is_some()],
+            [is_joined; 2],
+            "{of_key}"
+        );
+        assert_eq!(rows[1].remark.is_some(), of_key.is_empty(), "{of_key}");
+    }
 }
 
 #[test]

@@ -5,13 +5,12 @@
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use strongroom_domain::latest::{FLEET_INFIX, JAMF_INFIX};
-use strongroom_domain::values::ids::{Invalid, MachineId};
+use strongroom_domain::values::ids::Invalid;
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::{SecretKind, canonical, kind_of, likely_kind};
 use strongroom_domain::values::typed::letters;
 use zeroize::Zeroizing;
 
-use super::machines::is_id;
 use super::record::JsonRecord;
 use super::value::JsonValue;
 use crate::import::columns::{ColumnMapping, ImportColumn, TableHeader, is_account};
@@ -46,10 +45,10 @@ pub(super) struct Shape {
     lacks_key: &'static str,
 }
 
-/// The field that an export adds to the records of Fleet, whose replies do not name their server.
-const FLEET_SERVER: &str = "server";
+/// The field that an export adds to the records of Fleet and Jamf, whose replies do not name their server.
+const SERVER: &str = "server";
 /// Enough of a digest to tell the servers of one company apart.
-const SERVER_TAG_BYTES: usize = 4;
+const TAG_BYTES: usize = 4;
 
 /// Entra's owner of a device is whoever has set it up. Intune knows who uses it.
 pub(super) const RANK_OF_OWNERS: u8 = 1;
@@ -106,7 +105,7 @@ static SHAPES: [Shape; 9] = [
         name: "Fleet key",
         vendor: Vendor::Fleet,
         marks: &["host_id", "encryption_key"],
-        only: &["host_id", "encryption_key", FLEET_SERVER],
+        only: &["host_id", "encryption_key", SERVER],
         id: "host_id",
         columns: &[
             ("secret", "encryption_key.key"), ("created", "encryption_key.updated_at"),
@@ -227,16 +226,8 @@ impl VendorRecord {
             record.set(&letters(mapping.column()), &joined(text, ""));
             *is_seen = true;
         }
-        let (id, server) = (value.text(shape.id), value.text(FLEET_SERVER));
-        let (reference, source_id) = match shape.vendor {
-            Vendor::Fleet if !id.is_empty() && !server.is_empty() => {
-                let server = server_tag(server);
-                (format!("{id}-{server}"), format!("{server}{FLEET_INFIX}{id}"))
-            }
-            vendor => {
-                (reference(vendor, id), source_id(vendor, id, record.value("name").unwrap_or_default()))
-            }
-        };
+        let name = record.value("name").unwrap_or_default();
+        let (reference, source_id) = ids(shape.vendor, value.text(shape.id), value.text(SERVER), name);
         record.set("deviceid", &source_id);
         if let Some(kind) = kind(shape.vendor, value, &record) {
             record.set("kind", kind.as_str());
@@ -289,7 +280,7 @@ impl Shape {
 
     /// Whether a path begins with the field of this name.
     fn reads(&self, name: &str) -> bool {
-        let server = (self.vendor == Vendor::Fleet).then_some(FLEET_SERVER);
+        let server = matches!(self.vendor, Vendor::Fleet | Vendor::Jamf).then_some(SERVER);
         let links = [self.id, "id", "pk", "model"].into_iter().chain(server);
         let mut paths = self.columns.iter().map(|(_, path)| *path).chain(links);
         paths.any(|path| path.split('.').next().is_some_and(|first| first.eq_ignore_ascii_case(name)))
@@ -329,24 +320,23 @@ pub(super) fn reference(vendor: Vendor, id: &str) -> String {
     }
 }
 
-/// What stands for the name or the URL of a server in the id of a machine, which has no room for a long name.
-fn server_tag(server: &str) -> String {
+/// The [`reference`] of a machine of this `name`, and its id as the cluster knows it. A number without its `server` means something
+/// only in its file.
+fn ids(vendor: Vendor, id: &str, server: &str, name: &str) -> (String, String) {
     let host = server.split_once("://").map_or(server, |(_, rest)| rest).trim_end_matches('/');
-    HEXLOWER.encode(&digest(&SHA256, host.to_lowercase().as_bytes()).as_ref()[..SERVER_TAG_BYTES])
-}
-
-/// The vendor's id of a machine of this `name`, as the cluster knows it. The numbers of Crypt-Server, and those of a Fleet without
-/// a name, mean something only in their file.
-fn source_id(vendor: Vendor, id: &str, name: &str) -> String {
-    let of_name = || {
-        let name = MachineId::called(name).ok().filter(|_| is_id(name))?;
-        Some(format!("{}{JAMF_INFIX}{id}", name.parts().0)).filter(|id| is_id(id))
+    // The id of a machine has no room for a long name.
+    let tag =
+        |text: &str| HEXLOWER.encode(&digest(&SHA256, text.to_lowercase().as_bytes()).as_ref()[..TAG_BYTES]);
+    let bare = reference(vendor, id);
+    let lasting = match vendor {
+        _ if id.is_empty() => return (bare, String::new()),
+        Vendor::Fleet if host.is_empty() => return (bare, format!("fleet-{id}")),
+        Vendor::Fleet => format!("{}{FLEET_INFIX}{id}", tag(host)),
+        // A server that is installed again counts from 1 again, so the name must agree too.
+        Vendor::Jamf if !host.is_empty() => format!("{}{JAMF_INFIX}{id}", tag(&format!("{host} {name}"))),
+        _ => return (bare.clone(), bare),
     };
-    match vendor {
-        Vendor::Fleet if !id.is_empty() => format!("fleet-{id}"),
-        Vendor::Jamf if !id.is_empty() => of_name().unwrap_or_else(|| format!("unnamed{JAMF_INFIX}{id}")),
-        _ => reference(vendor, id),
-    }
+    (format!("{bare}-{}", tag(host)), lasting)
 }
 
 /// The kind of a secret of Fleet or Crypt-Server. They keep passphrases as well as recovery keys.

@@ -28,7 +28,7 @@ use crate::policy::patterns::{PatternSet, PatternTargets};
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError, Table};
 use crate::values::digest::Canonical;
-use crate::values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
+use crate::values::ids::{KeyId, MachineId, Role, Timestamp, UserName};
 
 /// Most patterns that stay with one key, machine or name. One is enough for the need, so further ones are dropped.
 pub(crate) const KEPT_PATTERNS_MAX: usize = 16;
@@ -51,14 +51,15 @@ pub struct KeyPast {
     /// How it came to its machine, if its own row had only a source's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<Joined>,
+    /// When an import showed that another device has its machine's name. Later users of that name do not get it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namesake_since: Option<Timestamp>,
 }
 
 /// The move of a key from its source's id to the machine with that id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Joined {
-    /// The import that has named the machine.
-    pub import: RequestId,
     /// The id.
     pub source: MachineId,
     /// When the key moved.
@@ -123,6 +124,7 @@ impl KeyPast {
         add(&mut self.patterns, &other.patterns, KEPT_PATTERNS_MAX);
         self.was_lost |= other.was_lost;
         self.user_waits_since = self.user_waits_since.max(other.user_waits_since);
+        self.namesake_since = self.namesake_since.into_iter().chain(other.namesake_since).min();
     }
 }
 

@@ -30,13 +30,14 @@ impl Service {
         if !self.follows_imports(caller).await? {
             return Ok(JoinSourcesResponse::default());
         }
+        let import = Some(caller.import_command(Action::ImportMachines(Vec::new())).request);
         let read = self.read_state(move |view| {
             let (mut rows, mut news) = (vec![proto::JoinedRow::default(); request.rows.len()], Vec::new());
             for (row, joined) in request.rows.iter().zip(&mut rows) {
                 // A row that is not valid is refused when it is imported.
-                let Ok(SourceLink { source, label }) = link(row) else { continue };
-                let link = SourceLink { source, label: label.with_lost_zeros(view)? };
-                let plan = link.plan(view, row.key_id.parse().ok(), row.shares_name)?;
+                let Ok(link) = link(row) else { continue };
+                let link = SourceLink { label: link.label.with_lost_zeros(view)?, ..link };
+                let plan = link.plan(view, import, row.shares_name)?;
                 joined.machine = plan.machine.map(String::from).unwrap_or_default();
                 joined.has_primary_user = plan.has_primary_user;
                 joined.is_shared = plan.is_shared;
@@ -98,7 +99,12 @@ impl Service {
 
 fn link(row: &proto::SourceRow) -> Result<SourceLink, Invalid> {
     let label = MachineLabel::read(MachineId::called(&row.machine)?, &row.domain, "", &row.serial);
-    let link = SourceLink { source: row.source_id.parse()?, label };
+    let link = SourceLink {
+        source: row.source_id.parse()?,
+        label,
+        key: row.key_id.parse().ok(),
+        is_apart: row.is_apart,
+    };
     link.check().map(|()| link)
 }
 

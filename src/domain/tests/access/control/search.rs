@@ -325,7 +325,7 @@ impl Search {
             (
                 &importer,
                 Grown::Added(AddedAction::JoinSources {
-                    links: vec![SourceLink { source, label }],
+                    links: vec![SourceLink { source, label, key: None, is_apart: false }],
                     sealings: Vec::new(),
                 }),
             ),

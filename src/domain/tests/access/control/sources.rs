@@ -10,10 +10,16 @@ use crate::latest::Command;
 use crate::values::refusal::Refusal;
 
 const DEVICE: &str = "de000000-0000-4000-8000-000000000001";
+const OTHER: &str = "de000000-0000-4000-8000-000000000002";
 const KIM: &str = r"CORP\kim";
 
 fn link(source: &str, machine: &str) -> SourceLink {
-    SourceLink { source: id(source), label: MachineLabel::read(id(machine), "", "", "") }
+    SourceLink {
+        source: id(source),
+        label: MachineLabel::read(id(machine), "", "", ""),
+        key: None,
+        is_apart: false,
+    }
 }
 
 fn joining(links: Vec<SourceLink>) -> AnyAction {
@@ -21,14 +27,13 @@ fn joining(links: Vec<SourceLink>) -> AnyAction {
 }
 
 impl Fleet {
+    fn next_import(&self) -> RequestId {
+        RequestId(Uuid::from_u128(u128::from(self.replica.index) << 80))
+    }
+
     /// Joins a row as a node does, and returns its machine.
-    fn join_row(
-        &mut self,
-        import: RequestId,
-        own: SourceLink,
-        (key, shares_name): (Option<u128>, bool),
-    ) -> MachineId {
-        let plan = own.plan(&self.replica.state, key.map(key_id), shares_name).unwrap();
+    fn join_row(&mut self, import: RequestId, own: SourceLink, shares_name: bool) -> MachineId {
+        let plan = own.plan(&self.replica.state, Some(import), shares_name).unwrap();
         if plan.is_news {
             let answer = self.send_as(import, &importer(), joining(vec![own.clone()]));
             assert_eq!(answer.reply, Reply::AccessChanged);
@@ -36,10 +41,31 @@ impl Fleet {
         plan.machine.unwrap_or(own.label.machine)
     }
 
-    /// A file of keys that knows their machine only by `source`, or by `name` too.
-    fn import_lone_key(&mut self, (source, name): (&str, &str), number: u128) {
-        let machine = self.join_row(RequestId(Uuid::max()), link(source, name), (Some(number), false));
-        self.import(machine.as_str(), &[(number, None, None)]);
+    /// A file with one key, whose machine is called `name`. Returns its import.
+    fn import_key(&mut self, source: &str, name: &str, number: u128) -> RequestId {
+        let (import, own) =
+            (self.next_import(), SourceLink { key: Some(key_id(number)), ..link(source, name) });
+        let machine = self.join_row(import, own.clone(), false);
+        let row = ImportedKey {
+            request: RequestId(Uuid::from_u128(number << 64 | u128::from(self.replica.index))),
+            escrow: self.key(machine.as_str(), "", number, None),
+            domain: String::new(),
+            made_at: None,
+        };
+        self.send_as(import, &importer(), Action::ImportKeys(vec![row]).into());
+        self.join_row(import, own, false);
+        import
+    }
+
+    /// A file of keys that knows their machine only by `source`.
+    fn import_lone_key(&mut self, source: &str, number: u128) -> RequestId {
+        self.import_key(source, source, number)
+    }
+
+    fn undo_on(&mut self, machine: &str, import: RequestId, keys: &[u128]) {
+        let keys = keys.iter().copied().map(key_id).collect();
+        let undo = Correction::UndoImport { import, keys, machines: vec![id(machine)] };
+        self.does(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
     }
 
     /// A file of machines. Returns its import.
@@ -48,43 +74,43 @@ impl Fleet {
     }
 
     fn import_host_of_many(&mut self, mut own: SourceLink, owner: &str, shares_name: bool) -> RequestId {
-        let import = RequestId(Uuid::from_u128(u128::from(self.replica.index) << 80));
-        own.label.machine = self.join_row(import, own.clone(), (None, shares_name));
+        let import = self.next_import();
+        own.label.machine = self.join_row(import, own.clone(), shares_name);
         let (machine, users) = (own.label.machine.clone(), vec![user(owner)]);
         let row = ImportedMachine { machine, description: Description::default(), users };
         self.send_as(import, &importer(), Action::ImportMachines(vec![row]).into());
-        self.join_row(import, own, (None, shares_name));
+        self.join_row(import, own, shares_name);
         import
     }
 }
 
 #[test]
 fn the_id_of_a_source_joins_a_key_to_its_machine_in_either_order_of_the_files() {
-    for lone in [(DEVICE, DEVICE), ("a-host-fleet-7", "a-host-fleet-7"), ("Air-jamf-7", "Air")] {
+    for lone in [DEVICE, "a-host-fleet-7", "a-computer-jamf-7"] {
         for keys_first in [true, false] {
             let mut fleet = Fleet::staffed();
             if keys_first {
                 fleet.import_lone_key(lone, 1);
             }
-            fleet.import_host(lone.0, "C02X7", KIM);
+            let import = fleet.import_host(lone, "C02X7", KIM);
             fleet.import_lone_key(lone, 1);
             fleet.import_lone_key(lone, 2);
             assert_eq!(fleet.gets(KIM), [1, 2], "{lone:?} {keys_first}");
-            assert!(!link(lone.0, "C02X7").plan(&fleet.replica.state, None, false).unwrap().is_news);
+            assert!(!link(lone, "C02X7").plan(&fleet.replica.state, Some(import), false).unwrap().is_news);
         }
     }
 }
 
 #[test]
 fn a_number_that_two_servers_have_joins_no_key() {
-    for (source, name) in [("a-host-fleet-7", "a-host-fleet-7"), ("Air-jamf-7", "Air")] {
+    for source in ["a-host-fleet-7", "a-computer-jamf-7"] {
         let mut fleet = Fleet::staffed();
         for _night in 0..2 {
             fleet.import_host(source, "C02X7", KIM);
             fleet.import_host(source, "C02Y7", THIEF);
             let plan = |name| link(source, name).plan(&fleet.replica.state, None, false).unwrap();
-            assert_eq!(plan(name).machine, Some(MachineId::none()), "{source}");
-            assert!([name, "C02X7", "C02Y7"].map(plan).iter().all(|plan| plan.is_shared && !plan.is_news));
+            assert_eq!(plan(source).machine, Some(MachineId::none()), "{source}");
+            assert!([source, "C02X7", "C02Y7"].map(plan).iter().all(|plan| plan.is_shared && !plan.is_news));
         }
     }
 }
@@ -92,34 +118,18 @@ fn a_number_that_two_servers_have_joins_no_key() {
 #[test]
 fn two_keys_under_one_number_of_fleet_join_no_host() {
     let (mut fleet, source) = (Fleet::staffed(), "a-host-fleet-7");
-    (1..=2).for_each(|number| fleet.import_lone_key((source, source), number));
+    (1..=2).for_each(|number| _ = fleet.import_lone_key(source, number));
     fleet.import_host(source, "C02X7", KIM);
     assert!(fleet.gets(KIM).is_empty());
-}
-
-#[test]
-fn macs_of_one_name_stay_apart() {
-    let mut fleet = Fleet::staffed();
-    fleet.import_lone_key(("Air-jamf-7", "Air"), 1);
-    fleet.import_host("Air-jamf-7", "C02X7", KIM);
-    fleet.import_lone_key(("Air-jamf-8", "Air"), 2);
-    fleet.import_lone_key(("Air-jamf-9", "Air"), 3);
-    fleet.import_host("Air-jamf-9", "C02X9", THIEF);
-    fleet.import_host("Air-jamf-8", "C02X8", ADA);
-    // Nobody knows whose key was under this name first.
-    fleet.import("Pro", &[(4, None, None)]);
-    fleet.import_lone_key(("Pro-jamf-5", "Pro"), 5);
-    fleet.import_host("Pro-jamf-5", "C02X5", THIEF);
-    assert_eq!([KIM, ADA, THIEF].map(|name| fleet.gets(name)), [[1], [2], [3]]);
 }
 
 #[test]
 fn a_renamed_pc_takes_its_keys_to_its_next_user() {
     let mut fleet = Fleet::staffed();
     fleet.import_host(DEVICE, "PC-OLD", THIEF);
-    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.import_lone_key(DEVICE, 1);
     fleet.import_host(DEVICE, "PC-NEW", KIM);
-    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.import_lone_key(DEVICE, 1);
     assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1], vec![]]);
 }
 
@@ -127,7 +137,7 @@ fn a_renamed_pc_takes_its_keys_to_its_next_user() {
 fn a_rename_that_had_to_wait_is_made_after_the_grant() {
     let mut fleet = migrated();
     fleet.import_host(DEVICE, "PC-OLD", THIEF);
-    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.import_lone_key(DEVICE, 1);
     for number in 11..=110 {
         let source = format!("a-host-fleet-{number}");
         fleet.import(&source, &[(number, None, None)]);
@@ -144,15 +154,15 @@ fn a_rename_that_had_to_wait_is_made_after_the_grant() {
 fn the_ids_of_two_sources_mean_one_machine() {
     let mut fleet = Fleet::staffed();
     fleet.import_host("a-host-fleet-7", "SN7X", KIM);
-    let of_intune = SourceLink { source: id(DEVICE), label: MachineLabel::read(id("PC-7"), "", "", "SN7X") };
-    assert_eq!(fleet.join_row(RequestId(Uuid::max()), of_intune, (None, false)), id("PC-7"));
-    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    let of_intune =
+        SourceLink { label: MachineLabel::read(id("PC-7"), "", "", "SN7X"), ..link(DEVICE, "PC-7") };
+    assert_eq!(fleet.join_row(RequestId(Uuid::max()), of_intune, false), id("PC-7"));
+    fleet.import_lone_key(DEVICE, 1);
     assert_eq!(fleet.gets(KIM), [1]);
 }
 
 #[test]
 fn two_devices_keep_their_keys_whatever_names_later_files_give_them() {
-    const OTHER: &str = "de000000-0000-4000-8000-000000000002";
     // One name for both, a name that passes on, and a swap; each in both orders.
     for (before, after) in
         [(None, ["PC-1", "PC-1"]), (None, ["PC-OLD", "PC-1"]), (Some("PC-2"), ["PC-2", "PC-1"])]
@@ -160,10 +170,10 @@ fn two_devices_keep_their_keys_whatever_names_later_files_give_them() {
         for order in [[0, 1], [1, 0]] {
             let mut fleet = Fleet::staffed();
             fleet.import_host(DEVICE, "PC-1", KIM);
-            fleet.import_lone_key((DEVICE, DEVICE), 1);
+            fleet.import_lone_key(DEVICE, 1);
             before.iter().for_each(|name| _ = fleet.import_host(OTHER, name, ADA));
             for _night in 0..2 {
-                fleet.import_lone_key((OTHER, OTHER), 2);
+                fleet.import_lone_key(OTHER, 2);
                 for place in order {
                     fleet.import_host([DEVICE, OTHER][place], after[place], [KIM, ADA][place]);
                 }
@@ -177,25 +187,79 @@ fn two_devices_keep_their_keys_whatever_names_later_files_give_them() {
 fn an_undo_takes_back_the_keys_that_a_wrong_list_has_joined() {
     let mut fleet = Fleet::staffed();
     fleet.import_users("PC-1", &[THIEF]);
-    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.import_lone_key(DEVICE, 1);
     let import = fleet.import_host(DEVICE, "PC-1", THIEF);
-    assert_eq!(fleet.gets(THIEF), [1]);
-    let undo = Correction::UndoImport { import, keys: Vec::new(), machines: vec![id("PC-1")] };
-    fleet.does(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
-    fleet.import_lone_key((DEVICE, DEVICE), 2);
+    for _night in 0..2 {
+        fleet.import_lone_key(DEVICE, 2);
+    }
+    assert_eq!(fleet.gets(THIEF), [1, 2]);
+    fleet.undo_on("PC-1", import, &[]);
+    fleet.import_lone_key(DEVICE, 3);
     fleet.import_host(DEVICE, "PC-2", KIM);
+    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2, 3], vec![]]);
+}
+
+#[test]
+fn no_undo_leaves_the_key_of_a_device_to_the_user_of_a_namesake() {
+    // Each file is a list, a key with the name, or a key with only the id.
+    for files in 0..3u32.pow(3) {
+        for undone in 0..1u32 << 3 {
+            let mut fleet = Fleet::staffed();
+            let imports = [0, 1, 2].map(|place| match files / 3u32.pow(place) % 3 {
+                0 => fleet.import_host(DEVICE, "PC-1", KIM),
+                1 => fleet.import_key(DEVICE, "PC-1", 1),
+                _ => fleet.import_lone_key(DEVICE, 1),
+            });
+            for (_, import) in (0..).zip(imports).filter(|(place, _)| undone >> place & 1 == 1) {
+                fleet.undo_on("PC-1", import, &[1]);
+            }
+            fleet.import_host(OTHER, "PC-1", THIEF);
+            assert!(fleet.gets(THIEF).is_empty(), "{files} {undone}");
+        }
+    }
+}
+
+#[test]
+fn the_undo_of_the_first_of_two_lists_takes_no_key_from_its_user() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_lone_key(DEVICE, 1);
+    let wrong = fleet.import_host(DEVICE, "PC-1", THIEF);
+    fleet.import_lone_key(DEVICE, 2);
+    fleet.import_host(DEVICE, "PC-1", KIM);
+    fleet.undo_on("PC-1", wrong, &[]);
     assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![]]);
 }
 
 #[test]
+fn a_device_that_moves_to_a_known_name_leaves_its_keys_to_no_namesake() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_key(DEVICE, "PC-1", 1);
+    fleet.import("PC-2", &[(2, None, None)]);
+    fleet.import_host(DEVICE, "PC-2", KIM);
+    fleet.import_host(OTHER, "PC-1", THIEF);
+    assert!(fleet.gets(THIEF).is_empty());
+}
+
+#[test]
+fn a_key_that_a_file_shows_to_be_of_a_namesake_stays_with_those_who_had_it() {
+    for apart in [DEVICE, "PC-1-758"] {
+        let mut fleet = Fleet::staffed();
+        fleet.import("PC-1", &[(1, Some(KIM), None), (2, None, None)]);
+        let own = SourceLink { key: Some(key_id(1)), is_apart: true, ..link(apart, "PC-1") };
+        fleet.join_row(fleet.next_import(), own.clone(), false);
+        assert!(!own.plan(&fleet.replica.state, None, false).unwrap().is_news);
+        fleet.import_users("PC-1", &[KIM, THIEF]);
+        assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![2]]);
+    }
+}
+
+#[test]
 fn the_undo_of_a_later_list_opens_a_machine_to_no_namesake() {
-    const OTHER: &str = "de000000-0000-4000-8000-000000000002";
     let mut fleet = Fleet::staffed();
     fleet.import_host(DEVICE, "PC-1", KIM);
-    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.import_lone_key(DEVICE, 1);
     let import = fleet.import_host(DEVICE, "PC-1", ADA);
-    let undo = Correction::UndoImport { import, keys: Vec::new(), machines: vec![id("PC-1")] };
-    fleet.does(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
+    fleet.undo_on("PC-1", import, &[]);
     fleet.import_host(OTHER, "PC-1", THIEF);
     assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1], vec![]]);
 }
@@ -206,7 +270,7 @@ fn a_key_that_joins_a_retired_machine_does_not_bring_it_back() {
     fleet.import_users("PC-1", &[KIM]);
     let retire = Correction::Retire { machine: id("PC-1"), reason: String::new() };
     fleet.does(&bob(), Action::Filing(Filing::Correct(retire), Vec::new()));
-    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.import_lone_key(DEVICE, 1);
     fleet.import_host(DEVICE, "PC-1", KIM);
     assert_eq!(lookup::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("PC-1"));
     assert!(fleet.access("PC-1").life.retirement().is_some());
@@ -215,7 +279,7 @@ fn a_key_that_joins_a_retired_machine_does_not_bring_it_back() {
 #[test]
 fn a_key_that_joins_while_its_new_owner_waits_does_not_go_to_the_former_one() {
     let mut fleet = migrated();
-    fleet.import_lone_key((DEVICE, DEVICE), 1);
+    fleet.import_lone_key(DEVICE, 1);
     fleet.wait(2);
     fleet.import_owners(0..100, "new");
     fleet.import_host(DEVICE, "WS-100", KIM);
@@ -230,7 +294,7 @@ fn an_id_takes_no_key_from_a_machine_that_has_a_user() {
     fleet.import_users("PC-1", &[THIEF]);
     fleet.import_host(DEVICE, "PC-1", THIEF);
     fleet.import_host("a-host-fleet-7", "PC-7", KIM);
-    fleet.import_lone_key(("a-host-fleet-7", "a-host-fleet-7"), 2);
+    fleet.import_lone_key("a-host-fleet-7", 2);
     fleet.import_host("a-host-fleet-7", "PC-1", THIEF);
     assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![]]);
     let refused = fleet.answer(&importer(), joining(vec![link("PC-7", "PC-1")]));
@@ -243,7 +307,7 @@ fn the_ids_of_many_installations_are_bounded_and_no_news_every_night() {
     let device = |number: u128| format!("de000000-0000-4000-8000-{number:012}");
     for _night in 0..2 {
         for number in 1..=9 {
-            fleet.import_lone_key((&device(number), &device(number)), number);
+            fleet.import_lone_key(&device(number), number);
             fleet.import_host_of_many(link(&device(number), "PC-1"), KIM, true);
         }
         assert_eq!(fleet.gets(KIM), Vec::from_iter(1..=9));
