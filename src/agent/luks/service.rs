@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use strongroom_dialog::{Answer, Outcome, Topic, Typed};
 use strongroom_domain::values::secret::Secret;
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -16,6 +17,9 @@ use super::prompts::{PromptBroker, UserRequest};
 use super::round::Order;
 use crate::state::{AgentState, StateDir};
 use crate::{Agent, AgentError, Uplink, random_up_to};
+
+/// How long the service waits for errors that show an outage. It is less than a user waits for a node.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Service<'a> {
     agent: &'a Agent,
@@ -150,7 +154,13 @@ impl Service<'_> {
     /// Checks that a node answers. This holds the lock, because a connection may renew the certificate.
     async fn ask_a_node(&self) -> Result<(), AgentError> {
         let dir = StateDir::lock(self.agent.settings.state_dir()).await?;
-        Uplink::with_members(self.agent, &AgentState::read(&dir.path)?.members).pending_keys().await.map(drop)
+        let members = AgentState::read(&dir.path)?.members;
+        let configured = self.agent.endpoints.iter().map(ToString::to_string);
+        // The call below retries for longer than a user waits, and until it ends the nodes count as slow.
+        if all_fail_at_once(configured.chain(members.clone()).collect()).await {
+            self.broker.note_contact(false);
+        }
+        Uplink::with_members(self.agent, &members).pending_keys().await.map(drop)
     }
 
     fn publish(&self) {
@@ -160,5 +170,34 @@ impl Service<'_> {
     /// `None` if it cannot be read, which each round reports.
     fn state(&self) -> Option<AgentState> {
         AgentState::read(self.agent.settings.state_dir()).ok()
+    }
+}
+
+/// Whether no address can be connected, as when the computer is offline. A slow one may yet answer.
+async fn all_fail_at_once(addresses: Vec<String>) -> bool {
+    let probe = async {
+        for address in addresses {
+            if TcpStream::connect(address).await.is_ok() {
+                return false;
+            }
+        }
+        true
+    };
+    timeout(PROBE_TIMEOUT, probe).await.unwrap_or(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_nodes_that_all_refuse_are_an_outage_at_once() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stopped = tokio::net::TcpSocket::new_v4().unwrap();
+        stopped.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let [silent, stopped] =
+            [silent.local_addr(), stopped.local_addr()].map(|own| own.unwrap().to_string());
+        assert!(all_fail_at_once(vec![stopped.clone()]).await);
+        assert!(!all_fail_at_once(vec![stopped, silent]).await);
     }
 }
