@@ -105,7 +105,8 @@ impl Service {
         let add_node = Remedy::AddVoter.steps(uses_cluster_ca).pop().map(|step| step.command);
         let mut sign_in = setting(Kind::SignIn, |summary| summary.lacks_sign_in, DIRECTORY_SECTION);
         // Otherwise `status` would warn after the last step.
-        if sign_in.done && self.lack_of_emergency_desk(caller, OtherServer::Directory).await.is_some() {
+        let has_directory = self.sessions.needs(OtherServer::Directory);
+        if sign_in.done && self.lack_of_emergency_desk(caller, has_directory).await.is_some() {
             sign_in = step(Kind::SignIn, false);
         }
         let steps = vec![

@@ -61,7 +61,7 @@ impl Service {
             advice.extend(self.lag_of_directory(caller).await);
             advice.append(&mut additions.advice);
             // As a warning, it would change the health of released clusters.
-            let lack = self.lack_of_emergency_desk(caller, OtherServer::Provider).await;
+            let lack = self.lack_of_emergency_desk(caller, self.sessions.needs(OtherServer::Provider)).await;
             advice.extend(lack.map(|lack| format!("{}: run `{INVITE_EMERGENCY_DESK}`", lack.warning)));
             let additions = StatusAdditions { steps, advice, wave, ..additions };
             return Ok(latest::StatusResponse::joined(&status, additions));
@@ -190,7 +190,11 @@ impl Service {
         concerns.extend(places::address_faults(&nodes, &answers, vitals.leader.is_some()));
         concerns.extend(places::distance_fault(&round_trips, self.node.options()));
         concerns.extend(self.receiver_concerns()?);
-        concerns.extend(self.lack_of_emergency_desk(caller, OtherServer::Directory).await);
+        // The health must not depend on the node that is asked.
+        let summaries = settings::summaries(&answers);
+        let has_directory =
+            self.sessions.needs(OtherServer::Directory) || settings::any_has_directory(&summaries);
+        concerns.extend(self.lack_of_emergency_desk(caller, has_directory).await);
         concerns.extend(self.node.succession().pause().map(|pause| Remedy::Paused.of(pause.to_string())));
         concerns.extend(super::keyring::plugin_concerns(&nodes));
         for node in &nodes {
@@ -224,7 +228,7 @@ impl Service {
         let uses_cluster_ca = self.own.file.is_some();
         let advice = match caller.identity.role {
             Role::Agent | Role::SelfService => Vec::new(),
-            _ => settings::advice(&settings::summaries(&answers)),
+            _ => settings::advice(&summaries),
         };
         let additions = StatusAdditions { round_trips, failing_duties, advice, ..StatusAdditions::default() };
         Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect(), additions))

@@ -188,9 +188,9 @@ impl Service {
         Ok(lookup::session_generation(&self.node.view()?, &person)?.max(waiting))
     }
 
-    /// The fault that all desks depend on this `server`.
-    pub(super) async fn lack_of_emergency_desk(&self, caller: &Caller, server: OtherServer) -> Option<Fault> {
-        if !self.sessions.needs(server) || matches!(caller.identity.role, Role::Agent | Role::SelfService) {
+    /// The fault that all desks depend on another server, if the sign-in `needs_one`.
+    pub(super) async fn lack_of_emergency_desk(&self, caller: &Caller, needs_one: bool) -> Option<Fault> {
+        if !needs_one || matches!(caller.identity.role, Role::Agent | Role::SelfService) {
             return None;
         }
         let read = self.read_state(|view| {

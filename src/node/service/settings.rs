@@ -66,32 +66,42 @@ pub(super) fn summaries(answers: &[Option<DescribeResponse>]) -> Vec<(NodeId, &S
     answers.filter_map(|answer| Some((answer.status.as_ref()?.id, answer.settings.as_ref()?))).collect()
 }
 
-/// One sentence for each way in which settings split the nodes. It names no value.
+/// Whether people sign in through the directory at any of the nodes.
+pub(super) fn any_has_directory(summaries: &[(NodeId, &SettingsSummary)]) -> bool {
+    let unset = digest_of(&Value::Null);
+    let mut roles = summaries.iter().filter_map(|(_, summary)| summary.digests.get("directory.roles"));
+    roles.any(|roles| *roles != unset)
+}
+
+/// One sentence for each way in which settings split the nodes. It names no value. `join` knows it by its first words.
 pub(super) fn advice(summaries: &[(NodeId, &SettingsSummary)]) -> Vec<String> {
+    let unset = digest_of(&Value::Null);
     let mut holders: BTreeMap<&str, BTreeMap<&str, Vec<NodeId>>> = BTreeMap::new();
     for (node, summary) in summaries {
         for (name, digest) in &summary.digests {
             holders.entry(name).or_default().entry(digest).or_default().push(*node);
         }
     }
-    let mut splits: BTreeMap<Vec<Vec<NodeId>>, Vec<&str>> = BTreeMap::new();
+    let mut splits: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (name, by_value) in holders.into_iter().filter(|(_, by_value)| by_value.len() > 1) {
+        let lacking = by_value.get(unset.as_str()).cloned();
         let mut sides: Vec<_> = by_value.into_values().collect();
         sides.sort();
-        splits.entry(sides).or_default().push(name);
+        splits.entry((sides, lacking)).or_default().push(name);
     }
     let side = |nodes: &Vec<NodeId>| {
         let ids: Vec<_> = nodes.iter().map(NodeId::to_string).collect();
         format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
     };
-    let sentence = |(sides, names): (&Vec<Vec<NodeId>>, &Vec<&str>)| {
+    let sentences = splits.iter().map(|((sides, lacking), names)| {
         format!(
-            "the nodes differ in {} ({}): give them the same values in node.toml, and restart them one by one",
+            "the nodes differ in {} ({}): {}give them the same values in node.toml, and restart them one by one",
             names.join(", "),
             sides.iter().map(side).collect::<Vec<_>>().join(" against "),
+            lacking.as_ref().map(|nodes| format!("not set at {}; ", side(nodes))).unwrap_or_default(),
         )
-    };
-    splits.iter().map(sentence).collect()
+    });
+    sentences.collect()
 }
 
 /// `None` if a path in the settings is not UTF-8.
@@ -109,12 +119,20 @@ fn digests(config: &Config, directory: Option<&DirectorySettings>) -> Option<BTr
                 name.split('.').fold(&all, |table, key| &table[if key == "*" { receiver } else { key }])
             };
             for name in names.iter().filter(|_| !value(section).is_null()) {
-                let hash = digest(&SHA256, normal_form(value(name)).as_bytes());
-                digests.insert(name.replace('*', receiver), HEXLOWER.encode(hash.as_ref()));
+                digests.insert(name.replace('*', receiver), digest_of(value(name)));
             }
         }
     }
+    if let Some(web) = &config.web {
+        // Its path may differ, so only its presence counts.
+        let presence = if web.cert.is_some() { Value::Bool(true) } else { Value::Null };
+        digests.insert("web.cert".to_owned(), digest_of(&presence));
+    }
     Some(digests)
+}
+
+fn digest_of(value: &Value) -> String {
+    HEXLOWER.encode(digest(&SHA256, normal_form(value).as_bytes()).as_ref())
 }
 
 /// The order of a list does not matter, and an empty one is the same as none.
@@ -155,6 +173,22 @@ mod tests {
         assert_eq!(advice.len(), 1);
         assert!(advice[0].starts_with("the nodes differ in web.oidc.roles (nodes 1, 3 against node 2): "));
         assert!(advice_on(&[desk("Desk"), node("[web]")])[0].contains("in web.oidc.issuer ("));
+    }
+
+    #[test]
+    fn the_advice_names_the_node_that_lacks_a_setting() {
+        let portal = |file: &str| node(&format!("[web]\ncert = '{file}'\nkey = '{file}'"));
+        let advice = advice_on(&[portal("one.pem"), portal("other.pem"), node("[web]")]);
+        let expected = "the nodes differ in web.cert (nodes 1, 2 against node 3): not set at node 3; ";
+        assert!(advice.len() == 1 && advice[0].starts_with(expected), "{advice:?}");
+    }
+
+    #[test]
+    fn one_node_with_a_directory_counts_for_all() {
+        let (plain, mut other) = (node("[web]"), node("[web]"));
+        assert!(!any_has_directory(&[(1, &plain), (2, &node(""))]));
+        other.digests.insert("directory.roles".to_owned(), digest_of(&"Desk".into()));
+        assert!(any_has_directory(&[(1, &plain), (2, &other)]));
     }
 
     #[test]

@@ -78,12 +78,13 @@ impl JoinCommand {
             }
         };
         self.host.note_other_zone(&config, printer);
-        let mut status = None;
+        let mut member = None;
         if host.is_service {
             host.start_service()?;
-            status = Some(wait_until_member(&config, global).await?);
+            member = Some(wait_until_member(&config, global).await?);
         }
-        print(&config, status.as_ref(), host, printer)
+        let (status, advice) = member.unzip();
+        print(&config, status.as_ref(), &advice.unwrap_or_default(), host, printer)
     }
 
     async fn enrol(&self, token: &Token, host: &mut Host, global: &Global) -> Result<Config, Failure> {
@@ -186,7 +187,10 @@ async fn is_of_own_cluster(token: &Token, config: &Config, global: &Global) -> R
 }
 
 /// Asks to be added, as the service does too. Only the answer says why that fails.
-async fn wait_until_member(config: &Config, global: &Global) -> Result<StatusResponse, Failure> {
+async fn wait_until_member(
+    config: &Config,
+    global: &Global,
+) -> Result<(StatusResponse, Vec<String>), Failure> {
     let directory = credential::stored(config).and_then(|stored| stored.directory).unwrap_or_default();
     let members = Client::new(Client::addresses(&directory.endpoints), load_tls(config)?, global.options())?;
     let deadline = Instant::now() + ADMISSION_TIMEOUT;
@@ -209,15 +213,15 @@ async fn wait_until_member(config: &Config, global: &Global) -> Result<StatusRes
     }
 }
 
-/// The status, once `node` has compared its state with those of the others. An operator looks at `status` next.
-async fn compared_status(members: &Client, node: NodeId) -> Result<StatusResponse, Failure> {
+/// The status and its advice, once `node` has compared its state with those of the others. An operator looks at `status` next.
+async fn compared_status(members: &Client, node: NodeId) -> Result<(StatusResponse, Vec<String>), Failure> {
     let deadline = Instant::now() + COMPARISON_TIMEOUT;
     loop {
-        let status = members.status().await?;
+        let (status, added) = members.status_with_additions().await?;
         if Instant::now() >= deadline
             || !status.nodes.iter().any(|own| own.id == node && own.agreement == "unknown")
         {
-            return Ok(status);
+            return Ok((status, added.advice));
         }
         tokio::time::sleep(COMPARISON_POLL).await;
     }
@@ -227,6 +231,7 @@ async fn compared_status(members: &Client, node: NodeId) -> Result<StatusRespons
 fn print(
     config: &Config,
     status: Option<&StatusResponse>,
+    advice: &[String],
     host: &Host,
     printer: Printer,
 ) -> Result<(), Failure> {
@@ -263,6 +268,34 @@ fn print(
             more => format!("{more} failures"),
         };
         let text = format!("This node is a {seat}. The cluster tolerates {tolerance}.");
-        format!("{}\n\n{}", facts(&pairs), wrapped("", &text))
+        format!("{}\n\n{}{}", facts(&pairs), wrapped("", &text), missing_settings(advice))
     })
+}
+
+/// The `advice` about settings, because a token carries none of them.
+fn missing_settings(advice: &[String]) -> String {
+    let differences = advice.iter().filter(|advice| advice.starts_with("the nodes differ in "));
+    let lines: String = differences.map(|advice| format!("\n{}", wrapped("  - ", advice))).collect();
+    if lines.is_empty() {
+        return lines;
+    }
+    let text = "`join` copies no settings, so people may not be able to sign in here yet. The checklist under Cluster in \
+                the portal has the steps for the certificate and the sign-in.";
+    format!("\n\n{}\n{lines}", wrapped("", text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_node_is_told_only_of_the_settings_that_differ() {
+        let advice = ["two-person control is off", "the nodes differ in web.cert"].map(str::to_owned);
+        assert_eq!(missing_settings(&advice[..1]), "");
+        let text = missing_settings(&advice);
+        assert!(
+            text.contains("checklist") && text.ends_with("\n\n  - the nodes differ in web.cert"),
+            "{text}"
+        );
+    }
 }
