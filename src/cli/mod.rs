@@ -165,6 +165,9 @@ enum RootCommand {
     #[command(subcommand)]
     Rotation(rotation::RotationCommand),
     /// Show the state of the cluster, and how many nodes may fail.
+    ///
+    /// The term rises with each election of a leader. DIGEST is a hash of a node's data, and is the same for the same
+    /// APPLIED. OVERLAY is how full the memory is that holds changes until they are in the database.
     Status(global::AsNode),
     #[command(flatten)]
     Host(host::HostCommand),

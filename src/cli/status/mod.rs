@@ -183,7 +183,14 @@ impl<'a> StatusReport<'a> {
         let leader = self.leader.map_or("no leader".to_owned(), |leader| format!("leader is node {leader}"));
         // Older nodes do not report their health.
         let health = self.health.or_else(|| self.failure_tolerance.is_none().then_some("no-quorum"));
-        let health = health.map(|health| format!("{health}: ")).unwrap_or_default();
+        let health = match health {
+            // The tolerance alone would read as the cause.
+            Some("degraded") if voters_away(&self.nodes) == 0 => {
+                "degraded: see the warnings below; every voter answers, ".to_owned()
+            }
+            Some(health) => format!("{health}: "),
+            None => String::new(),
+        };
         // An end user is told only the addresses of the nodes.
         if !self.nodes.is_empty() && self.nodes.iter().all(|node| node.role.is_empty()) {
             let name = self.cluster_name.unwrap_or_default();

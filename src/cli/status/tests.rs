@@ -162,6 +162,14 @@ fn nodes_that_are_away_count_as_failures() {
 }
 
 #[test]
+fn a_degraded_cluster_with_all_its_voters_points_at_the_warnings() {
+    let nodes = [1, 2, 3].map(|id| node(id, "follower", 7)).to_vec();
+    let text = text_of(&StatusResponse { nodes, ..status() });
+    let line = "\ndegraded: see the warnings below; every voter answers, tolerates 1 failure\n";
+    assert!(text.contains(line), "{text}");
+}
+
+#[test]
 fn a_wave_of_reveals_is_shown_with_its_limits_and_rotations() {
     let limits_reached = vec!["ada has reached her limit".to_owned()];
     let (status, wave) =
