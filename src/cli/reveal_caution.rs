@@ -80,6 +80,11 @@ fn next_step(cause: Option<DenialCause>, message: &str, is_escalated: bool) -> O
             message.contains("the user who was named")
                 && Reason::in_refusal(message) != Some(Reason::Disabled)
         }
+        DenialCause::Role if message.contains("may not recover keys") => {
+            return Some(
+                "that takes a help desk's role; `strongroom custody KEY_ID` checks a key without showing it",
+            );
+        }
         DenialCause::Role | DenialCause::Scope => false,
     };
     (can_be_overruled && !is_escalated)
@@ -103,6 +108,12 @@ mod tests {
         };
         assert!(hint("no user is on record for this machine yet").contains("machine user add"));
         assert!(!hint("role auditor may not reveal keys").contains("machine user add"));
+    }
+
+    #[test]
+    fn a_role_that_reveals_nothing_is_told_how_to_check_a_key() {
+        let step = next_step(Some(DenialCause::Role), "role officer may not recover keys", false);
+        assert!(step.is_some_and(|step| step.contains("strongroom custody")));
     }
 
     #[test]

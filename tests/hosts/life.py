@@ -206,10 +206,20 @@ class Life:
 
         self.buy(self.four)
         carry(self.one, "acme.backup", self.four)
+        self.manual.words["KEY_ID"] = self.key_id
+        welcome, custody, *_ = self.manual.follow("backup", "Rehearse a restore", self.open_the_safe)
+        expect("Make a copy" in welcome and "lost:" not in welcome, f"a copy alarms nobody: {welcome}")
+        expect("proven" in custody, f"the copy opens the laptop's key: {custody}")
+        self.four.destroy()
+
+        # Again, without --copy.
+        self.buy(self.four)
+        carry(self.one, "acme.backup", self.four)
         self.four.plug(False)
-        before = {"strongroom status": connect}
-        welcome = self.manual.follow("backup", "Rehearse a restore", self.open_the_safe, before=before)[0]
+        restore = "apt install ./strongroom_*.deb && strongroom restore acme.backup"
+        welcome = self.four.run(restore, self.open_the_safe)
         expect("Not reached: node 1" in welcome, f"the restore says that it has reached no member: {welcome}")
+        connect()
         self.four.destroy()
         self.wait_until_healthy()
 

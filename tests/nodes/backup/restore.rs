@@ -92,6 +92,8 @@ async fn the_last_node_makes_a_marked_backup_and_a_copy_leaves_the_old_cluster_a
     let (sealed, copy) =
         ("backup restore saved --config node-1/node.toml --copy", format!("{RESTORE} --copy"));
     let plan = done(&test, &format!("{sealed} --plan"));
+    assert!(!plan["lost"].to_string().contains("STILL RUNS"), "a copy leaves the original alone: {plan}");
+    let plan = done(&test, "backup restore saved --config node-1/node.toml --plan");
     assert!(
         plan["survivors"][0]["entries_ahead"].as_u64() > Some(0)
             && plan["lost"].to_string().contains("STILL RUNS"),

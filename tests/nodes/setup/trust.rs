@@ -263,6 +263,8 @@ fn clients_refuse_a_copy_and_the_node_that_has_left_a_restored_cluster() {
     done(restore);
     copy.start();
     copy.wait_for_voters(1);
+    let advice = done(copy.command("status --as-node node/node.toml"))["advice"].to_string();
+    assert!(advice.matches("which `setup` has left").count() <= 1, "{advice}");
     site.is_refused(&copy);
     site.host.kill();
 

@@ -55,6 +55,8 @@ pub(in crate::cli) struct RestoreReport {
     /// The new cluster; `None` in a plan.
     cluster: Option<ClusterId>,
     next: Vec<String>,
+    #[serde(skip)]
+    is_copy: bool,
 }
 
 impl RestoreCommand {
@@ -154,8 +156,12 @@ impl RestoreReport {
         keyring: Option<&Keyring>,
         printer: Printer,
     ) -> Result<Self, Failure> {
-        let report =
-            Self::new(config, contents, restore::plan_with(config, contents, is_copy, keyring).await?);
+        let report = Self::new(
+            config,
+            contents,
+            restore::plan_with(config, contents, is_copy, keyring).await?,
+            is_copy,
+        );
         if printer.format() == OutputFormat::Table {
             line(&report.plan_text())?;
         }
@@ -177,7 +183,12 @@ impl RestoreReport {
         }
     }
 
-    pub(in crate::cli) fn new(config: &Config, contents: &BackupContents, plan: RestorePlan) -> Self {
+    pub(in crate::cli) fn new(
+        config: &Config,
+        contents: &BackupContents,
+        plan: RestorePlan,
+        is_copy: bool,
+    ) -> Self {
         let backup = BackupReport::of(contents);
         let mut lost = vec![
             format!(
@@ -203,7 +214,7 @@ impl RestoreReport {
             ));
         }
         if let Some(OldMember { node, entries_ahead }) =
-            plan.survivors.iter().max_by_key(|old| old.entries_ahead)
+            plan.survivors.iter().max_by_key(|old| old.entries_ahead).filter(|_| !is_copy)
         {
             lost.push(format!(
                 "Node {node} of the old cluster STILL RUNS (entries after the backup: {entries_ahead}). If its quorum is \
@@ -211,18 +222,31 @@ impl RestoreReport {
             ));
         }
         let data_dir = config.data_dir.display().to_string();
-        Self { backup, node: config.node_id, data_dir, plan, lost, cluster: None, next: Vec::new() }
+        Self { backup, node: config.node_id, data_dir, plan, lost, cluster: None, next: Vec::new(), is_copy }
     }
 
     pub(in crate::cli) fn facts(&self) -> Vec<(&'static str, String)> {
         let mut pairs = self.backup.facts();
-        pairs.push(("becomes", format!("a new cluster of node {} alone\nin {}", self.node, self.data_dir)));
+        let what = if self.is_copy { "a copy: an unrelated cluster" } else { "a new cluster" };
+        pairs.push(("becomes", format!("{what} of node {} alone\nin {}", self.node, self.data_dir)));
         pairs
     }
 
-    fn plan_text(&self) -> String {
+    /// A copy loses nothing, because the original goes on.
+    pub(in crate::cli) fn losses_text(&self) -> String {
+        if self.is_copy {
+            let index = self.backup.index;
+            let text = format!(
+                "The copy has the data up to entry {index}. It pauses no node of the original cluster."
+            );
+            return wrapped("", &text);
+        }
         let lost: Vec<_> = self.lost.iter().map(|lost| wrapped("  - ", lost)).collect();
-        format!("{}\n\nlost:\n{}", facts(&self.facts()), lost.join("\n"))
+        format!("lost:\n{}", lost.join("\n"))
+    }
+
+    fn plan_text(&self) -> String {
+        format!("{}\n\n{}", facts(&self.facts()), self.losses_text())
     }
 
     fn result_text(&self) -> String {

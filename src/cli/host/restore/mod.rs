@@ -41,7 +41,7 @@ use crate::cli::{Exit, Failure, Global, Printer};
 /// the first node of a new cluster. It then prints the command for the other hosts. Under systemd, it stops and starts
 /// the service. Data that is in the way is moved aside. If it is interrupted, run it again.
 ///
-/// While the original cluster serves, the new node pauses. So a drill is this command on a spare host.
+/// While the original cluster serves, the new node pauses. For a drill, use --copy on a spare host.
 ///
 /// If the node on this host does not get its identity, for example from the TPM, give no SOURCE. The offline identity
 /// then brings back the same node, and nothing is lost.
@@ -145,7 +145,10 @@ impl Order<'_> {
         if self.is_confirmed {
             return Ok(());
         }
-        let question = "\nBegin a new cluster on this host? Type yes: ";
+        let question = match self.is_copy {
+            true => "\nMake a copy of the cluster on this host? Type yes: ",
+            false => "\nBegin a new cluster on this host? Type yes: ",
+        };
         match Terminal::open().and_then(|terminal| terminal.ask(question).ok()) {
             Some(answer) if answer.eq_ignore_ascii_case("yes") => Ok(()),
             _ => Err(Failure::new(Exit::Invalid, "the restore is not confirmed; nothing was changed")

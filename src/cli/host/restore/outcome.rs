@@ -293,6 +293,10 @@ impl Outcome {
         }
         let as_node = if self.is_service { "--as-node".to_owned() } else { format!("--as-node {config}") };
         if self.origin == "copied" {
+            step(
+                "Check that the copy opens a key, with an id from `strongroom find`:",
+                "strongroom custody KEY_ID".into(),
+            );
             step(AFTER_A_COPY, String::new());
         } else {
             if self.paused.is_some() {
@@ -339,7 +343,7 @@ impl Outcome {
 }
 
 const AFTER_A_COPY: &str = "This copy has every key of the backup. Keep the original's fingerprint in your safe, and \
-    point no device here.";
+    point no device here. After a drill, stop the node, and delete its data, its identity and its backups.";
 const AFTER_A_DRILL: &str = "The node goes on by itself once the other cluster is gone. If this was a drill, stop it \
     for good, skip the other steps, and guard this disk: it has every key. Clients also trust this host, until \
     `strongroom cert rotate --roots` ends their trust in every restore of an earlier backup. They trust no drill with --copy.";

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::{Order, Outcome};
 use crate::cli::host::backup::{RestoreReport, open_keyring, warn_of_plugins};
 use crate::cli::host::source::Source;
-use crate::cli::output::{facts, wrapped};
+use crate::cli::output::facts;
 use crate::cli::{Exit, Failure};
 
 pub(in crate::cli::host) struct State {
@@ -102,7 +102,7 @@ impl State {
             order.printer.note("note: without the cluster's CA, which --identity opens, no old node is asked and the signer is not fully checked");
         }
         outcome.objections.clone_from(&plan.objections);
-        let report = RestoreReport::new(config, &self.contents, plan);
+        let report = RestoreReport::new(config, &self.contents, plan, order.is_copy);
         let mut pairs = report.facts();
         if self.scratch.is_some() {
             pairs.retain(|(name, _)| *name != "made");
@@ -110,8 +110,7 @@ impl State {
         } else {
             pairs.insert(0, ("backup", self.path.display().to_string()));
         }
-        let lost: Vec<_> = report.lost.iter().map(|lost| wrapped("  - ", lost)).collect();
-        outcome.plan = format!("{}\n\nlost:\n{}", facts(&pairs), lost.join("\n"));
+        outcome.plan = format!("{}\n\n{}", facts(&pairs), report.losses_text());
         outcome.lost = report.lost;
         Ok(outcome)
     }

@@ -232,8 +232,11 @@ fn advice<R: Rows>(rows: &R) -> Result<Vec<String>, StateError> {
                 .to_owned(),
         );
     }
-    advice.extend(second::profiles_of_setup(rows)?.into_iter().map(|profile| {
-        let name = profile.name;
+    // A restore leaves a second profile of the same name.
+    let mut names = Vec::from_iter(second::profiles_of_setup(rows)?.into_iter().map(|profile| profile.name));
+    names.sort();
+    names.dedup();
+    advice.extend(names.into_iter().map(|name| {
         format!(
             "the profile {name}, which `setup` has left on the first host, still works: once everybody has a \
              profile under another name, run `strongroom access revoke {name}`, which ends all profiles of that name"
