@@ -149,7 +149,7 @@ test("wrong input gets the next step, and keeps what was typed unless it is a ke
   await inspect(page, "none");
 
   await ask(page, { ...key(6), user: "user2" }, "PIN");
-  await says(page, "Enter the user name with its domain", "at least 5 characters");
+  await says(page, "Enter the user name with its domain", "For a local account", "at least 5 characters");
   assert.deepEqual([await page.inputValue("#user"), await page.inputValue("#words")], ["user2", "PIN"]);
   await inspect(page, "reason-error");
   await ask(page, key(6), key(6).secret);
