@@ -55,6 +55,9 @@ impl Service<'_> {
         self.publish();
         loop {
             let pause = self.pause.unwrap_or_else(|| random_up_to(self.agent.settings.start_delay));
+            if self.pause.is_none() {
+                tracing::info!("the agent runs; its first round begins in {} s", pause.as_secs());
+            }
             let agent = self.agent;
             let mut due = pin!(timeout(pause, agent.state_written()));
             loop {

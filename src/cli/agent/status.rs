@@ -13,7 +13,7 @@ use crate::cli::{Failure, Printer};
 const START_SERVICE: &str = if cfg!(windows) {
     "wait for the service's first round, or run `strongroom agent run --once`"
 } else {
-    "wait for the service's first round, which follows `sudo systemctl enable --now strongroom-agent` in minutes"
+    "wait a few minutes for the service's first round; `systemctl status strongroom-agent` shows whether it runs"
 };
 const NO_VOLUME: &str = if cfg!(windows) { "BitLocker has no drive" } else { "no LUKS volume is in use" };
 
@@ -157,7 +157,7 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
                 _ => "nothing",
             };
             let lines = [
-                ("state", worst.map_or("the agent knows no encrypted disk", VolumeCondition::text)),
+                ("state", worst.map_or(without_volumes(state.reported_at, problem), VolumeCondition::text)),
                 (
                     "disks",
                     &disks.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "none".to_owned()),
@@ -174,6 +174,13 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
             Vec::from_iter(lines.map(|(name, text)| wrapped(&format!("{name:10}"), text))).join("\n")
         },
     )
+}
+
+fn without_volumes(reported_at: Option<Timestamp>, problem: Option<&str>) -> &'static str {
+    match (reported_at, problem) {
+        (None, None) => "the agent has not finished its first round yet",
+        _ => "the agent knows no encrypted disk",
+    }
 }
 
 /// What the cluster lets the agent change, if it has said so.
@@ -226,4 +233,15 @@ fn summary(volume: &ManagedVolume) -> VolumeSummary<'_> {
 
 fn minute(at: Option<Timestamp>) -> String {
     at.map_or_else(|| "never".to_owned(), |at| format!("{:.16} UTC", at.to_string().replace('T', " ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_agent_says_nothing_about_the_disks() {
+        assert!(without_volumes(None, None).contains("first round"));
+        assert!(without_volumes(Some(Timestamp(1)), None).contains("no encrypted disk"));
+    }
 }
