@@ -337,6 +337,15 @@ fn a_port_in_use_is_a_warning_of_the_check() {
     let set = format!("listen.api={}", taken.local_addr().unwrap());
     let output = world.succeed(&["server", "--check", "--config", "node.toml", "--set", &set]);
     assert!(text(&output.stderr).contains("warning: listen.api: port "), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("the configuration is valid"), "{}", text(&output.stderr));
+
+    // As for a node that runs.
+    let taken = ["admin", "api", "peer"].map(|name| (name, TcpListener::bind("127.0.0.1:0").unwrap()));
+    let sets = taken.each_ref().map(|(name, port)| format!("listen.{name}={}", port.local_addr().unwrap()));
+    let mut arguments = vec!["server", "--check", "--config", "node.toml"];
+    arguments.extend(sets.iter().flat_map(|set| ["--set", set.as_str()]));
+    let said = text(&world.succeed(&arguments).stderr);
+    assert!(!said.contains("already in use") && said.ends_with("while the node runs\n"), "{said}");
 }
 
 #[test]

@@ -111,14 +111,14 @@ impl NodeConfig {
             let problem = Invalid::new("identity.command", format!("{program}: {reason}"));
             return Err(refused(&self.config, ConfigError::Invalid(vec![sourced(&loaded, &problem)])));
         }
-        findings.warnings.extend(ports_in_use(&loaded.config));
+        let taken = ports_in_use(&loaded.config);
+        // A running node holds all three, which is the usual case before a restart.
+        let seems_to_run = taken.iter().filter(|port| port.field.starts_with("listen.")).count() == 3;
+        findings.warnings.extend(taken.iter().cloned());
         service_user::check(&loaded, &mut findings.warnings);
         let fields = loaded.fields().map_err(|error| refused(&self.config, error))?;
         let warnings: Vec<String> =
             findings.warnings.iter().map(|warning| sourced(&loaded, warning).to_string()).collect();
-        for warning in &warnings {
-            printer.note(&format!("warning: {warning}"));
-        }
         let report: serde_json::Map<String, serde_json::Value> = fields
             .iter()
             .map(|(field, value, source)| (field.clone(), json!({ "value": value, "source": source })))
@@ -132,7 +132,16 @@ impl NodeConfig {
             let lines: Vec<String> =
                 lines.iter().map(|(line, source)| format!("{line:width$}  {source}")).collect();
             lines.join("\n")
-        })
+        })?;
+        // After the settings, where a reader looks. Standard output stays a configuration.
+        for (finding, warning) in findings.warnings.iter().zip(&warnings) {
+            if !(seems_to_run && taken.contains(finding)) {
+                printer.note(&format!("warning: {warning}"));
+            }
+        }
+        let ports = if seems_to_run { "; its ports are in use, as they are while the node runs" } else { "" };
+        printer.note(&format!("the configuration is valid{ports}"));
+        Ok(())
     }
 
     fn load(&self) -> Result<(Loaded, Findings), Failure> {
