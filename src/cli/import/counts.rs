@@ -55,7 +55,7 @@ impl RecordCounts {
                 .with_hint("export msFVE-RecoveryInformation objects, with their msFVE-RecoveryPassword"));
         }
         if purpose == Purpose::Verify && rejected + self.already_escrowed == 0 {
-            return Err(Failure::failed("there is no key in the file, so it proves nothing"));
+            return Err(Failure::failed("no key was read, so this proves nothing"));
         }
         if purpose == Purpose::Verify && rejected > 0 {
             let failure = Failure::failed(format!(

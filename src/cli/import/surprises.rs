@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hasher as _};
 
 use strongroom_client::Deposit;
-use strongroom_domain::values::ids::{MachineId, UserName};
+use strongroom_domain::values::ids::{LOCAL_DOMAIN, MachineId, UserName};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_domain::values::typed::lower;
 
@@ -29,6 +29,8 @@ pub(super) struct Surprises {
     machine_counts: HashMap<u64, u64>,
     /// The users with too many machines.
     frequent: Vec<UserName>,
+    /// The BitLocker keys with a local user, who is more often a domain's user without the domain.
+    with_local_user: u64,
 }
 
 impl Surprises {
@@ -55,7 +57,7 @@ impl Surprises {
         self.pairs.len()
     }
 
-    /// The lines that warn of the accounts with the most machines; none if no account has too many.
+    /// The lines that warn of the accounts with too many machines, and of local users.
     pub(super) fn warnings(&self) -> Vec<String> {
         let count = |user: &UserName| self.machine_counts[&hash(&user.folded())];
         let mut users: Vec<_> = self.frequent.iter().map(|user| (count(user), user)).collect();
@@ -77,11 +79,19 @@ impl Surprises {
                 "a user gets the keys of a computer: list technicians in the policy's setting users.never";
             lines.push(advice.to_owned());
         }
+        if self.with_local_user > 0 {
+            lines.push(format!(
+                r"BitLocker keys whose user is read as a local account, .\NAME: {}; for domain accounts, give --default-domain DOMAIN",
+                self.with_local_user
+            ));
+        }
         lines
     }
 
     /// The remark about the key on this line, if there is one. `device` is the id of the device in the file.
     pub(super) fn of(&mut self, line: u64, key: &Deposit, serial: &str, device: &str) -> Option<String> {
+        let is_local = key.user.as_ref().is_some_and(|user| user.domain() == LOCAL_DOMAIN);
+        self.with_local_user += u64::from(is_local && key.kind == SecretKind::BitlockerPassword);
         // Different serial numbers make different machines.
         let machine = (lower(key.machine.as_str()), MachineId::of_serial(&lower(serial)));
         // Keys without a machine have nothing to do with each other.
@@ -180,6 +190,19 @@ mod tests {
         let lines = surprises.warnings();
         assert!(lines[0].contains("tech45") && lines[20].ends_with(": 5"), "{lines:?}");
         assert_eq!(lines.len(), 22);
+    }
+
+    #[test]
+    fn local_users_of_bitlocker_keys_get_one_line() {
+        let mut surprises = Surprises::default();
+        let (windows, other) = (SecretKind::BitlockerPassword, SecretKind::Generic);
+        for (user, kind) in
+            [(r".\ben", windows), (r".\ada", windows), (r"CORP\jo", windows), (r".\jo", other)]
+        {
+            surprises.of(2, &key("PC-1", Some(user), kind), "", "");
+        }
+        let lines = surprises.warnings();
+        assert!(lines.len() == 1 && lines[0].contains(": 2; for domain accounts"), "{lines:?}");
     }
 
     #[test]

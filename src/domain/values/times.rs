@@ -71,6 +71,12 @@ impl DateOrder {
         self.was_needed
     }
 
+    /// What comes first in such a date, `day` or `month`, if one was read and other dates have told.
+    pub fn inferred(self) -> Option<&'static str> {
+        let first = if self.saw_day_first { "day" } else { "month" };
+        (self.was_needed && self.saw_day_first != self.saw_month_first).then_some(first)
+    }
+
     /// `2026-01-31 10:15`, `1/31/2026 10:15:30 am`, `31.01.2026`, `sat jan 31 10:15:30 utc 2026`.
     fn local_time(&mut self, text: &str) -> Option<WrittenTime> {
         let (before, clock, after) = around(text, text.find(':'), |letter| matches!(letter, ':' | '.' | ','));
@@ -260,5 +266,17 @@ mod tests {
         let guessed = ["03.12.2026", "3/3/2026", "03/12/2026", "28/10/2026", "10/28/2026", "03/12/2026"]
             .map(|text| order.read(text).unwrap().is_guessed);
         assert_eq!(guessed, [false, false, true, false, false, true]);
+    }
+
+    #[test]
+    fn an_order_is_inferred_only_if_one_date_needs_it_and_another_tells_it() {
+        let inferred = |texts: &[&str]| {
+            let mut order = DateOrder::default();
+            assert!(texts.iter().all(|text| order.read(text).is_some()));
+            order.inferred()
+        };
+        assert_eq!([inferred(&["12/3/2025"]), inferred(&["28/3/2025"])], [None, None]);
+        assert_eq!(inferred(&["12/3/2025", "28/3/2025"]), Some("day"));
+        assert_eq!(inferred(&["12/3/2025", "3/28/2025"]), Some("month"));
     }
 }

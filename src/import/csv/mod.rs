@@ -202,7 +202,12 @@ impl<R: Read> FormatRows for CsvRows<R> {
     }
 
     fn mapping(&self) -> Vec<String> {
-        self.table.header.mapping.clone()
+        let order = self
+            .habits
+            .dates
+            .inferred()
+            .map(|first| format!("the {first} first in dates such as 03/12/2026"));
+        self.table.header.mapping.iter().cloned().chain(order).collect()
     }
 
     fn advice(&self) -> &[String] {
