@@ -73,7 +73,7 @@ fn text(status: &AuthorityStatus) -> String {
     let have = status.devices.saturating_sub(status.devices_lacking.len() as u64);
     let lines = facts(&[
         ("CA", status.fingerprint.clone()),
-        ("first CA", status.first_fingerprint.clone()),
+        ("first CA", format!("{}\nbackups show this one: keep it in the safe", status.first_fingerprint)),
         ("devices with the CA", format!("{have} of {}", status.devices)),
         ("devices without it", named(&status.devices_lacking)),
         ("people without it", named(&status.people_lacking)),
