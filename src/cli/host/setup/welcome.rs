@@ -327,8 +327,9 @@ impl Welcome {
                 .clone()
                 .map(|link| (format!("Sign in to the portal, within {minutes} minutes:"), Some(link))),
             (self.origin == Origin::Created).then(|| {
-                let command = format!("{program} access invite NAME --role helpdesk");
-                ("Invite the help desk:".to_owned(), Some(command))
+                let command = format!("{program} access invite NAME --role helpdesk-advanced");
+                let text = "Invite the help desk. This role can reveal any key, so give most of the desk the role helpdesk:";
+                (text.to_owned(), Some(command))
             }),
             (self.origin == Origin::Created).then(|| (BEFORE_REAL_KEYS.to_owned(), None)),
             (self.origin == Origin::Created).then(|| (TWO_PEOPLE.to_owned(), None)),
