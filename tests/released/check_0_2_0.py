@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""As `check_5651a1f.py`, for the archive of version 0.2.0. Above all, it checks who may and who may not get which key.
+"""As `check_5651a1f.py`, for the archives from 0.2.0 on. Above all, it checks who may and who may not get which key.
 
 usage: check_0_2_0.py STRONGROOM ARCHIVE
 
@@ -118,6 +118,14 @@ def check_notifications(released: SecondRelease, received: list[int]) -> None:
     check("the receiver gets the message that waited, and no earlier one", is_next, received)
 
 
+def check_sign_outs(released: SecondRelease) -> None:
+    """From 0.3.0 on, node 3 has a sign-out in this file. It removes the file once it has told the others."""
+    file, deadline = Path(released.path("node-3", "data", "sign-outs.json")), time.monotonic() + PATIENCE_SECONDS
+    while file.exists() and time.monotonic() < deadline:
+        time.sleep(0.2)
+    check("no sign-out waits for a quorum any more", not file.exists())
+
+
 def recipients_in_force(cluster: Cluster) -> list[str]:
     said, _ = cluster.ask("officer", "keyring", "recipient", "list")
     return sorted(one["recipient"] for answer in said for one in answer["recipients"] if not one["waits_until"])
@@ -173,6 +181,8 @@ class WithRoots(SecondRelease):
     """Feature level 13 adds the roots to the keyring, in one more generation. All else in its status must stay."""
 
     def check_answers(self, changed: Iterable[str]) -> None:
+        if self.expected.get("feature_level", 12) >= 13:
+            return super().check_answers(changed)
         super().check_answers([*changed, "keyring status"])
         if "keyring status" in changed:
             return
@@ -256,6 +266,7 @@ def main(program: str, archive: str) -> None:
                 check_census(released)
                 check_running(released)
                 check_notifications(released, received)
+                check_sign_outs(released)
                 check_recipients(released)
             print("-- restored now", flush=True)
             keep_to_some_keys(released)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Opens the archive of 0.2.0 with the clock set to its day, and uses the requests, tokens and counts that expire.
+"""Opens an archive from 0.2.0 on with the clock set to its day, and uses the requests, tokens and counts that expire.
 
 usage: check_0_2_0_expiring.py STRONGROOM ARCHIVE
 
@@ -14,7 +14,7 @@ from typing import Any
 from check import NODES, REASON, check, difference, run_script
 from check_0_2_0 import outcome, recipients_in_force
 from check_5651a1f import SecondRelease
-from make_cluster import set_clock_after, until
+from make_cluster import set_clock_after, until, version_of
 from make_devices import signing_request
 
 
@@ -23,8 +23,9 @@ def saved_censuses(released: SecondRelease) -> set[bytes]:
 
 
 def check_census(released: SecondRelease, saved: set[bytes]) -> None:
-    """A node does not read the census of another release. Its own count must give the figures of then."""
-    until("each node has replaced its saved census", lambda: not saved & saved_censuses(released))
+    """A node reads only the census of its own release. Either way it must give the figures of then."""
+    if released.expected.get("made_by") != version_of(released.program):
+        until("each node has replaced its saved census", lambda: not saved & saved_censuses(released))
     for name in ("enterprise", "enterprise --details", "enterprise --group berlin"):
         (then,) = (one for one in released.expected["answers"] if one["command"].startswith(f"report {name} --at"))
         for node in NODES:

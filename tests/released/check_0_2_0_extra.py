@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Continues the second archive of 0.2.0, which `make_extra.py` describes, with the clock set to its day.
+"""Continues the second archive of a release, which `make_extra.py` describes, with the clock set to its day.
 
 usage: check_0_2_0_extra.py STRONGROOM ARCHIVE
 
@@ -12,9 +12,10 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
-from check import NODES, REASON, Cluster, Released, check, run_script
+import check_control
+from check import NODES, REASON, Cluster, Released, check, difference, run_script
 from check_0_2_0 import outcome
-from laptop import PASSPHRASE, Laptop
+from laptop import NEW_PASSPHRASE, PASSPHRASE, Laptop
 from make_cluster import set_clock_after, until
 
 PLUGIN_RECIPIENT = "age1toy1w3hhjuj5ahe"
@@ -42,9 +43,22 @@ def has_handed_over(successor: Cluster, node: int) -> bool:
     return any(f"node {node} " in text and "has handed over" in text for text in warnings)
 
 
+def check_new_passphrase(laptop: Laptop, name: str, revealed: str) -> None:
+    """The disk has two passphrases, and only the state says which of them is forgotten."""
+    ended = laptop.agent("rotate", answers=[revealed, NEW_PASSPHRASE, NEW_PASSPHRASE])
+    opens = [laptop.opens(secret.encode()) for secret in (NEW_PASSPHRASE, PASSPHRASE, revealed)]
+    holds = not ended.returncode and opens == [True, False, False]
+    check(f"{name}: the new passphrase replaces the forgotten one", holds, (opens, ended))
+
+
 def check_laptop(released: Released, name: str) -> None:
     laptop, noted = Laptop(released.program, released.path("laptops", name)), released.expected["laptops"][name]
     laptop.restore_own_keys(noted["own_keys"])
+    if "status" in noted:
+        wrong = difference(noted["status"], laptop.status())
+        check(f"{name}: the agent reads its state", not wrong, wrong)
+    if noted["killed_at"] == "passphrase-added":
+        return check_new_passphrase(laptop, name, noted["revealed"])
     ended = laptop.agent("run", "--once")
     if noted["revealed"]:
         waits = ended.returncode == 4 and laptop.opens(noted["revealed"].encode())
@@ -98,7 +112,13 @@ def check_successor(cluster: Cluster, is_interrupted: bool) -> None:
         cluster.start(1)
         desk = ["--profile", cluster.path("profiles", "desk"), "--endpoints", NODES[1], "--timeout", "2"]
         find = ["find", "--machine", "KNOWN-1", *desk]
-        until("node 1 alone knows that it must not serve", lambda: "has ended" in str(cluster.run(*find)[1]))
+        if "made_by" in expected:
+            # After 0.2.0 a node only pauses, and does not store that.
+            until("node 1 alone serves again", lambda: not cluster.run(*find)[1])
+            wrong = cluster.stop(1)
+            check("the node ends in order", not wrong, wrong)
+        else:
+            until("node 1 alone knows that it must not serve", lambda: "has ended" in str(cluster.run(*find)[1]))
     cluster.start(2)
     status, error = cluster.ask("deputy", "status", nodes=[2])
     check("the successor has its id", not error and status[0]["cluster"] == expected["successor"], error or status)
@@ -131,6 +151,12 @@ def main(program: str, archive: str) -> None:
         with Released.unpacked(program, archive, name) as released:
             with Cluster(program, released.path(name)).watched() as cluster:
                 check_successor(cluster, name == "interrupted")
+    # 0.2.0 has no two-person control.
+    if "made_by" in released.expected:
+        for name, checks in (("guarded", check_control.check_guarded), ("restored", check_control.check_restored)):
+            with Released.unpacked(program, archive, name) as released:
+                with Cluster(program, released.path(name)).watched() as cluster:
+                    checks(cluster)
 
 
 if __name__ == "__main__":

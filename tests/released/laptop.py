@@ -4,13 +4,16 @@ import json
 import os
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from check import NODES, PATIENCE_SECONDS
 from make_cluster import tool
 from make_devices import STUBS
 
 PASSPHRASE = "my own"
+NEW_PASSPHRASE = "Correct horse, battery 1"
 # The agent keeps its own key in this extended attribute, which an archive does not hold.
 ATTRIBUTE = "user.strongroom-key"
 
@@ -20,11 +23,19 @@ class Laptop:
         self.program, self.folder = program, Path(folder)
         self.disk, self.profile = str(self.folder / "disk"), self.folder / "profile"
 
-    def agent(self, *arguments: str, killed_at: str = "") -> subprocess.CompletedProcess[str]:
-        """Runs the agent as after a restart. The system, with the agent's folder, is inside the disk."""
+    def agent(
+        self, *arguments: str, killed_at: str = "", answers: Sequence[str] = ()
+    ) -> subprocess.CompletedProcess[str]:
+        """Runs the agent as after a restart. The system, with the agent's folder, is inside the disk.
+
+        With `answers` it runs on a terminal, and a person gives them in turn.
+        """
         system = {"name": self.disk, "fstype": "crypto_LUKS", "children": [{"uuid": "system", "mountpoints": ["/"]}]}
         stubs = STUBS | {"lsblk": f"echo '{json.dumps({'blockdevices': [system]})}'", "findmnt": "echo system"}
         with tempfile.TemporaryDirectory() as programs, tempfile.TemporaryDirectory(dir="/dev/shm") as memory:
+            if answers:
+                Path(programs, "answers").write_text("".join(f"{answer}\n" for answer in answers))
+                stubs["systemd-ask-password"] = f"cd '{programs}' && head -n 1 answers | grep . && sed -i 1d answers"
             for name, script in stubs.items():
                 Path(programs, name).touch(0o700)
                 Path(programs, name).write_text(f"#!/bin/sh\n{script}\n")
@@ -33,7 +44,11 @@ class Laptop:
             command = [self.program, "agent", *arguments, "--config", config, "--profile", self.profile]
             command += ["--endpoints", NODES[1], "--timeout", str(PATIENCE_SECONDS)]
             settings = {"PATH": f"{programs}:{os.environ['PATH']}", "STRONGROOM_AGENT_KILL": killed_at}
-            return subprocess.run(command, env=os.environ | settings, input="", capture_output=True, text=True)
+            with open("/dev/ptmx" if answers else os.devnull, "r+b", buffering=0) as given:
+                return subprocess.run(command, env=os.environ | settings, stdin=given, capture_output=True, text=True)
+
+    def status(self) -> Any:
+        return json.loads(self.agent("status", "--output", "json").stdout)
 
     def key_id(self) -> str:
         return json.loads((self.profile / "agent-state.json").read_text())["volumes"][0]["key"]["id"]

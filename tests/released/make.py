@@ -27,6 +27,7 @@ import make_devices as devices
 import make_history as history
 import make_keys as keys
 import make_own_ca as own_ca
+import make_people as people
 import make_staff as staff
 import outside
 from make_cluster import AGE_DAYS, Making, set_clock
@@ -59,7 +60,10 @@ def fill(m: Making) -> None:
         step(history.begin_at_level_6)
         step(history.lose_and_salvage)
         revealed = step(keys.store_keys)
+        # The list would take back the grants that follow.
+        step(staff.revoke_certificate)
         guarded = step(keys.approve)
+        step(history.lose_endings)
         step(staff.notify, received)
         for action in (
             keys.receipt_with_a_proof,
@@ -79,9 +83,13 @@ def fill(m: Making) -> None:
             devices.enrol_devices,
             devices.claim_machines,
             devices.run_agent,
+            people.disable_accounts,
+            people.end_a_directory_run,
+            people.keep_needs,
+            people.join_sources,
+            people.enrol_namesakes,
             staff.bind_accounts,
             staff.invite,
-            staff.revoke_certificate,
             history.change_recipients,
             history.admit_and_remove,
         ):
@@ -90,9 +98,11 @@ def fill(m: Making) -> None:
     step(keys.deny_often, revealed)
     step(staff.use_the_portal, revealed)
     step(history.reveal_alone, revealed, guarded)
+    step(history.move_a_node)
     step(history.save_census)
     step(history.back_up)
     step(answers.record_all)
+    step(answers.assert_events)
     step(history.stop_with_a_journal, revealed)
     step(history.add_backup_and_restored_node)
     step(companions.add_files)

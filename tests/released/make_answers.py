@@ -3,6 +3,7 @@
 from typing import Any
 
 from check_0_2_0 import recipients_in_force
+from check_0_2_0_extra import events
 from make_cluster import VARYING, Making, days_ago, without
 
 
@@ -42,9 +43,9 @@ def record_rules(m: Making) -> None:
 
 def record_machines(m: Making) -> None:
     # How a machine stands is judged by the clock, and what it told is not.
-    for machine in ("PC-0001", "HANDED-ON"):
+    for machine in ("PC-0001", "HANDED-ON", "LNX-0042"):
         answer = record(m, "auditor", f"compliance get {machine}")
-        for name in set(answer) - {"document"}:
+        for name in set(answer) - {"document", "agent"}:
             del answer[name]
     record(m, "auditor", f"compliance get PC-0002 --as-of {days_ago(30)}")
     for report in ("enterprise --details", "enterprise", "enterprise --group berlin", "findings", "stale", "migration"):
@@ -54,14 +55,21 @@ def record_machines(m: Making) -> None:
     # The last three are found by a serial number, and by former names.
     for machine in (
         *("HANDED-ON", "NEW-DISK", "OFFICE-1", "DISPUTED", "UNDONE", "PERSON-FORGET", "LOST", "BER-1", "JOIN-0001"),
+        *("LEAVER-DORA", "INTERN-1", "INTUNE-1", "ENDED-0", "ENDED-3"),
         *("CLAIM-UNPROVED", "CLAIM-PROVED", "CLAIM-ACCEPT", "CLAIM-REJECT", "SN-TWIN-1", "CFO-1", "MERGED-AWAY"),
     ):
         record(m, "officer", f"machine show {machine}")
-    for person in ("CORP\\ada", "kim@corp.example"):
+    for person in ("CORP\\ada", "kim@corp.example", "CORP\\dora"):
         record(m, "officer", f"person show {person}")
     # A request for a purge expires.
     record(m, "officer", "machine departed", "purge_asked_by")
     record(m, "officer", "import list")
+
+
+def assert_events(m: Making) -> None:
+    """The steps have led to the events that no command of theirs names."""
+    wanted = {"account-switched", "block-lifted", "change-salvaged", "drive-changed", "node-moved", "unusual-recovery"}
+    assert not (missing := wanted - set(events(m, "auditor"))), missing
 
 
 def record_all(m: Making) -> None:
@@ -79,6 +87,7 @@ def record_all(m: Making) -> None:
     assert purged == {1: False, 2: True, 3: False}, f"node 2 alone has cut its log: {purged}"
     m.expected.update(
         cluster=status["cluster"],
+        feature_level=status["feature_level"],
         applied=status["nodes"][0]["applied"],
         audit={"head": head},
     )

@@ -34,6 +34,10 @@ def tool(*command: str, given: bytes = b"") -> bytes:
     return ended.stdout
 
 
+def version_of(program: str) -> str:
+    return tool(program, "--version").decode().split()[1]
+
+
 def set_clock(days_back: float) -> None:
     """Sets the clock of every program that is started from now on."""
     if "FAKETIME" not in os.environ:
@@ -140,7 +144,7 @@ class Making(Cluster):
     def save_expected(self) -> None:
         for node in NODES:
             Path(self.path(f"node-{node}", "log")).unlink(missing_ok=True)
-        self.expected.update(made_at=days_ago(0), expiring=self.expiring)
+        self.expected.update(made_at=days_ago(0), made_by=version_of(self.program), expiring=self.expiring)
         expected = json.dumps(self.expected, indent=1, ensure_ascii=False)
         Path(self.path("EXPECTED.json")).write_text(expected, encoding="utf-8")
 

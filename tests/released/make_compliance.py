@@ -11,8 +11,8 @@ POLICY = {
     "organisation": "Example Ltd",
     "enforce": True,
     "groups": [
-        {"group": "berlin", "os_protectors": ["tpm-pin"], "grace_days": 3},
-        {"group": "paris", "enforce": False, "required": {"fixed": False}},
+        {"group": "berlin", "os_protectors": ["tpm-pin"], "grace_days": 3, "may_change": "everything"},
+        {"group": "paris", "enforce": False, "may_change": "nothing", "required": {"fixed": False}},
     ],
 }
 

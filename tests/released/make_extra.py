@@ -1,13 +1,14 @@
 #!/usr/bin/env -S python3 -B
-"""Makes the second archive of a release: laptops with their disks, a plugin, a delta list, and a replaced cluster.
+"""Makes the second archive of a release: laptops with their disks, a plugin, a delta list, and further clusters.
 
 usage: make_extra.py STRONGROOM NAME.extra.tar.xz
 
-It needs what `make.py` needs, and a debug build: no other lets a test kill its agent.
+It needs what `make.py` needs, and the program that `cargo test` builds: no other lets a test kill its agent.
 """
 
 import json
 import os
+import random
 import re
 import shutil
 import subprocess
@@ -15,10 +16,11 @@ import sys
 import time
 from pathlib import Path
 
+import make_control as control
 import make_own_ca as own_ca
 from check import REASON
 from check_0_2_0_extra import PLUGIN_RECIPIENT, add_plugin, events, has_handed_over, served
-from laptop import PASSPHRASE, Laptop
+from laptop import NEW_PASSPHRASE, PASSPHRASE, Laptop
 from make import archiving, making
 from make_cluster import CERTIFICATE_DAYS, Making, tool, until
 from make_devices import enrolment_key
@@ -29,6 +31,7 @@ LAPTOPS = {
     "REVEALED": ("luks2", ""),
     "NEW-KEY-ADDED": ("luks2", "after-added"),
     "OWN-KEY-ADDED": ("luks2", "own-key-added"),
+    "FORGOTTEN": ("luks2", "passphrase-added"),
 }
 # The number of the base list. The CA has numbered its first list by the nanoseconds of its clock.
 BASE = 1 << 62
@@ -37,6 +40,7 @@ BASE = 1 << 62
 def add_laptops(m: Making) -> None:
     m.expected["laptops"] = {}
     passphrase = m.file("passphrase", PASSPHRASE)
+    m.must("officer", "compliance", "policy", "set", m.file("compliance.json", '{"may_change": "passwords"}'))
     os.mkdir(m.path("laptops"))
     # The state and the reports name the path of the disk.
     tool("mount", "--bind", m.path("laptops"), "/mnt")
@@ -56,12 +60,14 @@ def add_laptops(m: Making) -> None:
         ended = laptop.agent("rotate", "--unlock-key-file", passphrase)
         assert not ended.returncode, ended
         m.expected["laptops"][name] = noted = {"key": laptop.key_id(), "killed_at": moment, "revealed": None}
-        if moment:
-            assert laptop.agent("rotate", killed_at=moment).returncode < 0, "it is killed"
-        if name == "REVEALED":
+        if name in ("REVEALED", "FORGOTTEN"):
             noted["revealed"] = m.must("helpdesk-advanced", "reveal", noted["key"], "--reason", REASON)["secret"]
             assert laptop.agent("run", "--once").returncode == 4, "the agent waits for its user"
-        noted["own_keys"] = laptop.own_keys()
+        if moment:
+            answers = [noted["revealed"], NEW_PASSPHRASE, NEW_PASSPHRASE] if noted["revealed"] else []
+            ended = laptop.agent("rotate", killed_at=moment, answers=answers)
+            assert ended.returncode < 0, f"it is not killed: {ended}"
+        noted.update(own_keys=laptop.own_keys(), status=laptop.status())
         assert noted["own_keys"]
 
 
@@ -133,24 +139,39 @@ def lose_the_quorum(m: Making) -> None:
         assert not m.stop(node)
 
 
+def interrupt(m: Making, recover: list[str]) -> str | None:
+    """Returns the id of the new cluster. If the recovery was killed too early or too late, node 2 is put back."""
+    node, before, trial = m.path("node-2"), Path(m.scratch, "before-recovery"), Path(m.scratch, "trial")
+    shutil.copytree(node, before)
+    note = Path(node, "data", "recovery.json")
+    with subprocess.Popen([m.program, *recover, "--config", f"{node}/node.toml"], stdout=subprocess.DEVNULL) as begun:
+        while not note.exists() and begun.poll() is None:
+            pass
+        # It writes the new membership, and then starts the node.
+        time.sleep(random.uniform(0, 0.05))
+        begun.kill()
+    if note.exists():
+        successor = str(json.loads(note.read_text())["cluster"])
+        shutil.copytree(node, trial)
+        is_continued = successor in str(m.offline(*recover, "--config", f"{trial}/node.toml"))
+        shutil.rmtree(trial)
+        if is_continued:
+            return successor
+    shutil.rmtree(node)
+    shutil.move(before, node)
+    return None
+
+
 def fill_successor(m: Making) -> None:
     """A copy, `interrupted`, ends in the middle of `recover-cluster`. Here node 1 hands over, and is revoked."""
     lose_the_quorum(m)
     m.save_expected()
     recover = ["recover-cluster", "--apply", "--confirm", m.expected["cluster"]]
-    recover += ["--config", m.path("node-2", "node.toml")]
-    note = Path(m.path("node-2", "data", "recovery.json"))
-    with subprocess.Popen([m.program, *recover], stdout=subprocess.DEVNULL) as begun:
-        while not note.exists():
-            assert begun.poll() is None, "it has ended before it could be killed"
-        # It writes the new membership, and then waits for an election.
-        time.sleep(0.1)
-        begun.kill()
-    m.expected["successor"] = json.loads(note.read_text())["cluster"]
+    m.expected["successor"] = until("a recovery is killed in time", lambda: interrupt(m, recover))
     m.save_expected()
     shutil.copytree(m.folder, m.path("..", "interrupted"), symlinks=True)
 
-    m.offline(*recover)
+    m.offline(*recover, "--config", m.path("node-2", "node.toml"))
     m.start(2, 1)
     until("node 1 has handed over", lambda: has_handed_over(m, 1))
     assert not m.stop(1)
@@ -163,6 +184,6 @@ if __name__ == "__main__":
     if len(sys.argv) != 3 or not sys.argv[2].endswith(".extra.tar.xz"):
         sys.exit(__doc__)
     with archiving(sys.argv[2]) as (folder, scratch):
-        for fill, place in ((fill_one_node, folder), (fill_successor, os.path.join(folder, "replaced"))):
-            with making(sys.argv[1], place, scratch) as m:
+        for fill, place in ((fill_one_node, ""), (fill_successor, "replaced"), (control.fill, "guarded")):
+            with making(sys.argv[1], os.path.join(folder, place), scratch) as m:
                 fill(m)

@@ -2,6 +2,7 @@
 
 import gzip
 import os
+import re
 import shutil
 from collections.abc import Iterable
 from pathlib import Path
@@ -9,15 +10,16 @@ from pathlib import Path
 from check import NODES, REASON
 from make_cluster import Making, bitlocker, new_id, tool, until, without
 from make_keys import request_approval
+from make_staff import sign_in_and_out
 
 # The level of the release that is archived.
-FEATURE_LEVEL = 12
+FEATURE_LEVEL = 13
 
 
 def begin_at_level_6(m: Making) -> None:
     """As the level rises, the names of one machine are joined, and its users become assignments."""
-    hold = "[upgrade]\nhold_feature_level = 6"
-    m.add_settings(hold)
+    hold = "[upgrade]\nhold_feature_level = "
+    m.add_settings(f"{hold}6")
     identity = ["--offline-identity-out", m.path("offline-identity.txt")]
     tool(m.program, "init", "--config", m.path("node-1", "node.toml"), *identity)
     m.start(*NODES)
@@ -28,39 +30,42 @@ def begin_at_level_6(m: Making) -> None:
         key_id = m.escrow(name, "--user", "CORP\\joined")
         m.keys[key_id]["machine"] = "JOIN-0001"
     m.goes_to("a user from before the upgrade", key_id, "CORP\\joined", not_to=["CORP\\user1"])
-    assert not m.stop(*NODES)
-    m.configure(lambda old: old.replace(hold, ""))
-    m.start(*NODES)
-    until("the level has risen", lambda: (m.settle()[0] or {}).get("feature_level") == FEATURE_LEVEL)
-    until("the names are joined", lambda: len(m.keys_of("JOIN-0001")) == 3)
+    # Only a cluster that has been at the level of the last release gets the rows of an upgrade from there.
+    for level, setting in ((FEATURE_LEVEL - 1, f"{hold}{FEATURE_LEVEL - 1}"), (FEATURE_LEVEL, "")):
+        assert not m.stop(*NODES)
+        m.configure(lambda old, new=setting: re.sub(rf"{re.escape(hold)}\d+", new, old))
+        m.start(*NODES)
+        until("the level has risen", lambda new=level: (m.settle()[0] or {}).get("feature_level") == new)
+        until("the names are joined", lambda: len(m.keys_of("JOIN-0001")) == 3)
 
 
 def add_member(m: Making, peer: str) -> None:
     until(f"{peer} is a member", lambda: not m.ask("operator", "member", "add", peer, nodes=[1])[1])
 
 
+def stop_and_copy(m: Making, name: str) -> None:
+    m.calm()
+    assert not m.stop(*NODES)
+    for node in NODES:
+        shutil.copytree(m.path(f"node-{node}", "data"), Path(m.scratch, f"{name}-{node}"))
+
+
+def put_back(m: Making, name: str, nodes: Iterable[int]) -> None:
+    for node in nodes:
+        shutil.rmtree(m.path(f"node-{node}", "data"))
+        shutil.copytree(Path(m.scratch, f"{name}-{node}"), m.path(f"node-{node}", "data"))
+
+
 def lose_and_salvage(m: Making) -> None:
     """Nodes are put back to an earlier time. `salvage` gives keys back, and so does a node that still has them."""
-
-    def stop_and_copy(name: str) -> None:
-        m.calm()
-        assert not m.stop(*NODES)
-        for node in NODES:
-            shutil.copytree(m.path(f"node-{node}", "data"), Path(m.scratch, f"{name}-{node}"))
-
-    def put_back(name: str, nodes: Iterable[int]) -> None:
-        for node in nodes:
-            shutil.rmtree(m.path(f"node-{node}", "data"))
-            shutil.copytree(Path(m.scratch, f"{name}-{node}"), m.path(f"node-{node}", "data"))
-
-    stop_and_copy("first")
+    stop_and_copy(m, "first")
     m.start(*NODES)
     withheld = m.escrow("OLD-DISK-1", "--user", "CORP\\disk", package="AAECAwQFBgcICQ==")
     released = m.escrow("OLD-DISK-3", "--user", "CORP\\disk")
     twice, first = new_id(), bitlocker()
     m.escrow("OLD-DISK-2", "--key-id", twice, secret=first)
-    stop_and_copy("second")
-    put_back("first", NODES)
+    stop_and_copy(m, "second")
+    put_back(m, "first", NODES)
     m.start(*NODES)
     m.escrow("OLD-DISK-2", "--key-id", twice)
     disk = os.path.join(m.scratch, "second-1")
@@ -72,19 +77,49 @@ def lose_and_salvage(m: Making) -> None:
     m.goes_to("a key that came back is withheld", withheld, not_to=["CORP\\disk"])
     m.goes_to("an officer has released a key that came back", released, "CORP\\disk")
 
-    stop_and_copy("third")
+    stop_and_copy(m, "third")
     m.start(*NODES)
     m.reveal(m.escrow("LOST-0001"), "in a history that was lost")
     m.escrow("LOST-0001", "--pending")
     m.calm()
     assert not m.stop(*NODES)
-    put_back("third", (1, 2))
+    put_back(m, "third", (1, 2))
     m.start(1, 2)
     m.escrow("NEW-HISTORY")
     m.start(3)
     find = ("auditor", "find", "--machine", "LOST-0001")
     until("node 3 has given its keys back", lambda: any(len(found["keys"]) == 2 for found in m.ask(*find)[0]))
     m.calm()
+
+
+def lose_endings(m: Making) -> None:
+    """`salvage` brings back the ends of rights, and a key with its need for approval."""
+    removed, retired, withdrawn, lost = (m.import_key(f"ENDED-{n}", "CORP\\eda") for n in range(4))
+    stop_and_copy(m, "before")
+    m.start(*NODES)
+    m.must("officer", "machine", "user", "remove", "ENDED-0", "CORP\\eda")
+    m.must("officer", "machine", "retire", "ENDED-1", "--reason", "sold")
+    m.must("officer", "key", "withdraw", withdrawn, "--reason", "mistyped")
+    m.must("officer", "machine", "lost", "ENDED-3", "--reason", "stolen")
+    guarded = m.import_key("ENDED-4", "CORP\\chair")
+    stop_and_copy(m, "after")
+    put_back(m, "before", NODES)
+    m.start(*NODES)
+    m.escrow("AFTER-THE-LOSS")
+    disk = os.path.join(m.scratch, "after-1")
+    m.must("officer", "salvage", disk, "--identity", m.path("offline-identity.txt"), "--apply")
+    for key_id in (removed, retired, withdrawn):
+        m.goes_to("the end of a right came back", key_id, not_to=["CORP\\eda"])
+    m.needs_approval("the loss of the machine came back", lost)
+    m.needs_approval("the key came back with its need", guarded)
+
+
+def move_a_node(m: Making) -> None:
+    """Only its zone changes: the checks know the nodes by their ports."""
+    assert not m.stop(3)
+    m.configure(lambda old: old.replace("zone-3", "moved"), [3])
+    m.start(3)
+    until("the cluster knows the zone", lambda: "moved" in str(m.must("operator", "member", "list")))
 
 
 def change_recipients(m: Making) -> None:
@@ -156,10 +191,11 @@ def back_up(m: Making) -> None:
 
 
 def stop_with_a_journal(m: Making, key_id: str) -> None:
-    """One more reveal stays in the journal of node 3, told to nobody."""
+    """One more reveal stays in the journal of node 3, told to nobody. A sign-out waits there too."""
     m.expected["journal"] = {"reason": "still in the journal"}
     assert not m.stop(1, 2)
     m.reveal(key_id, m.expected["journal"]["reason"], nodes=[3])
+    sign_in_and_out(m, 3)
     assert not m.stop(3)
 
 

@@ -25,7 +25,8 @@ POLICY = {
     "approval": {"groups": ["board"], "machines": ["SRV-0001", "CORP\\chair"], "expires_minutes": 10080},
     "kinds": {"helpdesk": ["bitlocker-password"]},
     "domains": {"ad.example": "CORP"},
-    "users": {"lapse_days": 20},
+    "desk_groups": {"paris": ["PAR-?"]},
+    "users": {"lapse_days": 20, "never": ["CORP\\tech-*"]},
     "invitations": {"second_person": True},
     # With a shorter period, the trail would expire while the check reads it.
     "retention": {"audit_days": 36500, "purge_after_days": 0},
@@ -102,11 +103,17 @@ def receipt_of(message: bytes) -> dict[str, Any]:
     }
 
 
-def receipt_with_a_proof(m: Making) -> None:
-    """Receipts of one moment share a signature if their clients accept that. The command line does not; curl asks."""
+def grpc_call(m: Making, method: str) -> list[str]:
+    """The arguments with which curl calls node 1 as the importer."""
     profile = m.path("profiles", "importer")
     tls = ["--cacert", f"{profile}/ca.crt", "--cert", f"{profile}/client.crt", "--key", f"{profile}/client.key"]
-    grpc = ["--http2", "-H", "content-type: application/grpc", f"https://{NODES[1]}/strongroom.v1.EscrowService/Escrow"]
+    grpc = ["--http2", "-H", "content-type: application/grpc", f"https://{NODES[1]}/strongroom.v1.{method}"]
+    return ["-sS", "--noproxy", "*", *tls, *grpc]
+
+
+def receipt_with_a_proof(m: Making) -> None:
+    """Receipts of one moment share a signature if their clients accept that. The command line does not; curl asks."""
+    call = grpc_call(m, "EscrowService/Escrow")
     accepts_proofs = b"\x60\x01"
     for attempt in range(5):
         command, secrets = ["curl", "--parallel"], {}
@@ -116,7 +123,7 @@ def receipt_with_a_proof(m: Making) -> None:
             message = b"".join(parts) + accepts_proofs
             body = m.file(f"ask-{n}", b"\0" + len(message).to_bytes(4, "big") + message)
             secrets[f"{body}.answer"] = fields[6]
-            command += ["-sS", "--noproxy", "*", *tls, *grpc, "--data-binary", f"@{body}", "-o", f"{body}.answer"]
+            command += [*call, "--data-binary", f"@{body}", "-o", f"{body}.answer"]
             command.append("--next")
         tool(*command[:-1])
         proved = None
@@ -203,9 +210,12 @@ def approve(m: Making) -> str:
 
 
 def deny_often(m: Making, key_id: str) -> None:
-    """More often than a person may be denied."""
-    m.issue("helpdesk", "denied-often")
+    """More often than a person may be denied. An officer lifts the block of one of the two."""
     m.expiring["denied_often"] = {"profile": "denied-often", "key": key_id}
-    for _ in range(103):
-        said = m.web(1, "POST", f"/api/v1/keys/{key_id}/reveal", '{"reason": "let me in"}', profile="denied-often")
-        assert said[0] in (403, 429), said
+    for profile in ("denied-often", "unblocked"):
+        m.issue("helpdesk", profile)
+        for _ in range(103):
+            said = m.web(1, "POST", f"/api/v1/keys/{key_id}/reveal", '{"reason": "let me in"}', profile=profile)
+            assert said[0] in (403, 429), said
+    m.must("officer", "access", "unblock", "unblocked")
+    m.decides("the block is lifted", m.import_key("UNBLOCKED-1", "CORP\\ulla"), "shown", "unblocked", "CORP\\ulla")

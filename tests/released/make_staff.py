@@ -51,6 +51,7 @@ def invite(m: Making) -> None:
     for name, own, other in (("dana", berlin, paris), ("pierre", paris, berlin)):
         m.decides("the machine is in the desk's group", own, "shown", name)
         m.decides("the machine is in another group", other, "denied", name)
+    m.decides("the policy narrows the desk's group", m.import_key("PAR-22"), "denied", "pierre")
     m.decides("the person is revoked", berlin, "denied", "rita")
     for name, role, withdrawn in (("waits", "helpdesk", False), ("wrong", "auditor", True)):
         invitation = m.must("officer", "access", "invite", name, "--role", role)
@@ -83,10 +84,14 @@ def use_the_portal(m: Making, key_id: str) -> None:
     }
     said = m.web(1, "POST", **reveal)
     assert said[0] == 200, said
-    _, headers, _ = m.web(1, "GET", "/signin/certificate", profile="helpdesk")
+    sign_in_and_out(m, 1)
+
+
+def sign_in_and_out(m: Making, node: int) -> None:
+    _, headers, _ = m.web(node, "GET", "/signin/certificate", profile="helpdesk")
     cookie = {"Cookie": "; ".join(line.split(";")[0] for line in headers.get_all("Set-Cookie"))}
-    (session, *_) = re.findall(r'name="session" value="([^"]*)"', m.web(1, "GET", "/", None, cookie, "helpdesk")[2])
-    said = m.web(1, "POST", "/signout", f"session={session}", cookie | FORM, "helpdesk")
+    (session, *_) = re.findall(r'name="session" value="([^"]*)"', m.web(node, "GET", "/", None, cookie, "helpdesk")[2])
+    said = m.web(node, "POST", "/signout", f"session={session}", cookie | FORM, "helpdesk")
     assert said[0] == 303, said
 
 

@@ -1,0 +1,74 @@
+"""People who have left or are never users, and machines that have several devices or only an id of their source."""
+
+import os
+
+from make_cluster import Making, bitlocker, new_id, tool
+from make_devices import enrol, enrolment_key
+from make_keys import grpc_call
+
+
+def import_accounts(m: Making, *rows: str) -> None:
+    table = "\n".join(["UserPrincipalName,SamAccountName,SID,Enabled", *rows, ""])
+    m.must("importer", "import", "people", m.file("people.csv", table), "--default-domain", "CORP")
+
+
+def disable_accounts(m: Making) -> None:
+    """One account is disabled, one is enabled again, and the name of a third has gone to somebody else."""
+    rows, keys = {}, {}
+    for number, name in enumerate(("dora", "bea", "fred"), 1200):
+        rows[name] = f"{name}@corp.example,{name},S-1-5-21-1-2-3-{number}"
+        keys[name] = m.import_key(f"LEAVER-{name.upper()}", f"CORP\\{name}")
+        m.issue("self-service", f"CORP/{name}", "profiles", name)
+    m.issue("helpdesk-advanced", "dora", "profiles", "desk-dora")
+    import_accounts(m, *(f"{row},False" for row in rows.values()))
+    import_accounts(m, f"{rows['bea']},True")
+    m.goes_to("the account is disabled", keys["dora"], not_to=["CORP\\dora"])
+    for profile in ("dora", "desk-dora"):
+        m.decides("the account is disabled", keys["dora"], "denied", profile)
+    m.decides("the account is enabled again", keys["bea"], "shown", "bea")
+
+    m.must("officer", "person", "release", "CORP\\fred")
+    successor = m.import_key("NEW-FRED", "CORP\\fred")
+    m.goes_to("the name has a new holder", successor, "CORP\\fred")
+    m.decides("the certificate is of the former holder", successor, "denied", "fred")
+    m.goes_to("the policy says that it is no user", m.import_key("SERVICED", "CORP\\tech-1"), not_to=["CORP\\tech-1"])
+
+
+def end_a_directory_run(m: Making) -> None:
+    """`import ldap` needs a domain controller. Its last request has no accounts, and curl sends that."""
+    empty = ["--data-binary", f"@{m.file('empty', bytes(5))}", "--dump-header", "-", "-o", os.devnull]
+    assert b"grpc-status: 0" in (said := tool("curl", *grpc_call(m, "AccessService/ImportAccounts"), *empty)), said
+
+
+def keep_needs(m: Making) -> None:
+    """A key needs an approval because of its former machine, and another because of a former link between names."""
+    moved = m.import_key("CEO-OLD")
+    m.import_key("INTERN-1")
+    m.must("officer", "key", "move", moved, "--to", "INTERN-1")
+    m.keys[moved]["machine"] = "INTERN-1"
+    m.needs_approval("the policy names the former machine of the key", moved)
+
+    import_accounts(m, "boss@corp.example,chair,,")
+    import_accounts(m, "boss@corp.example,boss,,")
+    m.needs_approval("the user was linked to a name in the policy", m.import_key("OFFICE-3", "boss@corp.example"))
+
+
+def join_sources(m: Making) -> None:
+    """Keys come with only the id of their device, and a list then names its machine."""
+    key_id, device, secret = new_id(), new_id(), bitlocker()
+    m.import_table("Id,CreatedDateTime,DeviceId,Key,VolumeType", f"{key_id},2024-03-14T09:30:00Z,{device},{secret},1")
+    header = "Device name,Azure AD Device ID,Serial number,Primary user UPN"
+    m.import_table(header, f"INTUNE-1,{device},SN-INTUNE-1,ines@corp.example")
+    (found,) = m.must("auditor", "find", "--key-id", key_id, "--consistency", "quorum")["keys"]
+    m.keep(key_id, found["machine"], secret)
+    m.goes_to("the id of a source has joined the key to its machine", key_id, "ines@corp.example")
+
+
+def enrol_namesakes(m: Making) -> None:
+    """Two devices under one name."""
+    for profile, user in (("first-namesake", "CORP\\one"), ("second-namesake", "CORP\\two")):
+        enrol(m, "NAMESAKE", enrolment_key(m, profile, "--machine", "NAMESAKE")[1])
+        os.rename(m.path("profiles", "NAMESAKE"), m.path("profiles", profile))
+        key_id = m.escrow("NAMESAKE", "--key-id", new_id(), profile=profile)
+        m.report(profile, "NAMESAKE", key_id, users=[user])
+    m.goes_to("the key is of the second device of a name", key_id, "CORP\\two", not_to=["CORP\\one"])
