@@ -3,7 +3,7 @@
 
 usage: make_signatures.py VERSION FOLDER
 
-FOLDER has rustdoc's JSON of each crate of the release, with hidden items; README.md has the command. An item whose
+FOLDER has rustdoc's JSON of each crate of the release, with hidden items; `add` has the command. An item whose
 signature names a type without a public path is left out, and is listed on standard error.
 """
 
