@@ -18,8 +18,6 @@ use crate::reports::lookup;
 use crate::state::LogPosition;
 use crate::state::features::FeatureLevel;
 
-const LEVEL_12: &[u8] = include_bytes!("level-12.lz4");
-
 /// The commands that a test has applied to one cluster, from its first.
 #[derive(Serialize, Deserialize)]
 struct Log {
@@ -39,21 +37,26 @@ struct Step {
 
 #[test]
 fn level_12_replays_as_0_2_0_applied_it_and_has_every_kind_of_command() {
-    let mut coverage = Coverage::of_level_12();
-    for Log { test, steps } in decode::<Vec<Log>>(&lz4_flex::decompress_size_prepended(LEVEL_12).unwrap()) {
+    replay(FeatureLevel::VERSION_0_2, &recorder::pinned(FeatureLevel::VERSION_0_2));
+}
+
+fn replay(pinned: FeatureLevel, logs: &[Log]) {
+    let mut coverage = Coverage::of(pinned);
+    for Log { test, steps } in logs {
         let mut replica = ByteReplica::default();
         for (number, step) in steps.iter().enumerate() {
             let command = decode::<StoredCommand<'_>>(&step.command).into_command();
-            assert_eq!(encode(&command.stored(FeatureLevel::VERSION_0_2)), step.command, "{command:?}");
+            assert_eq!(encode(&command.stored(pinned)), step.command, "{command:?}");
             let level = lookup::feature_level(&replica).unwrap();
             let (reply, effect) = replica.apply(step.position, &command);
             assert_eq!(effect, step.effect, "step {number} of {test}:\n{command:?}\nnow answers {reply:?}");
-            if (level == FeatureLevel::VERSION_0_2 || number == 0) && !matches!(reply, Reply::Refused(_)) {
+            if (level == pinned || number == 0) && !matches!(reply, Reply::Refused(_)) {
                 coverage.add(&command.action);
             }
         }
+        coverage.add_rows(&replica);
     }
-    assert_eq!(coverage.missing(), Vec::<String>::new());
+    assert_eq!(coverage.missing(), Vec::<String>::new(), "no recorded test has applied or written these");
 }
 
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {

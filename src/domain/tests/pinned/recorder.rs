@@ -1,12 +1,8 @@
-//! Makes the file of the newest level for its release, from the commands that the tests of this crate apply:
-//!
-//! ```sh
-//! export STRONGROOM_RECORD=$(mktemp -d) PROPTEST_CASES=32
-//! cargo test -p strongroom-domain
-//! cargo test -p strongroom-domain -- --ignored pin_the_recorded_commands
-//! ```
+//! Makes the file of the newest level for its release, from the commands that the tests of this crate apply.
+//! `tests/released/add VERSION level` runs them with `STRONGROOM_RECORD` set to a folder, and then the test here.
 #![allow(clippy::disallowed_methods, reason = "a tool for tests, which changes no result")]
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -16,7 +12,7 @@ use std::{env, thread};
 use data_encoding::BASE64;
 
 use super::replica::ByteReplica;
-use super::{Log, Step, decode, encode};
+use super::{Log, Step, decode, encode, replay};
 use crate::command::{Action, Reply};
 use crate::latest::{Command, StoredCommand};
 use crate::state::LogPosition;
@@ -27,16 +23,21 @@ use crate::values::ids::Role;
 /// Most bytes that are recorded of one test. This bounds the size of the file, and the time of its replay.
 const TEST_MAX_BYTES: u64 = 384 * 1024;
 
+/// The tests in these modules replay a file, or use examples that no release has.
+const UNRECORDED: [&str; 2] = ["::pinned::", "::growth::"];
+
+thread_local! {
+    static IS_PAUSED: Cell<bool> = const { Cell::new(false) };
+}
+
 /// A command, its place, and whether it found no cluster.
 type Recorded = (Command, LogPosition, bool);
 
 /// Appends a command to the file of the running test, if tests are being recorded.
 pub fn record(position: LogPosition, command: &Command, is_first: bool) {
     let thread = thread::current();
-    let (Some(folder), Some(test)) = (folder(), thread.name().filter(|name| !name.contains("::pinned::")))
-    else {
-        return;
-    };
+    let is_recorded = |name: &&str| !IS_PAUSED.get() && !UNRECORDED.iter().any(|part| name.contains(part));
+    let (Some(folder), Some(test)) = (folder(), thread.name().filter(is_recorded)) else { return };
     let mut file = File::options().create(true).append(true).open(folder.join(test)).unwrap();
     if file.metadata().unwrap().len() < TEST_MAX_BYTES {
         writeln!(
@@ -46,6 +47,22 @@ pub fn record(position: LogPosition, command: &Command, is_first: bool) {
         )
         .unwrap();
     }
+}
+
+/// Runs `work`, whose effects the test then throws away. A replay would keep them, and so miss what the test does next.
+pub fn unrecorded(work: impl FnOnce()) {
+    let was_paused = IS_PAUSED.replace(true);
+    work();
+    IS_PAUSED.set(was_paused);
+}
+
+/// The logs of a released level. They are not compiled in, so that a new file needs no new build.
+pub(super) fn pinned(level: FeatureLevel) -> Vec<Log> {
+    decode(&lz4_flex::decompress_size_prepended(&fs::read(file_of(level)).unwrap()).unwrap())
+}
+
+fn file_of(level: FeatureLevel) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/pinned/level-{level}.lz4"))
 }
 
 fn folder() -> Option<PathBuf> {
@@ -64,8 +81,9 @@ fn pin_the_recorded_commands() {
         logs.extend(clusters.map(|commands| Log { test: test.to_owned(), steps: steps(commands) }));
     }
     println!("{} logs, {} commands", logs.len(), logs.iter().map(|log| log.steps.len()).sum::<usize>());
-    let name = format!("tests/pinned/level-{}.lz4", FeatureLevel::SUPPORTED);
-    let mut file = File::create_new(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).unwrap();
+    // A file is never made again, so an incomplete one must not be written.
+    replay(FeatureLevel::SUPPORTED, &logs);
+    let mut file = File::create_new(file_of(FeatureLevel::SUPPORTED)).unwrap();
     file.write_all(&lz4_flex::compress_prepend_size(&encode(&logs))).unwrap();
 }
 

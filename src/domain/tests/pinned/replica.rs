@@ -1,10 +1,11 @@
 //! A state with the bytes that a node stores. Replicas compare those, and `Memory` has JSON instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{decode, encode};
 use crate::command::Reply;
 use crate::latest::Command;
+use crate::state::features::ReviewRecord;
 use crate::state::{LogPosition, Row, Rows, State, StateError};
 use crate::values::digest::Canonical;
 
@@ -13,6 +14,8 @@ pub struct ByteReplica {
     rows: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The earlier values of the rows that the current command has written.
     before: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// The tables that have had an added row.
+    pub added_tables: BTreeSet<u8>,
 }
 
 impl ByteReplica {
@@ -46,6 +49,7 @@ impl Rows for ByteReplica {
 impl State for ByteReplica {
     fn put<R: Row>(&mut self, row: &R) {
         let key = whole::<R>(&row.key());
+        self.added_tables.extend(key.get(1).filter(|_| R::TABLE == ReviewRecord::TABLE));
         self.before.entry(key.clone()).or_insert(self.rows.insert(key, encode(row)));
     }
 
