@@ -3,22 +3,25 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use strongroom_domain::latest::MayChange;
 use strongroom_domain::values::ids::KeyId;
 
 use super::mishaps::{POLICIES, Policy, at_rest, computers, typed_for, work};
 use super::*;
 
-const RELEASED: &str = include_str!("../../../../tests/released/0.2.0.windows.jsonl");
+const RELEASES: [&str; 1] = ["0.2.0"];
 
 /// A computer and its cluster at the moment when the agent is replaced.
 #[derive(Serialize, Deserialize)]
 struct Moment {
     name: String,
     policy: String,
+    #[serde(default)]
+    may_change: Option<MayChange>,
     now: u64,
     disks: Vec<Disk>,
     keys: Vec<Stored>,
@@ -28,14 +31,25 @@ struct Moment {
 /// How each disk ends, and which of the moment's protectors are left.
 type End = (Vec<(bool, Vec<u32>, bool)>, Vec<KeyId>);
 
-fn released() -> impl Iterator<Item = (Moment, End)> {
-    assert!(!RELEASED.is_empty());
-    RELEASED.lines().map(|line| serde_json::from_str(line).expect("a moment and its end"))
+/// It is not compiled in, so that a new file needs no new build.
+fn file_of(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/released/{release}.windows.jsonl"))
+}
+
+fn released() -> Vec<(&'static str, Moment, End)> {
+    let mut all = Vec::new();
+    for release in RELEASES {
+        let lines = fs::read_to_string(file_of(release)).expect("the file of a release");
+        assert!(!lines.is_empty());
+        let moments = lines.lines().map(|line| serde_json::from_str(line).expect("a moment and its end"));
+        all.extend(moments.map(|(moment, end)| (release, moment, end)));
+    }
+    all
 }
 
 #[test]
 fn every_field_of_a_released_state_is_read() {
-    for (moment, _) in released() {
+    for (_, moment, _) in released() {
         let pc = moment.restore();
         let state = AgentState::read(pc.setup.agent.settings.state_dir()).expect("it opens");
         let read = serde_json::to_value(state).expect("JSON");
@@ -47,28 +61,27 @@ fn every_field_of_a_released_state_is_read() {
 
 #[test]
 fn a_released_state_is_continued_to_the_same_end() {
-    for (moment, mut end) in released() {
-        // That release gave a drive with a clear key a password, and no way in. Such a drive now gets both, or neither.
-        for (disk, (_, kinds, _)) in moment.disks.iter().zip(&mut end.0) {
+    for (release, moment, mut end) in released() {
+        // 0.2.0 gave a drive with a clear key a password, and no way in. Such a drive now gets both, or neither.
+        for (disk, (_, kinds, _)) in moment.disks.iter().zip(&mut end.0).filter(|_| release == "0.2.0") {
             kinds.retain(|_| !(moment.policy == "none" && disk.has_clear_key && disk.protectors.is_empty()));
         }
         assert_eq!(moment.end(), end);
     }
 }
 
-/// Writes the file of this version. A moment is kept if one of its volumes is in a new kind of state.
+/// Writes the file of this version. A moment is kept if it has new fields, or one of its volumes is in a new kind of state.
 #[test]
 #[ignore = "run once for a release"]
 fn record_the_states_of_this_release() {
-    let path = format!("../../tests/released/{}.windows.jsonl", env!("CARGO_PKG_VERSION"));
-    let mut file = File::create_new(path).expect("a released file is never made again");
-    let mut kinds = BTreeSet::new();
+    let (mut kinds, mut lines) = (BTreeSet::new(), String::new());
     let mut keep = |name: &str, policy: Policy, pc: &Pc| {
         let Some(moment) = Moment::of(name, policy, pc) else { return };
         let known = kinds.len();
         kinds.extend(moment.state["volumes"].as_array().expect("volumes").iter().map(kind_of));
+        kinds.insert(moment.state.as_object().expect("fields").keys().cloned().collect());
         if kinds.len() > known {
-            writeln!(file, "{}", serde_json::json!([moment, moment.end()])).expect("written");
+            lines.extend([serde_json::json!([moment, moment.end()]).to_string(), "\n".to_owned()]);
         }
     };
     rare_moments(&mut keep);
@@ -94,6 +107,8 @@ fn record_the_states_of_this_release() {
             }
         }
     }
+    let file = File::create_new(file_of(env!("CARGO_PKG_VERSION")));
+    file.expect("a released file is never made again").write_all(lines.as_bytes()).expect("written");
 }
 
 /// What only an order, a user or another computer brings about.
@@ -106,6 +121,11 @@ fn rare_moments(keep: &mut impl FnMut(&str, Policy, &Pc)) {
         pc.ordered(Some(order));
         keep(&format!("an order to {name} during an outage"), none, &pc);
     }
+
+    let pc = Pc::settled(&[TPM, RECOVERY]);
+    pc.cluster.may_change.set(Some(MayChange::Passwords));
+    pc.round();
+    keep("only passwords may change", none, &pc);
 
     let pc = grace.1(Pc::with(vec![Disk::plain('C')]));
     pc.round();
@@ -136,6 +156,7 @@ impl Moment {
         Some(Self {
             name: name.to_owned(),
             policy: policy.0.to_owned(),
+            may_change: pc.cluster.may_change.get(),
             now: pc.windows.now.get(),
             disks: pc.windows.disks.borrow().clone(),
             keys: pc.cluster.keys.borrow().clone(),
@@ -153,6 +174,7 @@ impl Moment {
         [Topic::ChoosePin, Topic::ChoosePassword]
             .into_iter()
             .for_each(|topic| pc.windows.learn(typed_for(topic)));
+        pc.cluster.may_change.set(self.may_change);
         pc.cluster.keys.replace(self.keys.clone());
         fs::write(state_file(&pc), self.state.to_string()).expect("written");
         pc
@@ -177,10 +199,11 @@ fn state_file(pc: &Pc) -> PathBuf {
     pc.setup.agent.settings.state_dir().join("agent-state.json")
 }
 
-/// The fields of a volume that are set, and the steps of its keys.
+/// The fields of a volume that are set, the steps of its keys, and the state of its hardware test.
 fn kind_of(volume: &Value) -> Vec<String> {
     let set = leaves(volume, "").into_iter().filter(|(_, value)| **value != false);
-    set.map(|(path, value)| if path.ends_with("/step") { value.to_string() } else { path }).collect()
+    let is_state = |path: &str| path.ends_with("/step") || path.ends_with("/hardware_test");
+    set.map(|(path, value)| if is_state(&path) { value.to_string() } else { path }).collect()
 }
 
 /// Each number, text and flag in `value`, with its JSON pointer.
