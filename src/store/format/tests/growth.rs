@@ -44,7 +44,12 @@ fn a_move_of_a_node_keeps_its_bytes() {
 #[test]
 fn the_sources_and_the_counts_of_imports_keep_their_bytes() {
     let label = strongroom_domain::access::labels::MachineLabel::read(machine(), "a", "b", "SN-1");
-    let links = vec![latest::SourceLink { source: "host-fleet-7".parse().unwrap(), label, key: None, is_apart: false }];
+    let links = vec![latest::SourceLink {
+        source: "host-fleet-7".parse().unwrap(),
+        label,
+        key: None,
+        is_apart: false,
+    }];
     let action: latest::AnyAction =
         Grown::Added(latest::AddedAction::JoinSources { links, sealings: Vec::new() });
     let mut written = Written(Vec::new());
