@@ -13,7 +13,7 @@ use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{LogPosition, Rows, State, StateError};
 use crate::values::digest::Canonical;
-use crate::values::ids::{ClusterId, DeviceId, KeyId, MachineId, Role, Timestamp, UserName};
+use crate::values::ids::{ClusterId, DeviceId, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 use crate::values::tally::DAY_MS;
 use crate::values::typed::lower;
 
@@ -130,6 +130,8 @@ pub(crate) enum Subject<'a> {
     Person(&'a UserName),
     /// The account was enabled again.
     Account(&'a UserName),
+    /// A step of the undo of this import was made.
+    Undo(RequestId),
 }
 
 impl HandedOver {
@@ -202,6 +204,7 @@ impl<'a> Subject<'a> {
             Self::Users(machine) => of(8, machine),
             Self::Person(user) => start(9).text(&user.folded()),
             Self::Account(user) => start(10).text(&user.folded()),
+            Self::Undo(import) => start(11).uuid(import.0),
         };
         canonical.sha256()
     }

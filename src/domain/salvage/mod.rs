@@ -58,7 +58,7 @@ const MESSAGE_MAX_BYTES: usize = 240 * 1024;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LostChange {
-    /// Its audit record, or a later one if it has none. An entry of a journal has neither.
+    /// Its audit record, or a later one if it has none. An entry of a journal has neither, nor has a later step of an undo.
     pub origin: Option<ChainHead>,
     /// When it was made.
     pub at: Timestamp,

@@ -7,7 +7,7 @@
 use data_encoding::HEXLOWER;
 use uuid::Uuid;
 
-use super::{Change, LostChange, RETURNED_PART_BYTES};
+use super::{Change, LostChange, RETURNED_PART_BYTES, Subject};
 use crate::access::assignments::Assignment;
 use crate::access::control;
 use crate::access::credential::SessionGeneration;
@@ -214,7 +214,15 @@ fn of_records<R: Rows>(rows: &R, records: Vec<AuditRecord>) -> Result<Vec<LostCh
             },
         };
         let Some(change) = change else { continue };
-        changes.push(LostChange { origin: Some(record.head()), at: record.at, by: Some(record.by), change });
+        // The cluster may have the record of an undo, and still lack its later steps.
+        let later_step = match change {
+            Change::ImportUndone { import } => {
+                Subject::Undo(import).decided_at(rows)?.filter(|at| *at > record.at)
+            }
+            _ => None,
+        };
+        let (origin, at) = later_step.map_or((Some(record.head()), record.at), |at| (None, at));
+        changes.push(LostChange { origin, at, by: Some(record.by), change });
     }
     Ok(changes)
 }

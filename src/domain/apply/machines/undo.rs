@@ -1,5 +1,5 @@
 //! Taking back an import. The node finds the keys and machines that it has named, and proposes some at a time: first the
-//! keys, then the machines. Repeating a step changes nothing.
+//! keys, then the machines. Repeating a step changes no key and no machine.
 //!
 //! A key cannot go back to a machine that was purged or has lost its name. It stays where it is, and is disputed.
 
@@ -21,6 +21,7 @@ use crate::keys::{KeyOrigin, KeyState};
 use crate::legacy;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
+use crate::salvage::Subject;
 use crate::state::State;
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 use crate::values::refusal::Refusal;
@@ -50,6 +51,10 @@ pub(crate) fn apply<S: State>(
     }
     batch::run(context, |context| refile::for_each(keys, |id| undo_key(context, (import, began_at), *id)))?;
     refile::for_each(machines, |machine| undo_machine(context, import, machine))?;
+    // Only the first step has an audit record. Without this, `salvage` would not notice that a restore has lost the others.
+    if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+        Subject::Undo(import).decide(context.state, context.at);
+    }
     Ok(Reply::Corrected)
 }
 

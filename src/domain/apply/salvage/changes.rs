@@ -248,7 +248,9 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
         Change::MachinePurged { machine } => machines::unused_since(context, machine, at)?.is_some(),
         Change::KeyMoved { key_id, from, .. } => machines::still_on(context, *key_id, from)?.is_some(),
         Change::ImportUndone { import } => {
-            rows.row::<ImportLog>(&import.row_key())?.is_some_and(|log| log.undone_at.is_none())
+            let last_step = Subject::Undo(*import).decided_at(rows)?;
+            rows.row::<ImportLog>(&import.row_key())?
+                .is_some_and(|log| last_step.max(log.undone_at) < Some(at))
         }
         Change::PolicySet { policy } => policy::is_lost(context, policy, at)?,
         Change::CompliancePolicySet { policy } => policy::is_may_change_lost(context, policy, at)?,

@@ -347,3 +347,22 @@ fn what_an_import_gave_is_taken_back_if_its_undo_was_lost() {
     fleet.undo(import);
     assert_eq!((fleet.merge(&lost), fleet.state_of(2)), (vec![], KeyState::Withdrawn));
 }
+
+#[test]
+fn a_backup_from_the_middle_of_an_undo_lacks_its_end() {
+    let mut fleet = Fleet::new();
+    fleet.file(&[line("PC-1", 1, Some(ADA))]);
+    let wrong = [line("PC-1", 2, Some(THIEF))];
+    let (import, _) = fleet.file(&wrong);
+    fleet.correct(Correction::UndoImport { import, keys: vec![key_id(2)], machines: Vec::new() });
+    let lost = fleet.losing(|fleet| fleet.undo(import));
+    assert!(fleet.merge(&lost).contains(&"import-undone?".to_owned()));
+    assert!(fleet.secrets_for(THIEF).is_empty());
+    fleet.undo(import);
+    assert_eq!((fleet.merge(&lost), fleet.secrets_for(ADA)), (vec![], vec![1]));
+
+    // The cluster's own undo is no news, even after the import was run again.
+    let own = fleet.losing(|_| ());
+    fleet.line_of(import, wrong[0]);
+    assert!(!fleet.merge(&own).contains(&"import-undone?".to_owned()));
+}
