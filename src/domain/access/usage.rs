@@ -11,7 +11,7 @@ use crate::state::Table;
 use crate::state::growth::AddedRow;
 use crate::values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
 
-/// A machine that only imports have named has no such row.
+/// A machine that only imports have named may have no such row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Usage {
@@ -41,6 +41,9 @@ pub struct Usage {
     /// that is missing here, stays when they are undone. An id that has gone to another machine is here while its keys are.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_imports: BTreeMap<MachineId, Vec<RequestId>>,
+    /// The import that gave the machine its unit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit_import: Option<RequestId>,
 }
 
 /// The time in which imports wait for a second person.
@@ -149,6 +152,7 @@ impl Usage {
             waiting_ends: BTreeMap::new(),
             imported_needs: None,
             source_imports: BTreeMap::new(),
+            unit_import: None,
         }
     }
 
@@ -183,6 +187,7 @@ impl Usage {
     /// Adds what is known of `other`, which is the same machine under another id.
     pub(super) fn absorb(&mut self, other: Self) {
         self.listed_serial = self.listed_serial.take().or(other.listed_serial);
+        self.unit_import = self.unit_import.or(other.unit_import);
         self.observed_since = self.observed_since.max(other.observed_since);
         let room = super::FORMER_IDS_MAX.saturating_sub(self.source_imports.len());
         self.source_imports.extend(other.source_imports.into_iter().take(room));

@@ -99,6 +99,7 @@ pub(super) fn store<S: State>(
         && (known.is_none() || names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
         edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
+        edit.access.usage.unit_import = context.import.filter(|_| !edit.access.is_by_name);
     }
     Ok(edit.finish(context)?)
 }

@@ -6,8 +6,9 @@
 use super::{erase, life, machine, sources};
 use crate::access::disclosure;
 use crate::access::life::RetiredBy;
-use crate::apply::access::{AccessEdit, access_of};
+use crate::apply::access::{AccessEdit, access_of, edit_id};
 use crate::apply::control::leave::{self, Leave};
+use crate::apply::control::names;
 use crate::apply::control::users::UsersBefore;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies};
@@ -224,7 +225,19 @@ fn undo_machine<S: State>(
     import: RequestId,
     id: &MachineId,
 ) -> Result<(), ApplyError> {
-    if lookup::machine(context.state, id)?.is_none() || !access_of(context, id)?.is_named_by(import) {
+    if lookup::machine(context.state, id)?.is_none() {
+        return Ok(());
+    }
+    let known = access_of(context, id)?;
+    // The former unit may be outdated by now. In no unit, the machine goes to no wrong desk.
+    if known.usage.unit_import == Some(import) && names::may_regroup(context, &known, ("", None))? {
+        let policy = lookup::policy(context.state)?;
+        edit_id(context, id, |access| {
+            access.move_to("", &policy);
+            access.usage.unit_import = None;
+        })?;
+    }
+    if !known.is_named_by(import) {
         return Ok(());
     }
     sources::undo(context, import, id)?;

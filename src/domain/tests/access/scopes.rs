@@ -8,6 +8,7 @@ use crate::access::scope::{Members, Scope};
 use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
 use crate::audit::journal::{JournalEntry, JournalEvent, JournalPlace};
 use crate::command::RequestExemption;
+use crate::command::filing::{Correction, Filing};
 use crate::machines::MachineRecord;
 use crate::reports::MachineFilter;
 use crate::state::{LogPosition, Rows as _};
@@ -112,6 +113,30 @@ fn a_device_cannot_choose_its_group_and_an_import_moves_it() {
     assert_eq!(fleet.shown_to(&berlin), [1, 2]);
     fleet.place(&caller(Role::Importer, "import"), "PC-2", "corp.example/Elsewhere");
     assert_eq!(fleet.shown_to(&berlin), [1]);
+}
+
+#[test]
+fn an_undo_takes_back_the_unit_that_its_import_gave_but_no_need_of_approvals() {
+    let (importer, berlin) = (caller(Role::Importer, "import"), desk("dana", &["berlin"]));
+    let misplaced = |more| {
+        let mut fleet = sites(more);
+        let labels = ["PC-2", "PC-4"]
+            .map(|name| MachineLabel::read(id(name), "", "", "").in_unit("corp.example/Sites/Berlin"));
+        let command = fleet.command(&importer, Action::Access(AccessAction::Label(labels.to_vec())));
+        assert_eq!(fleet.replica.again(&command), Reply::AccessChanged);
+        let machines = vec![id("PC-2"), id("PC-4")];
+        let undo = Correction::UndoImport { import: command.request, keys: Vec::new(), machines };
+        (fleet, Action::Filing(Filing::Correct(undo), Vec::new()))
+    };
+    let (mut fleet, undo) = misplaced("");
+    assert_eq!(fleet.shown_to(&berlin), [1, 2, 4]);
+    fleet.place(&importer, "PC-2", "corp.example/Sites/Berlin/Sales");
+    fleet.run(&importer, undo);
+    assert_eq!(fleet.shown_to(&berlin), [1, 2], "a later import has placed PC-2");
+
+    let (mut fleet, undo) = misplaced(r#", "approval": {"groups": ["berlin"]}"#);
+    fleet.run(&importer, undo);
+    assert!(fleet.access("PC-4").unit.is_empty() && fleet.needs_approval(4));
 }
 
 #[test]

@@ -55,7 +55,11 @@ impl Service {
                     (found, Vec::new(), last.map_or_else(|| AT_MACHINES.to_owned(), |id| id.to_string()))
                 }
                 Some(after) => {
-                    let is_named = |row: &MachineAccess| Ok(row.is_named_by(import));
+                    let is_named = |row: &MachineAccess| {
+                        Ok(row.is_named_by(import)
+                            || Usage::read(view, &row.key())?
+                                .is_some_and(|usage| usage.unit_import == Some(import)))
+                    };
                     let (found, last) = page(view, after.as_bytes(), is_named, |row| row.machine.clone())?;
                     (Vec::new(), found, last.map(|id| format!("{AT_MACHINES}{id}")).unwrap_or_default())
                 }

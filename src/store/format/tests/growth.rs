@@ -294,6 +294,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         waiting_ends: [].into(),
         imported_needs: None,
         source_imports: Default::default(),
+        unit_import: None,
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put(&mut written, &[1]);
