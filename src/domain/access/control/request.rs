@@ -10,6 +10,8 @@ use uuid::Uuid;
 use crate::access::MachineAccess;
 use crate::access::enrolment::PublicKeyHash;
 use crate::access::invitations::{Invitee, Seat};
+use crate::access::labels::NAMES_MAX;
+use crate::access::lookup;
 use crate::legacy;
 use crate::policy;
 use crate::state::growth::AddedRow;
@@ -280,6 +282,29 @@ impl Request {
         limit: usize,
     ) -> Result<Vec<Listed>, StateError> {
         Listed::list(rows, self.name(), after.map(|machine| self.key_of(machine)).as_deref(), limit)
+    }
+
+    /// As [`Self::listed`], for the second person. A request for many keys also has the other names of each machine, because an
+    /// importer can rename one so that it looks like the rest.
+    pub fn shown<R: Rows>(
+        &self,
+        rows: &R,
+        after: Option<&MachineId>,
+        limit: usize,
+    ) -> Result<Vec<Listed>, StateError> {
+        let mut all = self.listed(rows, after, limit)?;
+        for Listed { machine, users } in all.iter_mut().filter(|_| self.deed.is_many()) {
+            let mut names = lookup::access(rows, machine)?.map(|access| access.names).unwrap_or_default();
+            // The ids of sources say nothing, unless they have pushed other names out.
+            if names.len() < NAMES_MAX {
+                names.retain(|name| {
+                    !name.eq_ignore_ascii_case(machine.parts().0)
+                        && !name.parse::<MachineId>().is_ok_and(|id| id.is_source_id())
+                });
+            }
+            users.other.extend((!names.is_empty()).then(|| format!("also known as {}", names.join(", "))));
+        }
+        Ok(all)
     }
 
     /// What it lists for `machine`.

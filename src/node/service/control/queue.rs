@@ -58,7 +58,7 @@ pub(super) fn page<R: Rows>(
         ShowRequestResponse { request: Some(of_deed(rows, caller, &request)?), ..Default::default() };
     let mut named = 0;
     loop {
-        let listed = request.listed(rows, after.as_ref(), READ_MACHINES)?;
+        let listed = request.shown(rows, after.as_ref(), READ_MACHINES)?;
         if listed.is_empty() {
             return Ok(Some(page));
         }

@@ -9,6 +9,7 @@ use crate::audit::context::approver_of;
 use crate::audit::journal::degraded::{DegradedOutcome, PendingEntries, Situation, judge_decision};
 use crate::audit::journal::many::HeldLists;
 use crate::audit::journal::{JournalEntry, JournalPlace};
+use crate::command::filing::{Renaming, RowNotes};
 
 fn desk() -> Staff {
     staff(Role::HelpdeskAdvanced, "ann")
@@ -163,6 +164,28 @@ fn under_the_control_a_rename_hides_no_machine_from_the_approver() {
         assert_eq!(page.left_out, Vec::from_iter(left_out));
         assert!(page.keys.contains(&key_id(1)), "{page:?}");
     }
+}
+
+#[test]
+fn the_approver_sees_the_former_name_of_a_machine_that_an_import_has_renamed() {
+    let mut fleet = Fleet::with_pcs(2, "{}");
+    fleet.does(&ann(), require(true));
+    // She needs no secret of that machine: she gives it a key of her own, and imports that under the new name.
+    let notes = RowNotes { rename: Renaming::Now, ..RowNotes::default() };
+    for (number, name) in [(1, "PC-2"), (2, "LAB-1")] {
+        let (request, escrow) = (RequestId(Uuid::from_u128(number << 80)), fleet.key(name, "", 9, None));
+        let row = ImportedKey { request, escrow, domain: String::new(), made_at: None };
+        let action = Action::Filing(Filing::ImportKeys(vec![(row, notes)]), Vec::new());
+        fleet.run(&caller(Role::Importer, "ann"), action);
+    }
+    fleet.granted(&["PC-1", "LAB-1"]);
+    assert!(fleet.page_after(None).keys.contains(&key_id(2)), "an ordinary rename must cost no key");
+    let many = ManyRequest::stored(&fleet.replica.state, fleet.now).unwrap().remove(0);
+    let shown = many.request.shown(&fleet.replica.state, None, 9).unwrap();
+    let notes = shown
+        .into_iter()
+        .flat_map(|own| own.users.other.into_iter().map(move |note| (own.machine.clone(), note)));
+    assert_eq!(Vec::from_iter(notes), [(id("LAB-1"), "also known as PC-2".to_owned())]);
 }
 
 #[test]
