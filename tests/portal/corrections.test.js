@@ -244,6 +244,9 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   await press(page, "Mark as lost");
   await says(page, "Lost or stolen on", "Left on a train", "It was encrypted");
   assert.deepEqual(await compliant(), [0, 0]);
+  const auditor = await signedIn(cluster, "auditor");
+  await auditor.goto(`/computers?name=${pc.machine}`);
+  await says(auditor, "Lost or stolen");
   assert.equal(await secretOf(pc), undefined, BROKEN);
   await act(page, "Retire");
   await confirm(page, "Retire");

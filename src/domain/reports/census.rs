@@ -181,6 +181,8 @@ impl latest::MachineLine {
         let kinds =
             latest::FindingKind::by_urgency().filter(|kind| judged.kinds().any(|own| own == *kind)).collect();
         let error = judged.error_text().map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned);
+        let loss = judged.bundle.access.as_ref().and_then(|access| access.life.loss.as_ref());
+        let is_lost = loss.is_some_and(|loss| !judged.query.as_of || loss.at <= judged.at);
         let Description { name, model, .. } = judged.description.unwrap_or_default();
         let released = MachineLine {
             machine: judged.bundle.machine.id.clone(),
@@ -191,7 +193,7 @@ impl latest::MachineLine {
             reported_at: judged.state_at.reported_at,
             told_later: judged.state_at.told_later,
         };
-        Self { released, kinds, user_names: judged.bundle.user_names(), model, error }
+        Self { released, kinds, user_names: judged.bundle.user_names(), model, error, is_lost }
     }
 
     /// As [`MachineLine::matches`], by any name of a user.

@@ -162,6 +162,8 @@ pub struct MachineLine {
     pub model: String,
     /// What its agent says of the error in its newest report.
     pub error: Option<String>,
+    /// It was lost or stolen by that time, and has not been found.
+    pub is_lost: bool,
 }
 
 impl Deref for MachineLine {

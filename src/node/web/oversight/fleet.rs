@@ -196,6 +196,8 @@ pub struct MachineSummary {
     pub reported_at: Option<UtcTime>,
     /// The device reported this past state only afterwards. Whoever had it by then may have sent that.
     pub told_later: bool,
+    #[serde(skip)]
+    pub is_lost: bool,
 }
 
 impl MachineSummary {
@@ -213,6 +215,7 @@ impl MachineSummary {
             users: line.users.iter().rev().map(ToString::to_string).collect(),
             reported_at: line.reported_at.map(UtcTime),
             told_later: line.told_later,
+            is_lost: line.is_lost,
         }
     }
 }

@@ -96,6 +96,11 @@ impl PageRequest {
         self.dated("control.date", at)
     }
 
+    /// Whether a computer meets the policy, and is lost. It is called lost instead.
+    fn is_well_but_lost(&self, line: &MachineSummary) -> bool {
+        line.status == compliance::Status::Compliant && line.is_lost
+    }
+
     /// Whether a computer meets the policy, and still has a finding or an error. It is not simply called compliant.
     fn is_well_only_by_policy(&self, line: &MachineSummary) -> bool {
         line.status == compliance::Status::Compliant && (!line.findings.is_empty() || line.error.is_some())
