@@ -88,6 +88,7 @@ impl Client {
             for _ in 1..batches.len() {
                 answers.push(next(&mut stream, &trace, BATCH_TIMEOUT, "uploads").await?);
             }
+            super::escrow_many::await_end(&mut stream).await;
             Ok(())
         };
         tokio::select! {

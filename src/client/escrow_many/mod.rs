@@ -17,7 +17,7 @@ use strongroom_protocol::proto::latest::{
 };
 use strongroom_protocol::signed::parse_fingerprint;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Response, Status, Streaming};
 use uuid::Uuid;
@@ -37,6 +37,8 @@ pub(super) const MESSAGE_FULL_BYTES: usize = 64 * 1024;
 const MESSAGES_AHEAD: usize = 4;
 /// Longest silence of a node that owes answers. A node gives up on a batch sooner.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest wait for the end of a stream whose records are all answered.
+const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result for one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -154,6 +156,10 @@ where
         let mut stream: Option<BulkStream> = None;
         loop {
             if self.exhausted && self.unanswered.is_empty() {
+                if let Some(BulkStream { requests, mut responses, .. }) = stream {
+                    drop(requests);
+                    await_end(&mut responses).await;
+                }
                 return Ok(());
             }
             stream = match stream {
@@ -308,6 +314,11 @@ async fn next_response(
         None => responses.message().await?,
     };
     response.ok_or_else(|| Status::unavailable("the answers were cut off"))
+}
+
+/// Lets the node end a stream that has no more requests. If the client hung up first, the node would log that it ended early.
+pub(super) async fn await_end<T>(responses: &mut Streaming<T>) {
+    let _ = timeout(END_TIMEOUT, responses.message()).await;
 }
 
 /// Whether another node may do better: the connection failed, or the node said "not now".

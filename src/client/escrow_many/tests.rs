@@ -34,6 +34,8 @@ struct Scripted {
     scripts: Arc<Mutex<Vec<Script>>>,
     /// The request ids of each stream.
     seen: Arc<Mutex<Vec<Vec<String>>>>,
+    /// The streams that the client has closed, and not broken off.
+    closed: Arc<AtomicUsize>,
 }
 
 fn answer_to(record: &strongroom_protocol::proto::EscrowRequest) -> EscrowManyAnswer {
@@ -63,13 +65,17 @@ impl EscrowService for Scripted {
             seen.len() - 1
         };
         let (seen, mut records) = (self.seen.clone(), request.into_inner());
-        let (answers, answered) = mpsc::channel(1);
+        let (closed, (answers, answered)) = (self.closed.clone(), mpsc::channel(1));
         tokio::spawn(async move {
             let mut left = match script {
                 Script::Silent(count) | Script::Refused(count, _) => count,
                 Script::Whole => usize::MAX,
             };
-            while let Ok(Some(message)) = records.message().await {
+            while let Ok(message) = records.message().await {
+                let Some(message) = message else {
+                    closed.fetch_add(1, Ordering::SeqCst);
+                    return;
+                };
                 let ids = message.records.iter().map(|record| record.request_id.clone());
                 seen.lock().unwrap()[number].extend(ids);
                 let known: Vec<_> = message.records.iter().take(left).map(answer_to).collect();
@@ -119,7 +125,8 @@ async fn send(
     count: usize,
     timeout: Duration,
 ) -> (Option<ClientError>, Vec<usize>, Vec<Vec<String>>) {
-    let node = Scripted { scripts: Arc::new(Mutex::new(scripts)), seen: Arc::default() };
+    let node =
+        Scripted { scripts: Arc::new(Mutex::new(scripts)), seen: Arc::default(), closed: Arc::default() };
     let routes = Routes::new(EscrowServiceServer::new(node.clone()));
     let (client, _node) = client_of(routes, Role::Importer, timeout).await;
     let mut answered = Vec::new();
@@ -163,6 +170,16 @@ async fn every_record_is_answered_once_and_in_order_wherever_streams_break() {
             assert_eq!(stream.get(*count).unwrap_or(&next[0]), &next[0], "record {first}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_finished_import_closes_its_stream_before_it_returns() {
+    let scripts = Arc::new(Mutex::new(vec![Script::Whole]));
+    let node = Scripted { scripts, seen: Arc::default(), closed: Arc::default() };
+    let routes = Routes::new(EscrowServiceServer::new(node.clone()));
+    let (client, _node) = client_of(routes, Role::Importer, PATIENT).await;
+    client.escrow_many(stream::iter([((), deposit(1))]), |(), _| ()).await.unwrap();
+    assert_eq!(node.closed.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]
