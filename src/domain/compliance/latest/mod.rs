@@ -94,10 +94,9 @@ impl CompliancePolicy {
         for (own, limit) in both.groups.iter_mut().filter_map(|group| group.may_change.as_mut()).zip(limits) {
             *own = limit.min(*own);
         }
-        // Where nothing is set, `everything` would give a right.
-        if rest < MayChange::Everything {
-            both.added.may_change = Some(self.added.may_change.map_or(rest, |own| own.min(rest)));
-        }
+        // Any value overrules an agent's own settings. So where none is set, all but `nothing` would release some agents.
+        let stop = (rest == MayChange::Nothing).then_some(rest);
+        both.added.may_change = self.added.may_change.map(|own| own.min(rest)).or(stop);
         both
     }
 

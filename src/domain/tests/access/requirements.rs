@@ -352,6 +352,8 @@ fn a_lost_policy_stops_its_agents_again_and_releases_none() {
     for (own, lost, kinds, expected) in [
         ("{}", policy("nothing", &[]), done, [Some(Nothing); 3]),
         ("{}", policy("everything", &[]), open, [None; 3]),
+        ("{}", policy("passwords", &[]), open, [None; 3]),
+        ("{}", r#"{"groups": [{"group": "lab", "may_change": "passwords"}]}"#.to_owned(), open, [None; 3]),
         (pilot, policy("nothing", &[]), open, [Some(Nothing); 3]),
         (pilot, policy("passwords", &[("lab", "nothing")]), done, [Nothing, Passwords, Passwords].map(Some)),
         (pilot, wider, open, [Everything, Passwords, Passwords].map(Some)),
