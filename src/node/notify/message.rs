@@ -77,7 +77,7 @@ impl Message {
     pub fn for_user(&self, address: String) -> Self {
         Self {
             id: format!("{}_user", self.id),
-            headline: "The recovery key of your computer was revealed".to_owned(),
+            headline: "The recovery key of your computer was shown".to_owned(),
             facts: self.facts.iter().filter(|(label, _)| FOR_USERS.contains(label)).cloned().collect(),
             mailbox: Some(address),
             is_for_user: true,
@@ -124,11 +124,12 @@ fn usual_event(event: &str) -> &str {
     RECONCILED.iter().find(|(late, _)| *late == event).map_or(event, |(_, usual)| *usual)
 }
 
+/// Mail rules match these words, so released ones stay.
 fn headline(event: &str, is_denied: bool, details: &Value) -> String {
     let known = match (usual_event(event), is_denied) {
         // Only the node that was asked could decide it, so it may not wait any more.
         _ if event == "approval-ask-reconciled" => "An approval was requested during an outage",
-        ("reveal", false) => "A recovery key was revealed",
+        ("reveal", false) => "A recovery key was shown",
         ("reveal", true) => "A request for a recovery key was denied",
         ("approval-asked", _) => "A request for a recovery key waits for approval",
         ("approval-decided", false) => "A request for a recovery key was approved",

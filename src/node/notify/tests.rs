@@ -277,3 +277,12 @@ fn records_that_expire_unsent_and_an_unknown_group_cause_warnings() {
     assert!(!warnings(&replica, day(102)).contains("missed"));
     assert_eq!(Batch::read(&replica.state, &wanting("*"), last).unwrap().unwrap().unsent.len(), 2);
 }
+
+#[test]
+fn the_subjects_of_a_reveal_keep_their_released_words() {
+    let mut messages = records().map(|record| Message::of(&record));
+    let reveal = messages.find(|message| message.event == "reveal" && !message.is_denied).expect("one");
+    assert_eq!(reveal.headline, "A recovery key was shown");
+    let for_user = reveal.for_user("ada@corp.example".to_owned());
+    assert_eq!(for_user.headline, "The recovery key of your computer was shown");
+}

@@ -83,7 +83,7 @@ impl GrpcServices {
                 Status::unavailable(format!("this node already works on {max} requests; use another"))
             }
             NoSlot::ShareUsed => Status::unavailable(format!(
-                "this computer already has {IN_FLIGHT_PER_AGENT_MAX} requests in progress"
+                "this machine already has {IN_FLIGHT_PER_AGENT_MAX} requests in progress"
             )),
         })
     }

@@ -90,7 +90,7 @@ impl Service {
                 EnrolmentAction::RevokeKey { id: EnrolmentKeyId(wire::uuid("key", key)?), with_devices }
             }
             ("", machine) => EnrolmentAction::RevokeDevice { machine: MachineId::called(machine)? },
-            _ => return Err(Invalid::new("machine", "either a key or a computer").into()),
+            _ => return Err(Invalid::new("machine", "either a key or a machine").into()),
         };
         self.change_enrolment(caller, action).await?;
         Ok(RevokeEnrolmentResponse {})

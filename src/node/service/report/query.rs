@@ -54,7 +54,7 @@ impl ReportQuery {
             (ReportKind::Computer, machine) => Some(MachineId::called(machine)?),
             (_, "") => None,
             _ => {
-                return Err(Invalid::new("machine", "left out: only the computer report is of one computer"));
+                return Err(Invalid::new("machine", "left out: only the computer report is of one machine"));
             }
         };
         if as_of_ms.is_some() && !kind.has_past() {
@@ -68,7 +68,7 @@ impl ReportQuery {
         }
         let column = wire::optional(sort, |name| kind.column(name))?;
         if column.is_some() && !filter.after.is_empty() {
-            let expected = "left out where rows are sorted: pages are in the order of computers";
+            let expected = "left out where rows are sorted: pages are in the order of machines";
             return Err(Invalid::new("after", expected));
         }
         if *descending && column.is_none() {

@@ -57,7 +57,7 @@ pub async fn create(by: Overseer<'_>, order: EnrolmentKeyOrder) -> Result<NewEnr
     by.service().authorize(&caller, Operation::ManageEnrolment)?;
     let (machine, devices) = (order.machine.unwrap_or_default(), order.devices.unwrap_or(1));
     if !machine.is_empty() && (devices != 1 || order.known_machines) {
-        let why = "machine: a key for one computer enrols one device, and no other computer";
+        let why = "machine: a key for one machine enrols one device, and no other machine";
         return Err(ServiceError::invalid_argument(why).with_field("machine"));
     }
     let failed = |error: TlsError| ServiceError::internal(error.to_string());

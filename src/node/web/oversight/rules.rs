@@ -225,7 +225,7 @@ pub async fn decide_exemption(
         let known = exemptions(by, machine, "", false).await?.exemptions;
         let request = known.iter().find(|known| known.exemption.eq_ignore_ascii_case(exemption));
         let requested =
-            request.ok_or_else(|| ServiceError::not_found("the computer has no such request"))?.until_ms;
+            request.ok_or_else(|| ServiceError::not_found("the machine has no such request"))?.until_ms;
         if until.is_none_or(|day| requested.is_some_and(|at| UtcTime::of_ms(at).last_day() == day)) {
             until_ms = requested;
         }

@@ -1,4 +1,4 @@
-//! States, reasons, findings and events in words. Pages and the API take them from the same texts.
+//! States, reasons, findings and events in words. Pages and the API take them from the same file.
 
 use std::fmt::Display;
 use std::sync::LazyLock;
@@ -17,7 +17,7 @@ static WORDS: LazyLock<toml::Table> =
 /// The reader of a document, for whom its plain text is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reader {
-    /// A caller of the API, who gets English.
+    /// A caller of the API, who gets English, in the words of earlier releases.
     Program,
     /// A visitor of a page, with a language.
     Person(&'static str),
@@ -27,7 +27,11 @@ impl Reader {
     /// The text for a value. A value of a newer release stays as it is.
     pub fn word(self, section: &str, value: impl Display) -> String {
         let name = value.to_string();
-        let text = || WORDS.get(section)?.get(&name)?.get(self.language())?.as_str();
+        let text = || {
+            let texts = WORDS.get(section)?.get(&name)?;
+            let released = texts.get("api").filter(|_| self == Self::Program);
+            released.or(texts.get(self.language()))?.as_str()
+        };
         text().map_or_else(|| name.clone(), str::to_owned)
     }
 
@@ -248,12 +252,28 @@ mod tests {
     }
 
     #[test]
-    fn programs_and_people_get_the_same_words() {
+    fn programs_keep_the_released_words() {
         let reason = Reason { volume: "C:".parse().ok(), kind: ReasonKind::NotEncrypted, code: None };
-        assert_eq!(Reader::Program.reason(&reason), "Drive C: not encrypted");
+        assert_eq!(Reader::Program.reason(&reason), "Disk C: not encrypted");
+        assert_eq!(Reader::Person("en").reason(&reason), "Drive C: not encrypted");
+        for (section, name, released) in [
+            ("finding", "recovery-key-mismatch", "The stored key does not fit the disk"),
+            ("reason", "no-os-volume", "No system disk is reported"),
+            ("fault", "14", "Automatic unlocking with an unencrypted system disk"),
+            ("history", "key-disclosed", "Key counts as disclosed"),
+            ("phrase", "disk-gone", "Disk {disk} is gone"),
+            ("phrase", "key", "Key {id} of disk {disk}"),
+            (
+                "phrase",
+                "disclosed",
+                "{key} (shown, readable by a user who was removed, or marked by an import)",
+            ),
+        ] {
+            assert_eq!(Reader::Program.word(section, name), released);
+        }
         assert_eq!(Reader::Person("de").reason(&reason), "Nicht verschlüsselt (Laufwerk C:)");
         assert_eq!(Reader::Program.inner_word("secret", SecretKind::BitlockerPassword), "BitLocker keys");
-        assert_eq!(Reader::Program.on_disk("{what}", "gone"), "Drive {what} gone");
+        assert_eq!(Reader::Program.on_disk("{what}", "gone"), "Disk {what} gone");
         assert_eq!(Reader::Program.error(0x8031_0000), "Error 2150694912");
         assert_eq!(Reader::Person("en").error(0x8031_0000), "Error 0x80310000");
     }

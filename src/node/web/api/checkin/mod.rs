@@ -178,7 +178,7 @@ async fn verify(
 
 async fn find_escrow(http: &HttpRequest, serial: &str, secret_type: &str) -> ApiResult {
     let unknown = || {
-        Err(ServiceError::not_found("this serial number names no computer, so its keys cannot be verified"))
+        Err(ServiceError::not_found("this serial number names no machine, so its keys cannot be verified"))
     };
     let sender = Credentials::of(http)?.sender(serial, unknown)?;
     let at = http.web.checkins.last_escrow_on(volume_of_type(secret_type), &sender).await?;
