@@ -14,7 +14,7 @@ use crate::state::rows::ONLY_ROW;
 use crate::state::{LogPosition, Rows, State, StateError};
 use crate::values::digest::Canonical;
 use crate::values::ids::{ClusterId, DeviceId, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
-use crate::values::tally::DAY_MS;
+use crate::values::tally::{DAY_MS, HOUR_MS};
 use crate::values::typed::lower;
 
 /// The most that old nodes hand over to one cluster, all together. An old node may be a stolen one. The rest needs
@@ -75,13 +75,15 @@ impl AddedRow for LastErasure {
 }
 
 impl LastErasure {
-    /// The erasures of a day share one time, so that they cost one snapshot, and none postpones another.
+    /// The erasures of a day share one time, so that they cost one snapshot, and none postpones another. Those of the
+    /// hour after it share it too, because a later time would stop a cut that is not finished.
     pub(crate) fn note<S: State>(
         state: &mut S,
         position: LogPosition,
         at: Timestamp,
     ) -> Result<(), StateError> {
-        let shared = Self::read(state, ONLY_ROW)?.map(|last| last.due).filter(|due| *due > at);
+        let due = Self::read(state, ONLY_ROW)?.map(|last| last.due);
+        let shared = due.filter(|due| at.0 < due.0.saturating_add(HOUR_MS));
         Self { position, due: shared.unwrap_or(Timestamp(at.0.saturating_add(DAY_MS))) }.put(state, ONLY_ROW);
         Ok(())
     }

@@ -481,9 +481,12 @@ fn the_log_is_due_a_day_after_an_erasure_and_the_next_one_does_not_postpone_that
     assert_eq!(first.due.0, at.0 + crate::values::tally::DAY_MS);
 
     let (state, position) = (&mut fleet.replica.state, LogPosition { term: 9, index: 99 });
-    LastErasure::note(state, position, Timestamp(first.due.0 - 1)).unwrap();
-    assert_eq!(last(state), Some(LastErasure { position, due: first.due }));
-    LastErasure::note(state, position, first.due).unwrap();
+    let hour_later = first.due.0 + crate::values::tally::HOUR_MS;
+    for at in [first.due.0 - 1, first.due.0, hour_later - 1] {
+        LastErasure::note(state, position, Timestamp(at)).unwrap();
+        assert_eq!(last(state), Some(LastErasure { position, due: first.due }));
+    }
+    LastErasure::note(state, position, Timestamp(hour_later)).unwrap();
     assert!(last(state).unwrap().due > first.due);
 }
 

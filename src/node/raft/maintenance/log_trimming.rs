@@ -16,6 +16,7 @@ use std::time::Duration;
 use strongroom_domain::salvage::LastErasure;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::clock::now;
 use strongroom_store::StoreError;
 
@@ -65,13 +66,15 @@ async fn trim_once(consensus: &Consensus) -> Result<(), NodeError> {
 
 /// Removes the log up to the last erasure, once that is due.
 pub(super) async fn cut_erased(consensus: Consensus) {
-    Schedule::every(ERASURE_CHECK_EVERY).repeat(|| cut_erased_once(&consensus)).await;
+    // A snapshot that cannot be written must not be tried again at once after each restart.
+    let schedule = Schedule::every(ERASURE_CHECK_EVERY).first_after(ERASURE_CHECK_EVERY);
+    schedule.repeat(|| cut_erased_once(&consensus, now())).await;
 }
 
-async fn cut_erased_once(consensus: &Consensus) -> Result<Next, NodeError> {
+pub(super) async fn cut_erased_once(consensus: &Consensus, at: Timestamp) -> Result<Next, NodeError> {
     let node = consensus.clone();
     let next_step = move || {
-        let due = LastErasure::read(&node.view()?, ONLY_ROW)?.filter(|last| last.due <= now());
+        let due = LastErasure::read(&node.view()?, ONLY_ROW)?.filter(|last| last.due <= at);
         Ok(due.map_or(Ok(None), |last| node.storage().next_erasure_step(last.position))?)
     };
     let Some(step) = on_own_thread(next_step).await? else { return Ok(Next::AsUsual) };
@@ -81,5 +84,6 @@ async fn cut_erased_once(consensus: &Consensus) -> Result<Next, NodeError> {
         ErasureStep::Snapshot => consensus.raft().trigger().snapshot().await.map_err(fatal)?,
         ErasureStep::Purge(upto) => consensus.raft().trigger().purge_log(upto).await.map_err(fatal)?,
     }
-    Ok(Next::After(CHECK_EVERY))
+    // The trigger does not say whether the snapshot gets written.
+    Ok(if step == ErasureStep::Snapshot { Next::AsUsual } else { Next::After(CHECK_EVERY) })
 }

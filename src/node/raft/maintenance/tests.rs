@@ -2,11 +2,22 @@
 
 use std::fs;
 
+use strongroom_client::Deposit;
+use strongroom_domain::salvage::LastErasure;
+use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::values::ids::{KeyId, Timestamp};
+use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::StatusResponse;
 use strongroom_protocol::proto::latest::FailingDuty;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use uuid::Uuid;
 
+use super::log_trimming::cut_erased_once;
+use crate::duties::Next;
+use crate::raft::storage::ErasureStep;
 use crate::raft::{Node, on_own_thread};
 use crate::server::in_process::{Fixture, add, until};
 
@@ -85,4 +96,62 @@ async fn a_panic_in_a_duty_stops_the_node_with_an_error_and_it_can_start_again()
     let error = running.ended().await.expect_err("a failure").to_string();
     assert!(error.contains("the background duty doomed has panicked"), "{error}");
     fixture.serve(1).await.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_name_leaves_the_log_when_that_is_due_and_the_node_restarts_with_its_keys() {
+    const NAME: &str = r"CORP\erased-person";
+    let fixture = Fixture::new(1);
+    fixture.initialize(1).await;
+    let running = fixture.serve(1).await;
+    let node = &running.node;
+    until("the node leads", || node.leader_in_contact() == Some(1)).await;
+    until("the level is raised", || node.feature_level().unwrap() >= FeatureLevel::VERSION_0_3).await;
+    let key_id = |number| KeyId(Uuid::from_u128(number));
+    let deposit = |number, user: Option<&str>| Deposit {
+        machine: format!("PC-{number}").parse().unwrap(),
+        volume: "C:".parse().unwrap(),
+        kind: SecretKind::Generic,
+        key_id: Some(key_id(number)),
+        secret: format!("opens PC-{number}").into(),
+        package: None,
+        user: user.map(|name| name.parse().unwrap()),
+        pending: false,
+    };
+    fixture.client("importer", &[1]).escrow(&deposit(1, Some(NAME))).await.unwrap();
+    fixture.client("officer", &[1]).forget_person(NAME, "", false).await.unwrap();
+    let erasure = || LastErasure::read(&node.view().unwrap(), ONLY_ROW).unwrap();
+    until("the erasure is applied", || erasure().is_some()).await;
+    let LastErasure { position, due } = erasure().unwrap();
+    let log = node.directory().log();
+    let has_name = || {
+        // A purge may remove a file meanwhile.
+        let mut files = fs::read_dir(&log).unwrap().filter_map(|file| fs::read(file.ok()?.path()).ok());
+        files.any(|bytes| String::from_utf8_lossy(&bytes).contains("erased-person"))
+    };
+    assert!(has_name());
+
+    let step = || node.storage().next_erasure_step(position).unwrap();
+    assert_eq!(cut_erased_once(node, Timestamp(due.0 - 1)).await.unwrap(), Next::AsUsual);
+    while step() == Some(ErasureStep::FillChunk) {
+        assert!(matches!(cut_erased_once(node, due).await.unwrap(), Next::After(_)));
+    }
+    until("a snapshot is next", || step() == Some(ErasureStep::Snapshot)).await;
+    assert_eq!(cut_erased_once(node, due).await.unwrap(), Next::AsUsual, "a snapshot may fail");
+    let covered = || node.metrics().snapshot.is_some_and(|last| last.index >= position.index);
+    until("a purge is next", || covered() && matches!(step(), Some(ErasureStep::Purge(_)))).await;
+    cut_erased_once(node, due).await.unwrap();
+    until("the log lacks the name", || !has_name()).await;
+    fixture.client("importer", &[1]).escrow(&deposit(2, None)).await.unwrap();
+    running.stop().await;
+
+    let running = fixture.serve(1).await;
+    until("the node leads again", || running.node.leader_in_contact() == Some(1)).await;
+    for number in [1, 2] {
+        let desk = fixture.client("helpdesk-advanced", &[1]);
+        let revealed = desk.recover(key_id(number), "locked out", None).await.unwrap();
+        assert!(revealed.secret.expose() == deposit(number, None).secret.expose());
+    }
+    assert!(!has_name());
+    running.stop().await;
 }
