@@ -344,6 +344,11 @@ test("a sender that has used up the hourly limit of a Mac does not keep that Mac
   const mac = { ...FLEET, tls: { localAddress: "127.0.0.7" } };
   assert.equal((await checkIn("MAC92", fileVault(11), mac)).json.new_secret_escrowed, true, BROKEN);
   assert.equal((await checkIn("MAC92", fileVault(12), mac)).status, 429);
+  // Many addresses must not fill the Mac.
+  for (let n = 12; n <= 17; n++) {
+    const other = { ...FLEET, tls: { localAddress: `127.0.0.${100 + n}` } };
+    assert.equal((await checkIn("MAC92", fileVault(n), other)).status, n < 17 ? 200 : 429);
+  }
 });
 
 test("the key of another volume makes no key wait", async () => {
@@ -658,6 +663,8 @@ test("the settings limit a fleet and an address", async () => {
   const elsewhere = { ...FLEET, node: 3, tls: { localAddress: "127.0.0.7" } };
   assert.equal((await checkIn("MAC14", fileVault(2), elsewhere)).status, 200, BROKEN);
   assert.equal((await checkIn("MAC14", fileVault(3), elsewhere)).status, 429);
+  const third = { ...elsewhere, tls: { localAddress: "127.0.0.8" } };
+  assert.equal((await checkIn("MAC14", fileVault(3), third)).status, 429, "twice the fleet's limit is the most");
 });
 
 test("a node that cannot record a proof answers in time, and a later check-in finishes the rotation", async () => {

@@ -33,7 +33,12 @@ impl HourlyLimit {
 
     /// Counts an event, unless `subject` has reached the limit.
     pub fn take(&self, subject: impl Hash) -> Result<(), ServiceError> {
-        self.count(subject, self.max).map(drop)
+        self.take_with_extra(subject, 0)
+    }
+
+    /// As [`HourlyLimit::take`], for an event that may exceed the limit by `extra`.
+    pub fn take_with_extra(&self, subject: impl Hash, extra: u64) -> Result<(), ServiceError> {
+        self.count(subject, self.max.saturating_add(extra)).map(drop)
     }
 
     /// Counts an event, even beyond the limit. Returns whether it is known to be within the limit.

@@ -32,6 +32,9 @@ use crate::seal::envelope::{EnvelopeKey, FileVaultEnvelope};
 
 /// Most new keys of one identity for one machine in an hour, and most notes of its contacts and users.
 const WRITES_PER_HOUR_MAX: u64 = 10;
+/// Most further keys of a fleet for one machine in an hour, each the first from its address. Five nodes then take 1,920 in a
+/// day, which is below the 2,048 that a full machine can archive for a stranger.
+const EXTRA_KEYS_PER_HOUR_MAX: u64 = 6;
 /// Most envelopes of one identity and address in an hour that do not open. A timing attack needs far more.
 const FAILED_ENVELOPES_PER_HOUR_MAX: u64 = 60;
 /// Longest a repeated check-in waits for the note of its contact.
@@ -89,7 +92,7 @@ pub struct Checkins {
     requests: HourlyLimit,
     keys_of_fleet: HourlyLimit,
     keys_of_machine: HourlyLimit,
-    /// A fleet's keys within this limit pass the two above. Otherwise a thief of the fleet key could lock every device out.
+    /// A fleet's keys within this limit may exceed the two above. Otherwise one address with the fleet key could lock every device out.
     keys_of_address: HourlyLimit,
     contacts: HourlyLimit,
     failed_envelopes: HourlyLimit,
@@ -330,13 +333,12 @@ impl Checkins {
         if sender.proof != CheckinProof::FleetKey {
             return self.keys_of_machine.take(machine);
         }
-        if self.keys_of_address.add((fleet, sender.network)) {
-            self.keys_of_machine.add(machine);
-            self.keys_of_fleet.add(fleet);
-            return Ok(());
-        }
-        let taken = self.keys_of_machine.take(&machine).and_then(|()| {
-            self.keys_of_fleet.take(fleet).inspect_err(|_| self.keys_of_machine.give_back(&machine))
+        let is_first = self.keys_of_address.add((fleet, sender.network));
+        let (for_machine, for_fleet) =
+            if is_first { (EXTRA_KEYS_PER_HOUR_MAX, self.settings.new_keys_per_hour) } else { (0, 0) };
+        let taken = self.keys_of_machine.take_with_extra(&machine, for_machine).and_then(|()| {
+            let of_fleet = self.keys_of_fleet.take_with_extra(fleet, for_fleet);
+            of_fleet.inspect_err(|_| self.keys_of_machine.give_back(&machine))
         });
         taken.inspect_err(|_| self.keys_of_address.give_back((fleet, sender.network)))
     }
