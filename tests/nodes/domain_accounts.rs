@@ -184,7 +184,6 @@ async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_a
     assert!(second["import"].is_null() && second["people"]["changed"] == 0, "{second}");
     assert_eq!(settled_audit_after(&test, 1, Default::default()).await.len(), records);
 
-    assert!(sign_in(&test, "user", "user1", PASSWORD).contains("PC-00001"));
     let id = key(1).to_string();
     let reveal = || {
         test.strongroom(
@@ -193,6 +192,20 @@ async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_a
             &["recover", &id, "--user", r"CORP\user1", "--reason", "locked out"],
         )
     };
+    // Before her first sign-in, which spares a deleted account for a day.
+    let deleted = controller.state().objects.remove(1);
+    assert!(import(&["--dry-run"]).1.contains(r"would end: CORP\user1"));
+    controller.state().objects.push(Object::person("user1", 1009));
+    assert!(!import(&["--dry-run"]).1.contains("would end"), "a successor has her name");
+    controller.state().objects.pop();
+    assert_eq!(run(import_ldap(&test, &["--max-leavers", "0"]), "").status.code(), Some(5));
+    assert_eq!(import(&[]).0["people"]["ended"], 1);
+    assert_eq!(failure(&reveal()).0, 4);
+    controller.state().objects.insert(1, deleted);
+    import(&[]);
+    assert!(reveal().status.success());
+
+    assert!(sign_in(&test, "user", "user1", PASSWORD).contains("PC-00001"));
     let set = |control: &str| {
         controller.state().objects[1] = Object::person("user1", 1001).replacing("userAccountControl", control)
     };
@@ -202,15 +215,6 @@ async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_a
     assert_eq!(failure(&reveal()).0, 4);
     assert!(!visit(&test, "user", "/self", &[]).contains("PC-00001"), "her session has stopped");
     set("512");
-    import(&[]);
-    assert!(reveal().status.success());
-
-    let deleted = controller.state().objects.remove(1);
-    assert!(import(&["--dry-run"]).1.contains(r"would end: CORP\user1"));
-    assert_eq!(run(import_ldap(&test, &["--max-leavers", "0"]), "").status.code(), Some(5));
-    assert_eq!(import(&[]).0["people"]["ended"], 1);
-    assert_eq!(failure(&reveal()).0, 4);
-    controller.state().objects.push(deleted);
     import(&[]);
     assert!(reveal().status.success());
 

@@ -59,6 +59,8 @@ pub(super) struct PeopleImport {
     counts: PeopleCounts,
     /// A leaver is held back or waits for a second person, or the directory hides who is one.
     is_leaver_left: bool,
+    /// The names of the directory's enabled accounts.
+    enabled: BTreeSet<UserName>,
 }
 
 #[derive(Clone, Default, Serialize)]
@@ -113,7 +115,7 @@ impl PeopleImport {
     ) -> Result<Self, Failure> {
         let client = if dry_run { global.client().ok() } else { Some(global.client()?) };
         let counts = PeopleCounts { dry_run, ..PeopleCounts::default() };
-        Ok(Self { client, printer, limit, counts, is_leaver_left: false })
+        Ok(Self { client, printer, limit, counts, is_leaver_left: false, enabled: BTreeSet::new() })
     }
 
     /// Sends `rows`.
@@ -126,6 +128,9 @@ impl PeopleImport {
                 (Err(invalid), _) => self.reject(line, None, &invalid.to_string()),
                 (Ok(names), Ok(status)) if status != AccountStatus::default() => {
                     self.counts.disabled += u64::from(status.has_ended());
+                    if line == OF_DIRECTORY && !status.has_ended() {
+                        self.enabled.extend(names.iter().cloned());
+                    }
                     accounts.push((
                         line,
                         ImportedAccount { names, status, is_of_directory: line == OF_DIRECTORY },
@@ -194,7 +199,7 @@ impl PeopleImport {
             );
             return Ok(());
         };
-        let absent = if self.counts.dry_run {
+        let mut absent = if self.counts.dry_run {
             let Ok(Ok(absent)) = tokio::time::timeout(DRY_RUN_TIMEOUT, absent_from(&client, &sids)).await
             else {
                 self.do_without_cluster();
@@ -204,6 +209,9 @@ impl PeopleImport {
         } else {
             absent_from(&client, &sids).await?
         };
+        // The mark would stop the staff profile of a successor with that name, and a release would then revoke it.
+        let has_successor = |names: &Vec<UserName>| names.iter().any(|name| self.enabled.contains(name));
+        absent.retain(|((_, names), _)| !names.as_ref().is_ok_and(has_successor));
         if !absent.is_empty() {
             self.printer.note(&format!(
                 "accounts that count as disabled, because they are deleted or hidden from directory.user: {}",

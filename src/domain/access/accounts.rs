@@ -15,6 +15,7 @@ use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
+use crate::values::tally::DAY_MS;
 
 /// Most accounts in the mark of one person. A further one is noted when one of them is enabled.
 pub(crate) const ENDED_ACCOUNTS_MAX: usize = 8;
@@ -159,12 +160,15 @@ pub struct EndedAccount {
 /// A page of the accounts that have not ended, in the domain with the SID `domain`. Each has a present name of its person, if there is
 /// one, and then its SID. The next page begins `after` the last SID.
 ///
+/// People who first signed in within a day before `now` are left out, because a controller that lags may still lack them.
+///
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn enabled_in<R: Rows>(
     rows: &R,
     domain: &str,
     after: Option<&UserName>,
+    now: Timestamp,
 ) -> Result<Vec<Vec<UserName>>, StateError> {
     let (mut accounts, mut after) = (Vec::new(), after.cloned());
     while accounts.len() < LISTED_ACCOUNTS_MAX
@@ -173,7 +177,10 @@ pub fn enabled_in<R: Rows>(
         let present = || person.names.iter().filter(|own| own.until.is_none()).map(|own| &own.name);
         let has_ended = Disabled::of(rows, &person)?
             .is_some_and(|mark| mark.accounts.iter().any(|ended| ended.sids.contains(&sid)));
-        if sid.is_sid() && sid.sid_domain() == domain && present().any(|name| *name == sid) && !has_ended {
+        let is_new =
+            person.binding.as_ref().is_some_and(|binding| now.0.saturating_sub(binding.at.0) < DAY_MS);
+        let is_of_domain = sid.is_sid() && sid.sid_domain() == domain;
+        if is_of_domain && present().any(|name| *name == sid) && !has_ended && !is_new {
             accounts.push(present().find(|name| !name.is_sid()).into_iter().chain([&sid]).cloned().collect());
         }
         after = Some(sid);

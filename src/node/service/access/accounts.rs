@@ -79,7 +79,8 @@ impl Service {
         let ListAccountsRequest { domain, after } = request;
         let after = (!after.is_empty()).then(|| after.parse::<UserName>()).transpose()?;
         let page =
-            self.read_state(move |view| Ok(accounts::enabled_in(view, &domain, after.as_ref())?)).await?;
+            self.read_state(move |view| Ok(accounts::enabled_in(view, &domain, after.as_ref(), now())?));
+        let page = page.await?;
         let message = |names: Vec<UserName>| latest::ImportedPerson {
             names: names.into_iter().map(String::from).collect(),
         };

@@ -81,7 +81,7 @@ fn an_account_is_listed_under_its_own_domain_until_it_has_ended() {
     fleet.import_person(&[BEN, of_ben]);
     fleet.import_person(&[r"LAB\cem", "S-1-5-21-1-2-33-1001"]);
     let listed = |fleet: &Fleet, after: Option<&str>| {
-        enabled_in(&fleet.replica.state, "S-1-5-21-1-2-3", after.map(user).as_ref()).unwrap()
+        enabled_in(&fleet.replica.state, "S-1-5-21-1-2-3", after.map(user).as_ref(), fleet.now).unwrap()
     };
     let (ada, ben) = ([UPN, SID].map(user), [BEN, of_ben].map(user));
     assert_eq!(listed(&fleet, None), [ada.clone(), ben.clone()]);
@@ -90,6 +90,15 @@ fn an_account_is_listed_under_its_own_domain_until_it_has_ended() {
     assert!(fleet.gets(ADA).is_empty() && listed(&fleet, None) == [ben]);
     fleet.import_account(&[ADA, UPN, SID], true);
     assert!(fleet.gets(ADA) == [1] && listed(&fleet, None)[0] == ada);
+}
+
+#[test]
+fn an_account_is_not_listed_for_a_day_after_its_first_sign_in() {
+    let mut fleet = Fleet::staffed();
+    assert!(fleet.signs_in("ada", &[ADA, SID]));
+    let listed = |at| enabled_in(&fleet.replica.state, "S-1-5-21-1-2-3", None, Timestamp(at)).unwrap().len();
+    let day_later = fleet.now.0 + DAY_MS;
+    assert_eq!([fleet.now.0, day_later - 1, day_later].map(listed), [0, 0, 1]);
 }
 
 #[test]
