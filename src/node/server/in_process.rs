@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::raft::membership::{Change, ChangeContext, ChangeKind, PROGRESS_MAX};
 use crate::raft::{Node, NodeError};
 use crate::server::{Server, ServerError, StopSignals, initialize};
+use crate::service::Service;
 use crate::service::gate::Gate;
 
 /// Longest a test waits for a condition.
@@ -26,6 +27,7 @@ const POLL: Duration = Duration::from_millis(20);
 pub(crate) struct Running {
     pub(crate) node: Node,
     pub(crate) gate: Gate,
+    pub(crate) service: Service,
     stop: StopSignals,
     ended: JoinHandle<Result<(), ServerError>>,
 }
@@ -33,13 +35,13 @@ pub(crate) struct Running {
 impl Running {
     /// Waits until the node stops by itself.
     pub(crate) async fn ended(self) -> Result<(), ServerError> {
-        drop(self.node);
+        drop((self.node, self.service));
         tokio::time::timeout(DEADLINE, self.ended).await.expect("the node stops").expect("ran")
     }
 
     pub(crate) async fn stop(self) {
         // Its directory is locked as long as anything holds the node.
-        drop(self.node);
+        drop((self.node, self.service));
         self.stop.gently.cancel();
         self.ended.await.expect("ran").expect("stopped");
     }
@@ -87,8 +89,8 @@ impl Fixture {
     pub(crate) async fn serve(&self, id: NodeId) -> Running {
         let server = Server::start(&self.config(id)).await.unwrap();
         let (node, stop) = (server.node().clone(), StopSignals::default());
-        let gate = server.service.gate.clone();
-        Running { node, gate, ended: tokio::spawn(server.run(stop.clone())), stop }
+        let (gate, service) = (server.service.gate.clone(), server.service.clone());
+        Running { node, gate, service, ended: tokio::spawn(server.run(stop.clone())), stop }
     }
 
     /// Nodes 1 to 3 as voters, led by node 1.

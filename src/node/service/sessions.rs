@@ -223,8 +223,10 @@ impl Service {
                 self.sessions.queued.send_replace(());
             }
         }
+        // First, because a proposal without a quorum takes seconds, and the node may stop meanwhile.
+        self.sessions.store_waiting().await;
         let is_committed = self.commit_sign_out(&caller, generation).await.is_ok();
-        if !is_committed {
+        if is_committed {
             self.sessions.store_waiting().await;
         }
         is_committed
@@ -269,6 +271,25 @@ impl Service {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::in_process::{Fixture, until};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_sign_out_is_on_disk_from_before_its_proposal_until_it_is_committed() {
+        let fixture = Fixture::new(3);
+        let [first, second, third] = fixture.three().await;
+        until("the level is raised", || first.node.feature_level().unwrap() >= FeatureLevel::SESSIONS).await;
+        let file = fixture.config(1).data_dir.join(WAITING_FILE);
+        let identity: Identity = "spiffe://test/helpdesk/ada".parse().unwrap();
+        let caller = Caller::checked(identity, Source::new(1, "192.0.2.7"));
+        assert!(first.service.sign_out(caller.clone(), 0).await && !file.exists());
+
+        second.stop().await;
+        third.stop().await;
+        // It is dropped long before its proposal has failed.
+        let _ = tokio::time::timeout(Duration::ZERO, first.service.sign_out(caller, 1)).await;
+        until("the sign-out is on disk", || file.exists()).await;
+        first.stop().await;
+    }
 
     #[tokio::test]
     async fn a_waiting_sign_out_outlasts_a_restart() {
