@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 
 use super::assignments::{AssignedBy, Assignment};
-use super::control::need::KeyPast;
+use super::control::need::{KeyPast, Namesake};
 use super::disks::made_at;
 use super::earlier::level_11;
 use super::installations::is_data_drive;
@@ -15,6 +15,7 @@ use super::reason::Reason;
 use super::usage::{Account, Installation, Usage};
 use super::{MachineAccess, lookup};
 use crate::keys::rotation::{MachineKeyState, is_archived};
+use crate::keys::sources::KeySources;
 use crate::keys::{KeyRecord, KeyState};
 use crate::legacy;
 use crate::machines::MachineRecord;
@@ -212,9 +213,12 @@ impl Rights {
         {
             return Ok(Some(Reason::OtherInstallation));
         }
-        if past.namesake_since.is_some_and(|since| since <= self.known_since(&own.user))
+        if let Some(Namesake { source, since }) = &past.namesake
+            && *since <= self.known_since(&own.user)
             && !own.source.is_officer()
+            && !(key.machine == *source || self.former_ids.iter().filter(|id| id.is_source_id()).eq([source]))
             && self.senders(key.id).next().is_none()
+            && !KeySources::read(rows, key.id)?.is_vouched()
         {
             return Ok(Some(Reason::BeforeTheirTime));
         }

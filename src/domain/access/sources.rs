@@ -96,7 +96,7 @@ pub(crate) enum LinkChange {
     Restated,
     /// These new keys have come to the row's machine by the id alone.
     Followed(Vec<KeyRecord>),
-    /// These keys are under the row's name, but are of another device than its next users.
+    /// These keys are under the row's name, but are of another device.
     OfNamesake(Vec<KeyRecord>),
 }
 
@@ -133,8 +133,9 @@ impl SourceLink {
             other.is_source_id() && other.is_source_number() == self.source.is_source_number()
         };
         let stated = stated_ids_of(rows, &id)?;
-        let is_of_other_device =
-            named.former_ids.iter().chain(stated.keys()).any(is_alike) && meant.as_ref() != Some(&id);
+        let mut others =
+            named.former_ids.iter().chain(stated.keys().filter(|own| !own.has_host_of(&self.source)));
+        let is_of_other_device = others.any(is_alike) && meant.as_ref() != Some(&id);
         let holders = self.holders_of_number(rows)?;
         let is_shared = if self.lacks_machine() {
             holders.len() > 1
@@ -212,6 +213,8 @@ impl SourceLink {
             }
             match &KeySources::read(rows, key.id)?.claims[..] {
                 [only] if only.import == import => new.push(key),
+                // It may be another key than the row's.
+                _ if self.key.is_none() && self.source.is_source_number() => {}
                 // The key was there before, so this row shows that the id is right.
                 _ => return Ok(restated),
             }
@@ -247,7 +250,7 @@ impl SourceLink {
         for key in keys {
             if access.as_ref().is_none_or(|access| access.rests_on_imports(&key))
                 && !KeySources::read(rows, key.id)?.is_vouched()
-                && KeyPast::of(rows, key.id)?.namesake_since.is_none()
+                && KeyPast::of(rows, key.id)?.namesake.is_none_or(|known| known.since.0 > 0)
             {
                 found.push(key);
             }

@@ -96,7 +96,8 @@ impl MachineIndex {
         let is_own = |text: &str| is_id(text) && self.holders.get(&lower(text)).is_none_or(Option::is_some);
         let id = if MachineId::of_serial(serial).is_some() && is_own(serial) {
             serial.clone()
-        } else if is_id(name) && !is_own(name) {
+        } else if is_id(name) && (!is_own(name) || (machine.rank > 0 && reference.starts_with("jamf-"))) {
+            // Jamf's keys that come without their computer are stored under the bare name.
             format!("{}-{reference}", name.split('.').next().unwrap_or_default())
         } else {
             name.clone()

@@ -200,7 +200,7 @@ impl<R: Read> JsonRows<R> {
         let header = self.vendor_headers.of(&record, &[])?;
         let mut rows = RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits);
         for row in rows.iter_mut().filter(|row| has_only_name && matches!(row.record, ImportRecord::Key(_))) {
-            let expected = "the file lacks the computer of this key, so it has only a name and no user: export both into one file";
+            let expected = "the file lacks the computer of this key, so it is stored under its name alone: export both into one file";
             row.remark.get_or_insert_with(|| Invalid::new("machine", expected));
         }
         Ok(rows)

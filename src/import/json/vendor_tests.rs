@@ -161,6 +161,14 @@ fn a_passphrase_of_fleet_keeps_its_case() {
 }
 
 #[test]
+fn a_mac_without_a_serial_number_does_not_get_the_lone_keys_of_its_name() {
+    let mut computer = record!("jamf-inventory");
+    computer["hardware"]["serialNumber"].take();
+    assert!(described(&read(&[computer]))[0].starts_with("1 Mac-7002-jamf-7002 is |Mac-7002|"));
+    assert!(described(&read(&[jamf_key("9", "Mac-7002")]))[0].starts_with("1 Mac-7002 "));
+}
+
+#[test]
 fn two_macs_of_one_name_stay_apart() {
     let rows = read(&[json!({"totalCount": 2, "results": [jamf_key("1", "Air"), jamf_key("2", "Air")]})]);
     let expected = ["1", "2"].map(|id| format!("1 Air-jamf-{id} unknown filevault-recovery - - 0"));

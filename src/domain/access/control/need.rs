@@ -51,9 +51,19 @@ pub struct KeyPast {
     /// How it came to its machine, if its own row had only a source's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<Joined>,
-    /// When an import showed that another device has its machine's name. Later users of that name do not get it.
+    /// An import has shown that it is of another computer than the machine of that name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub namesake_since: Option<Timestamp>,
+    pub namesake: Option<Namesake>,
+}
+
+/// The computer of a key that is stored under the name of another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Namesake {
+    /// Its id.
+    pub source: MachineId,
+    /// The users of the other who were named from then on do not get the key; 0 for all of them.
+    pub since: Timestamp,
 }
 
 /// The move of a key from its source's id to the machine with that id.
@@ -124,7 +134,7 @@ impl KeyPast {
         add(&mut self.patterns, &other.patterns, KEPT_PATTERNS_MAX);
         self.was_lost |= other.was_lost;
         self.user_waits_since = self.user_waits_since.max(other.user_waits_since);
-        self.namesake_since = self.namesake_since.into_iter().chain(other.namesake_since).min();
+        self.namesake = self.namesake.iter().chain(&other.namesake).min_by_key(|own| own.since).cloned();
     }
 }
 

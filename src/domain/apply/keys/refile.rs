@@ -80,10 +80,6 @@ pub(crate) fn to_place<S: State>(
     }
     let new = sealed_for(context, vec![(key, to)])?.remove(0);
     move_key(context, key, &new)?;
-    let mut past = KeyPast::of(context.state, new.id)?;
-    if new.machine != key.machine && past.namesake_since.take().is_some() {
-        past.put(context.state, &new.id.row_key());
-    }
     Ok(new)
 }
 

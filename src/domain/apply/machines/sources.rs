@@ -2,7 +2,7 @@
 
 use super::{imports, labels, merge};
 use crate::access::FORMER_IDS_MAX;
-use crate::access::control::need::{Joined, KeyPast};
+use crate::access::control::need::{Joined, KeyPast, Namesake};
 use crate::access::names::MachineName;
 use crate::access::sources::{LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of, stated_ids_of};
 use crate::access::usage::Usage;
@@ -19,7 +19,7 @@ use crate::legacy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Row as _, State, StateError};
-use crate::values::ids::{MachineId, RequestId};
+use crate::values::ids::{MachineId, RequestId, Timestamp};
 use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
@@ -52,17 +52,19 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
         LinkChange::Followed(keys) => {
             return Ok(edit_pasts(context, &keys, |key, past| past.joined = joined(key.escrowed_at))?);
         }
-        LinkChange::OfNamesake(keys) => {
-            // This import may have assigned the namesake's user already.
-            let since = imports::log(context)?.map_or(context.at, |log| log.began_at);
-            return Ok(edit_pasts(context, &keys, |_, past| past.namesake_since = Some(since))?);
-        }
+        LinkChange::OfNamesake(keys) => return Ok(note_namesake(context, link, &id, &keys)?),
         LinkChange::Id(None) => {}
         LinkChange::Id(Some(before)) => {
-            drop_id(context, &before, &link.source)?;
+            match unjoin(context, &before, &link.source, format!("keys move to {id}"))? {
+                Unjoined::Waits => return Ok(()),
+                Unjoined::Never => drop_id(context, &before, &link.source)?,
+                Unjoined::Done => {}
+            }
             if !first_keys_of(context.state, &before, 1)?.is_empty() {
                 edit_id(context, &before, |access| note_import(&mut access.usage, &link.source, None))?;
             }
+            // The keys that came by the id are under it again, and now join the row's machine.
+            return store(context, link);
         }
         LinkChange::Join(from) => {
             let Some(leave) = Leave::for_other(context, &from, format!("its keys move to {id}"))? else {
@@ -89,8 +91,10 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
         has_room = access.former_ids.len() < FORMER_IDS_MAX;
         if has_room {
             access.former_ids.push(link.source.clone());
-            let known = access.former_ids.clone();
-            access.usage.source_imports.retain(|id, _| known.iter().any(|own| own.has_host_of(id)));
+            if access.usage.source_imports.len() >= FORMER_IDS_MAX {
+                let known = access.former_ids.clone();
+                access.usage.source_imports.retain(|id, _| known.iter().any(|own| own.has_host_of(id)));
+            }
             note_import(&mut access.usage, &link.source, import);
         }
     })?;
@@ -102,6 +106,28 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
         }
     }
     Ok(())
+}
+
+/// Keeps `keys` from the users of `machine`. While that waits for a second person, it holds for new users only.
+fn note_namesake<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    link: &SourceLink,
+    machine: &MachineId,
+    keys: &[KeyRecord],
+) -> Result<(), StateError> {
+    let mut since = Timestamp(0);
+    if access_of(context, machine)?.current().next().is_some() {
+        match Leave::for_other(context, machine, format!("it has keys of another computer, {}", link.source))?
+        {
+            Some(leave) => leave.use_up(context)?,
+            // This import may have assigned the new user already.
+            None => since = imports::log(context)?.map_or(context.at, |log| log.began_at),
+        }
+    }
+    edit_pasts(context, keys, |_, past| {
+        let since = past.namesake.as_ref().map_or(since, |known| known.since.min(since));
+        past.namesake = Some(Namesake { source: link.source.clone(), since });
+    })
 }
 
 fn note_import(usage: &mut Usage, source: &MachineId, import: Option<RequestId>) {
@@ -123,34 +149,49 @@ fn edit_pasts<S: State>(
     Ok(())
 }
 
-/// Takes back the ids that `import` has stated for `machine`.
+/// Takes back the ids that `import` has stated for `machine`. Returns false if that waits for a second person.
 pub(super) fn undo<S: State>(
     context: &mut ApplyContext<'_, S>,
     import: RequestId,
     machine: &MachineId,
-) -> Result<(), ApplyError> {
+) -> Result<bool, ApplyError> {
     if legacy::NO_SOURCE_IDS.holds(context.state)? {
-        return Ok(());
+        return Ok(true);
     }
     for (source, mut imports) in stated_ids_of(context.state, machine)? {
         if imports.len() >= CLAIMS_MAX || !imports.contains(&import) {
             continue;
         }
         imports.retain(|other| *other != import);
-        if !imports.is_empty() || !unjoin(context, machine, &source)? {
-            edit_id(context, machine, |access| drop(access.usage.source_imports.insert(source, imports)))?;
+        match imports.is_empty().then(|| unjoin(context, machine, &source, String::new())).transpose()? {
+            Some(Unjoined::Waits) => return Ok(false),
+            Some(Unjoined::Done) => {}
+            // The id keeps the keys that stay from the users of a namesake.
+            Some(Unjoined::Never) | None => {
+                edit_id(context, machine, |access| {
+                    drop(access.usage.source_imports.insert(source, imports))
+                })?;
+            }
         }
     }
-    Ok(())
+    Ok(true)
 }
 
-/// Takes `source` from `machine`, with the keys that came by it. Returns false if one of them must stay. The id then stays too,
-/// because it keeps that key from the users of a namesake.
+enum Unjoined {
+    Done,
+    /// It needs a second person.
+    Waits,
+    /// A device or an officer has confirmed the place of a key.
+    Never,
+}
+
+/// Takes `source` from `machine`, and the keys that came by it back to it. A request for that lists `what`.
 fn unjoin<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     source: &MachineId,
-) -> Result<bool, ApplyError> {
+    what: String,
+) -> Result<Unjoined, ApplyError> {
     let (access, mut keys) = (access_of(context, machine)?, Vec::new());
     for known in keys_of(context.state, &context.state.required(&machine.row_key())?)? {
         let key = known.key;
@@ -159,18 +200,22 @@ fn unjoin<S: State>(
             continue;
         }
         if KeySources::read(context.state, key.id)?.is_vouched() || !access.rests_on_imports(&key) {
-            return Ok(false);
+            return Ok(Unjoined::Never);
         }
         keys.push(key);
     }
-    let leave =
-        match (!keys.is_empty()).then(|| Leave::for_other(context, machine, String::new())).transpose()? {
-            Some(None) => return Ok(false),
-            leave => leave.flatten(),
-        };
-    // The command comes again if a key lacks its sealing, so the id goes last.
+    let leave = match (!keys.is_empty()).then(|| Leave::for_other(context, machine, what)).transpose()? {
+        Some(None) => return Ok(Unjoined::Waits),
+        leave => leave.flatten(),
+    };
+    // The command comes again if a key lacks its sealing. So those are asked for first, and the id goes last.
+    let back = |key: &KeyRecord| KeyPlace { machine: source.clone(), ..key.place() };
+    refile::sealed_for(
+        context,
+        keys.iter().take(REFILED_PER_ENTRY_MAX).map(|key| (key, back(key))).collect(),
+    )?;
     for key in &keys {
-        refile::to_place(context, key, KeyPlace { machine: source.clone(), ..key.place() })?;
+        refile::to_place(context, key, back(key))?;
         let mut sources = KeySources::read(context.state, key.id)?;
         sources
             .claims
@@ -182,7 +227,7 @@ fn unjoin<S: State>(
     }
     drop_id(context, machine, source)?;
     leave.map(|leave| leave.use_up(context)).transpose()?;
-    Ok(true)
+    Ok(Unjoined::Done)
 }
 
 fn drop_id<S: State>(

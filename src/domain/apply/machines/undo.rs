@@ -240,7 +240,9 @@ fn undo_machine<S: State>(
     if !known.is_named_by(import) {
         return Ok(());
     }
-    sources::undo(context, import, id)?;
+    if !sources::undo(context, import, id)? {
+        return Ok(());
+    }
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
     let users = |edit: &AccessEdit| edit.access.users().into_iter().map(|(user, _)| user).collect::<Vec<_>>();
     life::undo_source(context, &mut edit, import)?;

@@ -241,16 +241,64 @@ fn a_device_that_moves_to_a_known_name_leaves_its_keys_to_no_namesake() {
 }
 
 #[test]
-fn a_key_that_a_file_shows_to_be_of_a_namesake_stays_with_those_who_had_it() {
-    for apart in [DEVICE, "PC-1-758"] {
+fn the_right_list_takes_the_keys_that_a_wrong_one_has_joined() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_users("PC-1", &[THIEF]);
+    fleet.import("PC-2", &[(2, None, None)]);
+    fleet.import_lone_key(DEVICE, 1);
+    fleet.import_host(DEVICE, "PC-1", THIEF);
+    fleet.import_host(DEVICE, "PC-2", KIM);
+    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![]]);
+}
+
+#[test]
+fn a_device_is_not_its_own_namesake() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_key(DEVICE, "PC-1", 1);
+    fleet.import("PC-2", &[(2, None, None)]);
+    let wrong = fleet.import_host(DEVICE, "PC-2", THIEF);
+    fleet.undo_on("PC-2", wrong, &[]);
+    fleet.import_host(DEVICE, "PC-1", KIM);
+    assert_eq!(fleet.gets(KIM), [1]);
+}
+
+/// What a file says that has key 1 for another device than PC-1.
+fn apart(source: &str, machine: &str) -> SourceLink {
+    SourceLink { key: Some(key_id(1)), is_apart: true, ..link(source, machine) }
+}
+
+#[test]
+fn a_key_that_a_file_shows_to_be_of_a_namesake_goes_to_no_user_of_that_name() {
+    for source in [DEVICE, "PC-1-758"] {
         let mut fleet = Fleet::staffed();
         fleet.import("PC-1", &[(1, Some(KIM), None), (2, None, None)]);
-        let own = SourceLink { key: Some(key_id(1)), is_apart: true, ..link(apart, "PC-1") };
-        fleet.join_row(fleet.next_import(), own.clone(), false);
-        assert!(!own.plan(&fleet.replica.state, None, false).unwrap().is_news);
+        fleet.join_row(fleet.next_import(), apart(source, "PC-1"), false);
+        assert!(!apart(source, "PC-1").plan(&fleet.replica.state, None, false).unwrap().is_news);
         fleet.import_users("PC-1", &[KIM, THIEF]);
-        assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![2]]);
+        assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [[2], [2]]);
     }
+}
+
+#[test]
+fn beyond_the_daily_limit_keys_go_back_and_are_closed_only_with_a_second_person() {
+    let mut fleet = migrated();
+    fleet.import_lone_key(DEVICE, 2);
+    let wrong = fleet.import_host(DEVICE, "PC-2", THIEF);
+    fleet.import("PC-1", &[(1, Some(KIM), None)]);
+    for number in 11..=109 {
+        let source = format!("a-host-fleet-{number}");
+        fleet.import(&source, &[(number, None, None)]);
+        fleet.does(&importer(), joining(vec![link(&source, &format!("WS-{number}"))]));
+    }
+    fleet.waits(&importer(), joining(vec![apart(OTHER, "PC-1")]));
+    fleet.import_users("PC-1", &[KIM, ADA]);
+    assert_eq!([fleet.gets(KIM), fleet.gets(ADA)], [vec![1], vec![]]);
+
+    let undo = Correction::UndoImport { import: wrong, keys: Vec::new(), machines: vec![id("PC-2")] };
+    let request = fleet.waits(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
+    fleet.does(&bob(), grant(request));
+    fleet.undo_on("PC-2", wrong, &[]);
+    assert_eq!(lookup::key(&fleet.replica.state, key_id(2)).unwrap().unwrap().machine, id(DEVICE));
 }
 
 #[test]
