@@ -41,6 +41,7 @@ use self::value::JsonValue;
 use self::vendors::{Shape, Vendor, VendorRecord};
 use super::columns::ImportColumn;
 use super::dropped::DroppedFields;
+use super::fields::{Remarks, shown_text};
 use super::lines::LINE_MAX_BYTES;
 use super::table::{FIELD, FileHabits, RowReader};
 use super::{FormatRows, ImportDefaults, ImportError, ImportRecord, ImportRow, Reopen};
@@ -188,10 +189,11 @@ impl<R: Read> JsonRows<R> {
         let referred = known.unwrap_or(&own);
         let (mut machine, serial) = self.machines.id_of(&reference, referred);
         // Only a key of Jamf has a name without its computer. Many Macs have one name, so the key waits under its id.
-        let mut has_only_name = shape.is_key() && names_machine && referred.has_only_name();
+        let is_lone = shape.is_key() && names_machine && referred.has_only_name();
         let source_id = record.value("deviceid").and_then(|id| id.parse().ok());
-        if let Some(id) = source_id.filter(|id: &MachineId| has_only_name && id.is_source_number()) {
-            (machine, has_only_name) = (id.into(), false);
+        let waits_under = source_id.filter(|id: &MachineId| is_lone && id.is_source_number());
+        if let Some(id) = &waits_under {
+            machine = id.to_string();
         }
         if !shape.is_key() {
             record.set("user", &referred.users);
@@ -199,9 +201,14 @@ impl<R: Read> JsonRows<R> {
         record.set_machine(&machine, &serial, referred);
         let header = self.vendor_headers.of(&record, &[])?;
         let mut rows = RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits);
-        for row in rows.iter_mut().filter(|row| has_only_name && matches!(row.record, ImportRecord::Key(_))) {
-            let expected = "the file lacks the computer of this key, so it is stored under its name alone: export both into one file";
-            row.remark.get_or_insert_with(|| Invalid::new("machine", expected));
+        for row in rows.iter_mut().filter(|row| is_lone && matches!(row.record, ImportRecord::Key(_))) {
+            if waits_under.is_some() {
+                row.label.name = shown_text("", &own.name, &mut Remarks::default()).unwrap_or_default();
+            } else {
+                let expected = "the file lacks the computer of this key, so it is stored under its name alone: export both \
+                                into one file";
+                row.remark.get_or_insert_with(|| Invalid::new("machine", expected));
+            }
         }
         Ok(rows)
     }

@@ -131,7 +131,7 @@ fn a_key_of_jamf_is_joined_only_to_a_computer_of_its_server() {
         (computer["server"], key["server"]) = (json!(of_computer), json!(of_key));
         let rows = read(&[computer, key]);
         let ImportRecord::Key(key) = &rows[1].record else { panic!("{:?}", rows[1]) };
-        let waits_under = if of_key.is_empty() { "Mac-7002" } else { &rows[1].device };
+        let waits_under = if of_key.is_empty() { "Mac-7002-jamf-7002" } else { &rows[1].device };
         assert_eq!(key.deposit.machine.as_str(), if is_joined { "C02TEST7002" } else { waits_under });
         assert_eq!(
             [rows[0].device == rows[1].device, key.deposit.user.is_some()],
@@ -171,7 +171,8 @@ fn a_mac_without_a_serial_number_does_not_get_the_lone_keys_of_its_name() {
 #[test]
 fn two_macs_of_one_name_stay_apart() {
     let rows = read(&[json!({"totalCount": 2, "results": [jamf_key("1", "Air"), jamf_key("2", "Air")]})]);
-    let expected = ["1", "2"].map(|id| format!("1 Air-jamf-{id} unknown filevault-recovery - - 0"));
+    let expected =
+        ["1", "2"].map(|id| format!("1 Air-jamf-{id} unknown filevault-recovery - - 0 without machine"));
     assert_eq!(described(&rows), expected);
 }
 
