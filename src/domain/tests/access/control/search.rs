@@ -215,6 +215,7 @@ impl Search {
         };
         let lost = self.one_of(&[
             Change::PolicySet { policy: "{}".to_owned() },
+            Change::CompliancePolicySet { policy: "{}".to_owned() },
             Change::PersonForgotten { name: name.clone() },
             Change::PersonReleased { name: name.clone(), names: vec![second_name.clone()] },
             Change::KeyWithdrawn { key_id, fingerprint: key.fingerprint, reason: String::new() },
@@ -325,7 +326,12 @@ impl Search {
             (
                 &importer,
                 Grown::Added(AddedAction::JoinSources {
-                    links: vec![SourceLink { source, label, key: None, is_apart: false }],
+                    links: Vec::from([false, true].map(|is_apart| SourceLink {
+                        source: source.clone(),
+                        label: label.clone(),
+                        key: Some(key_id),
+                        is_apart,
+                    })),
                     sealings: Vec::new(),
                 }),
             ),
