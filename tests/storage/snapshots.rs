@@ -12,6 +12,7 @@ use strongroom::raft::storage::state_machine::snapshot_of;
 use strongroom::raft::storage::{ErasureStep, StorageOptions};
 use strongroom::store::StoreError;
 use strongroom::store::format::{self, Payload};
+use strongroom::store::log::StoredVote;
 use strongroom::store::scan::ScanLimits;
 use strongroom::store::snapshot::{SnapshotFile, Snapshots};
 use strongroom::store::state_store::StateStoreOptions;
@@ -386,6 +387,8 @@ async fn an_erasure_takes_the_log_before_it_off_the_disk_and_no_crash_meanwhile_
     for keys in [2, 100] {
         let mut dir = tempfile::tempdir().unwrap();
         let mut node = node_with(dir.path(), keys).await;
+        // A member whose log has no vote doubts that log after a restart, and keeps it.
+        node.storage.log.save_vote(StoredVote { term: 1, committed: true, node: 1 }).await.unwrap();
         let erasure = node.storage.state_store.applied().position.unwrap();
         let unapplied = LogPosition { index: erasure.index + 1, ..erasure };
         assert_eq!(node.storage.next_erasure_step(unapplied).unwrap(), None);
