@@ -1,4 +1,4 @@
-// Makes the pictures in docs/images from the sample fleet of `strongroom demo --stay`, and from a new cluster.
+// Makes the pictures in docs/images from the sample fleet of `strongroom demo --stay`, from a new cluster, and from one in an outage.
 // Run it with `tests/portal/run --screenshots`.
 
 import assert from "node:assert/strict";
@@ -90,6 +90,11 @@ async function ofNewCluster(cluster) {
     ["access", "/access", 690],
     ["enrolment", "/enrolment", 670],
   ]);
+  await eventually(async () => {
+    await page.goto("/computers");
+    await page.getByText("PC-0001").waitFor({ timeout: 1000 });
+  });
+  await picture(page, "imported", 768);
 
   fs.writeFileSync(`${cluster.dir}/password`, "unused", { mode: 0o600 });
   await restart({
@@ -100,6 +105,18 @@ async function ofNewCluster(cluster) {
     "directory.roles.self_service": "*",
   });
   await picture(await open(cluster.url()), "sign-in", 600);
+}
+
+/** @param {Cluster} three */
+async function ofOutage(three) {
+  await three.start();
+  const page = await open(await three.cli("operator", "portal"));
+  await three.kill(3);
+  await eventually(async () => {
+    await page.goto(`${three.url()}/cluster`);
+    await page.getByText("Running: 2 of 3").waitFor({ timeout: 1000 });
+  });
+  await picture(page, "outage", 780);
 }
 
 /** @param {Page} page */
@@ -136,14 +153,15 @@ const browser = await chromium.launch({
 });
 const demo = spawn(program, ["demo", "--stay"], { stdio: ["ignore", "pipe", "inherit"] });
 const ended = once(demo, "exit");
-const cluster = new Cluster();
+const [cluster, three] = [new Cluster(), new Cluster()];
 try {
   const [staff, user] = await links(demo.stdout);
   await ofDemo(await open(staff));
   await picture(await open(user), "self-service", 700);
   await ofNewCluster(cluster);
+  await ofOutage(three);
 } finally {
   await browser.close();
   demo.kill();
-  await Promise.all([ended, cluster.stop()]);
+  await Promise.all([ended, cluster.stop(), three.stop()]);
 }
