@@ -207,7 +207,7 @@ impl SourceLink {
             return Ok(self.change_of_machine(rows)?.or(restated));
         }
         let mut new = Vec::new();
-        for key in if is_unstated { self.keys_on(rows, &id)? } else { Vec::new() } {
+        for key in if has_id { self.keys_on(rows, &id)? } else { Vec::new() } {
             if KeyPast::of(rows, key.id)?.joined.is_some() {
                 continue;
             }

@@ -246,9 +246,12 @@ fn the_right_list_takes_the_keys_that_a_wrong_one_has_joined() {
     fleet.import_users("PC-1", &[THIEF]);
     fleet.import("PC-2", &[(2, None, None)]);
     fleet.import_lone_key(DEVICE, 1);
-    fleet.import_host(DEVICE, "PC-1", THIEF);
+    for _night in 0..9 {
+        fleet.import_host(DEVICE, "PC-1", THIEF);
+    }
+    fleet.import_lone_key(DEVICE, 3);
     fleet.import_host(DEVICE, "PC-2", KIM);
-    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2], vec![]]);
+    assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [vec![1, 2, 3], vec![]]);
 }
 
 #[test]
