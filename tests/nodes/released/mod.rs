@@ -75,6 +75,21 @@ fn the_extra_data_of_0_2_0_is_continued() {
     assert_opens_whole("0.2.0.extra.tar.xz", "check_0_2_0_extra.py");
 }
 
+#[test]
+fn the_data_of_0_3_0_opens_whole() {
+    assert_opens_whole("0.3.0.tar.xz", "check_0_2_0.py");
+}
+
+#[test]
+fn the_open_requests_of_0_3_0_and_its_census_hold_on_their_day() {
+    assert_opens_whole("0.3.0.tar.xz", "check_0_2_0_expiring.py");
+}
+
+#[test]
+fn the_extra_data_of_0_3_0_is_continued() {
+    assert_opens_whole("0.3.0.extra.tar.xz", "check_0_2_0_extra.py");
+}
+
 /// Fails, and names them on standard error, if commands or options of `list` are gone.
 fn check_commands(list: &Path) -> Output {
     let mut check = without_settings("python3");
@@ -93,7 +108,7 @@ fn every_command_and_option_of_a_release_is_still_there() {
             lists += 1;
         }
     }
-    assert!(lists >= 3, "a release has no list of its commands");
+    assert!(lists >= 4, "a release has no list of its commands");
 }
 
 #[test]
