@@ -272,6 +272,7 @@ impl ImportRows {
         self.retired.correct(&mut row);
         let is_by_serial = self.rows.is_by_serial(&row.device);
         self.left_name = self.owners.correct(&mut row, is_by_serial);
+        self.owners.drop_shared_id(&mut row);
         Ok(row)
     }
 }

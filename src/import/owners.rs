@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
-use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp, UserName};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::values::typed::lower;
 
 use super::{ImportRecord, ImportRow};
@@ -26,6 +26,8 @@ pub(super) struct Owners {
     ids: HashMap<u64, bool>,
     /// For each machine, its devices by their serial number and id.
     machines: HashMap<u64, BTreeMap<Place, Device>>,
+    /// For each GUID in a list of devices, its host name; `None` if it has several.
+    hosts: HashMap<u64, Option<u64>>,
     rows_of_devices: usize,
 }
 
@@ -68,6 +70,12 @@ impl Owners {
             return;
         }
         self.rows_of_devices += 1;
+        if matches!(row.record, ImportRecord::Machine(_)) && row.device.parse::<KeyId>().is_ok() {
+            self.hosts
+                .entry(device_of(row).1)
+                .or_insert(Some(claim.host()))
+                .take_if(|known| *known != claim.host());
+        }
         let device = self.machines.entry(claim.id()).or_default().entry(device_of(row)).or_default();
         device.users.extend(users());
         device.seen_at = device.seen_at.max(claim.made_at).max(enrolled_at);
@@ -80,6 +88,16 @@ impl Owners {
         id_of_key(row).is_some_and(|id| self.ids.get(&id) == Some(&true))
             || (matches!(row.record, ImportRecord::Key(_))
                 && Claim::of(row).is_some_and(|claim| self.keys.get(&claim.host()) == Some(&None)))
+    }
+
+    /// Takes the id out of the row of a machine if the file gives it to another one too, as it may to a clone.
+    pub(super) fn drop_shared_id(&self, row: &mut ImportRow) {
+        if matches!(row.record, ImportRecord::Machine(_)) && self.hosts.get(&device_of(row).1) == Some(&None)
+        {
+            row.device.clear();
+            let why = "another computer in the file has this id too, so it joins no key";
+            row.remark.get_or_insert_with(|| Invalid::new("deviceid", why));
+        }
     }
 
     /// Whether the machine of `row` has several devices, with the same users.

@@ -2,8 +2,9 @@
 
 use strongroom_client::{Client, ClientError, ImportedDeposit, Label};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
+use strongroom_domain::command::filing::Renaming;
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto::latest::{JoinedRow, SourceRow};
 
 use super::run::{ImportRun, Purpose};
@@ -12,6 +13,10 @@ use super::state::RecordLabel;
 /// The record of a key or a machine.
 pub(super) trait Record {
     fn domain(&self) -> &str;
+
+    fn made_at(&self) -> Option<Timestamp> {
+        None
+    }
 
     /// Gives it to `machine`, which it also calls `name`.
     fn move_to(&mut self, machine: MachineId, name: Option<&str>, written: &mut Label);
@@ -23,6 +28,10 @@ pub(super) trait Record {
 impl Record for ImportedDeposit {
     fn domain(&self) -> &str {
         &self.machine_domain
+    }
+
+    fn made_at(&self) -> Option<Timestamp> {
+        self.made_at
     }
 
     fn move_to(&mut self, machine: MachineId, name: Option<&str>, written: &mut Label) {
@@ -86,6 +95,10 @@ impl ImportRun {
             self.state().owners_left_out += 1;
         }
         self.state().shares_numbers |= answer.is_shared;
+        if source.left_name.is_some() || source.id.as_str() == answer.machine {
+            // Its key may be stored under the name that it has left. That machine is another one, and keeps its name.
+            written.notes.rename = Renaming::Never;
+        }
         let Ok(machine) = answer.machine.parse::<MachineId>() else { return };
         let name = std::mem::replace(&mut label.machine, machine.clone());
         source.is_followed = name.has_host_of(&source.id);
@@ -141,5 +154,6 @@ fn source_row((label, (record, written)): &(RecordLabel, (impl Record, Label))) 
         key_id: label.key_id.map(|id| id.to_string()).unwrap_or_default(),
         shares_name: source.shares_name,
         is_apart: false,
+        made_at_ms: record.made_at().map(|at| at.0),
     })
 }

@@ -31,7 +31,7 @@ use crate::keys::sources::{CLAIMS_MAX, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, KeyId, MachineId, RequestId};
+use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp};
 use crate::{keys, machines};
 
 /// Most ids of sources that one machine keeps. Entra makes a new one with each installation, and the other former ids must stay.
@@ -76,8 +76,8 @@ pub struct SourceLink {
 pub struct LinkPlan {
     /// The machine of the row, if it is not the one that the row names.
     pub machine: Option<MachineId>,
-    /// The link must be committed first.
-    pub is_news: bool,
+    /// What must be committed first.
+    pub news: Option<SourceLink>,
     /// A list with serial numbers, such as Intune's, has named the user of that device.
     pub has_primary_user: bool,
     /// Another machine has this number too.
@@ -113,6 +113,7 @@ impl SourceLink {
     }
 
     /// What `import` does with the row. With `shares_name`, its file has other devices of that name, with the same users.
+    /// `made_at` is the date of its key.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -120,7 +121,7 @@ impl SourceLink {
         &self,
         rows: &R,
         import: Option<RequestId>,
-        shares_name: bool,
+        (shares_name, made_at): (bool, Option<Timestamp>),
     ) -> Result<LinkPlan, StateError> {
         let stored = self.stored_key(rows)?.map(|key| key.machine);
         let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
@@ -136,6 +137,15 @@ impl SourceLink {
         let mut others =
             named.former_ids.iter().chain(stated.keys().filter(|own| !own.has_host_of(&self.source)));
         let is_of_other_device = others.any(is_alike) && meant.as_ref() != Some(&id);
+        let is_own_serial = |stated| named.serial.iter().chain([&id]).any(|known| known.has_host_of(stated));
+        let has_serial = self.label.serial.iter().any(is_own_serial);
+        let of_successor = match (&stored, made_at) {
+            (Some(stored), _) if *stored == id && (has_serial || shares_name) => None,
+            (Some(stored), Some(made_at)) => {
+                self.is_superseded_on(rows, stored, made_at)?.then(|| stored.clone())
+            }
+            _ => None,
+        };
         let holders = self.holders_of_number(rows)?;
         let is_shared = if self.lacks_machine() {
             holders.len() > 1
@@ -150,11 +160,6 @@ impl SourceLink {
             None
         } else if is_known {
             // Without a serial number or a key in common, it may be another computer, or a stale record with a former owner.
-            let has_serial = self
-                .label
-                .serial
-                .iter()
-                .any(|stated| named.serial.iter().chain([&id]).any(|known| known.has_host_of(stated)));
             let is_same = match &stored {
                 Some(stored)
                     if Some(stored) == meant.as_ref()
@@ -163,7 +168,7 @@ impl SourceLink {
                     false
                 }
                 stored => {
-                    stored.as_ref() == Some(&id)
+                    (stored.as_ref() == Some(&id) && of_successor.is_none())
                         || has_serial
                         || (shares_name && of_id.iter().all(|own| own.assignments.is_empty()))
                 }
@@ -177,13 +182,46 @@ impl SourceLink {
         let is_described = |access: &MachineAccess| {
             access.serial.is_some() && access.current().any(|own| own.source.is_import())
         };
+        let news = match of_successor {
+            Some(stored) => {
+                Some(Self { label: MachineLabel::read(stored, "", "", ""), is_apart: true, ..self.clone() })
+            }
+            None => (machine.is_none() || self.lacks_machine() || self.is_apart).then(|| self.clone()),
+        };
+        let change = news.as_ref().map(|news| news.change(rows, import)).transpose()?.flatten();
         Ok(LinkPlan {
-            is_news: (machine.is_none() || self.lacks_machine() || self.is_apart)
-                && self.change(rows, import)?.is_some(),
+            news: change.and(news),
             has_primary_user: of_id.as_ref().is_some_and(is_described),
             is_shared,
             machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),
         })
+    }
+
+    /// Whether `machine` is another device than the row's, with a key that is dated later than `made_at`. The row's key can then
+    /// have come there only by its name.
+    fn is_superseded_on<R: Rows>(
+        &self,
+        rows: &R,
+        machine: &MachineId,
+        made_at: Timestamp,
+    ) -> Result<bool, StateError> {
+        let ids = source_ids_of(rows, machine)?;
+        // A machine with the most ids may have lost that of the row.
+        if self.source.is_source_number()
+            || ids.len() >= SOURCE_IDS_MAX
+            || ids.iter().all(MachineId::is_source_number)
+            || ids.iter().chain([machine]).any(|own| own.has_host_of(&self.source))
+        {
+            return Ok(false);
+        }
+        for key in first_keys_of(rows, machine, KEYS_PER_MACHINE_MAX)? {
+            if Some(key.id) != self.key
+                && keys::lookup::origin(rows, key.id)?.is_some_and(|own| own.made_at > made_at)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(crate) fn change<R: Rows>(
@@ -313,7 +351,7 @@ impl SourceLink {
         }
     }
 
-    fn lacks_machine(&self) -> bool {
+    pub(crate) fn lacks_machine(&self) -> bool {
         self.label.serial.is_none() && self.source.has_host_of(&self.label.machine)
     }
 

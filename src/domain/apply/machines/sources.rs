@@ -34,7 +34,24 @@ pub(crate) fn apply<S: State>(
     check_count("machines", links.len(), MACHINES_PER_ENTRY_MAX)?;
     links.iter().try_for_each(SourceLink::check)?;
     imports::begin(context)?;
-    refile::for_each(links, |link| store(context, link))?;
+    // Two machines would take the keys of one GUID from each other without end.
+    let is_contested = |link: &SourceLink| {
+        let states =
+            |own: &SourceLink| !(own.is_apart || own.lacks_machine() || own.source.is_source_number());
+        let contradicts = |other: &SourceLink| {
+            other.source.has_host_of(&link.source)
+                && states(other)
+                && !(other.label.machine.has_host_of(&link.label.machine)
+                    && other
+                        .label
+                        .serial
+                        .iter()
+                        .zip(&link.label.serial)
+                        .all(|(one, two)| one.has_host_of(two)))
+        };
+        states(link) && links.iter().any(contradicts)
+    };
+    refile::for_each(links, |link| if is_contested(link) { Ok(()) } else { store(context, link) })?;
     Ok(Reply::AccessChanged)
 }
 

@@ -37,13 +37,11 @@ impl Service {
                 // A row that is not valid is refused when it is imported.
                 let Ok(link) = link(row) else { continue };
                 let link = SourceLink { label: link.label.with_lost_zeros(view)?, ..link };
-                let plan = link.plan(view, import, row.shares_name)?;
+                let plan = link.plan(view, import, (row.shares_name, row.made_at_ms.map(Timestamp)))?;
                 joined.machine = plan.machine.map(String::from).unwrap_or_default();
                 joined.has_primary_user = plan.has_primary_user;
                 joined.is_shared = plan.is_shared;
-                if plan.is_news && !request.dry_run && !news.contains(&link) {
-                    news.push(link);
-                }
+                news.extend(plan.news.filter(|link| !request.dry_run && !news.contains(link)));
             }
             Ok((rows, news))
         });

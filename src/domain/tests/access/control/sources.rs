@@ -33,9 +33,9 @@ impl Fleet {
 
     /// Joins a row as a node does, and returns its machine.
     fn join_row(&mut self, import: RequestId, own: SourceLink, shares_name: bool) -> MachineId {
-        let plan = own.plan(&self.replica.state, Some(import), shares_name).unwrap();
-        if plan.is_news {
-            let answer = self.send_as(import, &importer(), joining(vec![own.clone()]));
+        let plan = own.plan(&self.replica.state, Some(import), (shares_name, None)).unwrap();
+        if let Some(news) = plan.news {
+            let answer = self.send_as(import, &importer(), joining(vec![news]));
             assert_eq!(answer.reply, Reply::AccessChanged);
         }
         plan.machine.unwrap_or(own.label.machine)
@@ -96,7 +96,13 @@ fn the_id_of_a_source_joins_a_key_to_its_machine_in_either_order_of_the_files() 
             fleet.import_lone_key(lone, 1);
             fleet.import_lone_key(lone, 2);
             assert_eq!(fleet.gets(KIM), [1, 2], "{lone:?} {keys_first}");
-            assert!(!link(lone, "C02X7").plan(&fleet.replica.state, Some(import), false).unwrap().is_news);
+            assert!(
+                link(lone, "C02X7")
+                    .plan(&fleet.replica.state, Some(import), (false, None))
+                    .unwrap()
+                    .news
+                    .is_none()
+            );
         }
     }
 }
@@ -108,9 +114,11 @@ fn a_number_that_two_servers_have_joins_no_key() {
         for _night in 0..2 {
             fleet.import_host(source, "C02X7", KIM);
             fleet.import_host(source, "C02Y7", THIEF);
-            let plan = |name| link(source, name).plan(&fleet.replica.state, None, false).unwrap();
+            let plan = |name| link(source, name).plan(&fleet.replica.state, None, (false, None)).unwrap();
             assert_eq!(plan(source).machine, Some(MachineId::none()), "{source}");
-            assert!([source, "C02X7", "C02Y7"].map(plan).iter().all(|plan| plan.is_shared && !plan.is_news));
+            assert!(
+                [source, "C02X7", "C02Y7"].map(plan).iter().all(|plan| plan.is_shared && plan.news.is_none())
+            );
         }
     }
 }
@@ -255,6 +263,16 @@ fn the_right_list_takes_the_keys_that_a_wrong_one_has_joined() {
 }
 
 #[test]
+fn an_id_that_one_command_gives_to_two_machines_joins_no_key() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_lone_key(DEVICE, 1);
+    fleet.import_users("PC-1", &[KIM]);
+    fleet.import_users("PC-2", &[THIEF]);
+    fleet.does(&importer(), joining(vec![link(DEVICE, "PC-1"), link(DEVICE, "PC-2")]));
+    assert!(fleet.gets(KIM).is_empty() && fleet.gets(THIEF).is_empty());
+}
+
+#[test]
 fn a_device_is_not_its_own_namesake() {
     let mut fleet = Fleet::staffed();
     fleet.import_key(DEVICE, "PC-1", 1);
@@ -276,7 +294,9 @@ fn a_key_that_a_file_shows_to_be_of_a_namesake_goes_to_no_user_of_that_name() {
         let mut fleet = Fleet::staffed();
         fleet.import("PC-1", &[(1, Some(KIM), None), (2, None, None)]);
         fleet.join_row(fleet.next_import(), apart(source, "PC-1"), false);
-        assert!(!apart(source, "PC-1").plan(&fleet.replica.state, None, false).unwrap().is_news);
+        assert!(
+            apart(source, "PC-1").plan(&fleet.replica.state, None, (false, None)).unwrap().news.is_none()
+        );
         fleet.import_users("PC-1", &[KIM, THIEF]);
         assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [[2], [2]]);
     }
