@@ -217,6 +217,8 @@ pub(crate) struct SourceId {
     pub(crate) left_name: Option<(MachineId, String)>,
     /// The row has only this id, and the cluster has told its machine.
     pub(crate) is_followed: bool,
+    /// When the device was enrolled, or made its newest key in the file.
+    pub(crate) seen_at: Option<Timestamp>,
 }
 
 impl ImportRows {
@@ -253,6 +255,7 @@ impl ImportRows {
             names_owner: self.rows.names_only_owner(&row.device),
             left_name: self.left_name.clone(),
             is_followed: false,
+            seen_at: self.owners.seen_at(row),
         })
     }
 

@@ -100,6 +100,13 @@ impl Owners {
         }
     }
 
+    /// When the device of `row` was enrolled, or made its newest key.
+    pub(super) fn seen_at(&self, row: &ImportRow) -> Option<Timestamp> {
+        let claim = Claim::of(row)?;
+        let device = self.machines.get(&claim.id()).and_then(|devices| devices.get(&device_of(row)));
+        device.and_then(|device| device.seen_at).max(claim.made_at)
+    }
+
     /// Whether the machine of `row` has several devices, with the same users.
     pub(super) fn shares_name(&self, row: &ImportRow) -> bool {
         let devices = Claim::of(row).and_then(|claim| self.machines.get(&claim.id()));

@@ -4,7 +4,7 @@ use strongroom_client::{Client, ClientError, ImportedDeposit, Label};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::Renaming;
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{MachineId, Timestamp};
+use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::latest::{JoinedRow, SourceRow};
 
 use super::run::{ImportRun, Purpose};
@@ -13,10 +13,6 @@ use super::state::RecordLabel;
 /// The record of a key or a machine.
 pub(super) trait Record {
     fn domain(&self) -> &str;
-
-    fn made_at(&self) -> Option<Timestamp> {
-        None
-    }
 
     /// Gives it to `machine`, which it also calls `name`.
     fn move_to(&mut self, machine: MachineId, name: Option<&str>, written: &mut Label);
@@ -28,10 +24,6 @@ pub(super) trait Record {
 impl Record for ImportedDeposit {
     fn domain(&self) -> &str {
         &self.machine_domain
-    }
-
-    fn made_at(&self) -> Option<Timestamp> {
-        self.made_at
     }
 
     fn move_to(&mut self, machine: MachineId, name: Option<&str>, written: &mut Label) {
@@ -154,6 +146,6 @@ fn source_row((label, (record, written)): &(RecordLabel, (impl Record, Label))) 
         key_id: label.key_id.map(|id| id.to_string()).unwrap_or_default(),
         shares_name: source.shares_name,
         is_apart: false,
-        made_at_ms: record.made_at().map(|at| at.0),
+        made_at_ms: source.seen_at.map(|at| at.0),
     })
 }
