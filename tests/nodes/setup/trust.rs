@@ -371,6 +371,10 @@ fn an_upgrade_gives_every_client_a_root_and_a_backup_follows() {
     printed(&output);
     assert!(String::from_utf8_lossy(&output.stderr).contains("had no root yet"), "{output:?}");
     restored.start();
+    // Clients that call before and after the node makes its root would store different CAs.
+    wait_until("the root of the restored node", || {
+        done(restored.command("cert status --timeout 60"))["devices_lacking"][0] == "LNX-1"
+    });
     site.is_trusted(&restored);
     drop(restored);
 
