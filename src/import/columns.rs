@@ -17,7 +17,7 @@ use super::notes;
 pub enum ImportColumn {
     /// The class of the directory's object.
     Class,
-    /// When the key was made.
+    /// When the key was made, or the device was enrolled.
     Created,
     /// The day when the key was made, if [`Time`] has the rest.
     Date,
@@ -115,7 +115,7 @@ const KEY_COLUMNS: [(ImportColumn, ColumnNames); 19] = [
 
 /// The columns of a table of machines.
 #[rustfmt::skip]
-const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 13] = [
+const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 14] = [
     (Machine, &[
         "machine", "computername", "pscomputername", "machinename", "devicename", "computer", "hostname", "pcname",
         "serialnumber", "serial", "netbiosname0", "name0", "systemname", "endpointname", "assetname",
@@ -132,6 +132,9 @@ const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 13] = [
     (Unit, &["ou", "organizationalunit", "organisationalunit", "orgunitpath"]),
     (User, USERS),
     (Serial, SERIALS),
+    (Created, &[
+        "created", "enrolleddatetime", "enrollmentdate", "registrationdatetime", "registrationtime", "createddatetime",
+    ]),
 ];
 
 /// Names of a column of distinguished names, in either table.
@@ -364,7 +367,10 @@ impl TableHeader {
         let mut columns: Vec<_> =
             own.iter().map(|name| (notes::is_note(name) && switch(name).is_none()).then_some(Note)).collect();
         let mut choices = Vec::new();
-        for (column, known) in known {
+        // In a table of machines, a date only tells the devices of one name apart.
+        for (column, known) in
+            known.iter().filter(|(column, _)| *column != Created || is_of_keys || has_name(DEVICES))
+        {
             if [Machine, User, Created].contains(column) {
                 let more = if *column == Machine { LAST_RESORTS } else { &[] };
                 let all = known.iter().filter(|known| !is_ignored(known)).chain(more);

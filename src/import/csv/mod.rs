@@ -19,7 +19,7 @@ mod tests;
 use std::collections::VecDeque;
 use std::io::Read;
 
-use strongroom_domain::values::ids::Invalid;
+use strongroom_domain::values::ids::{Invalid, Timestamp};
 
 pub(super) use self::records::RecordReader;
 use super::columns::{TableHeader, TableKind};
@@ -212,5 +212,9 @@ impl<R: Read> FormatRows for CsvRows<R> {
 
     fn advice(&self) -> &[String] {
         &self.table.header.advice
+    }
+
+    fn enrolled_at(&self, device: &str) -> Option<Timestamp> {
+        if device.is_empty() { None } else { self.table.enrolled_at(self.habits) }
     }
 }

@@ -264,7 +264,8 @@ impl<R: Read> JsonRows<R> {
             }
         };
         record.note_dropped(&header, &mut self.dropped);
-        let rows = RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits);
+        let reader = RowReader::new(header, record.values()?);
+        let rows = reader.rows(line, &self.defaults, &mut self.habits);
         for row in &rows {
             if let ImportRecord::Machine(machine) = &row.record {
                 let referred = ReferredMachine {
@@ -272,6 +273,7 @@ impl<R: Read> JsonRows<R> {
                     serial: row.label.serial.clone(),
                     users: machine.users.first().map(ToString::to_string).unwrap_or_default(),
                     is_retired: row.notes.is_retired,
+                    enrolled_at: reader.enrolled_at(self.habits).filter(|_| reference.len() == GUID_BYTES),
                     ..ReferredMachine::default()
                 };
                 self.machines.add(&reference, referred);

@@ -192,7 +192,7 @@ impl RowReader {
     }
 
     /// When the key was made. A distinguished name is more exact than a column for the day.
-    fn made_at(
+    pub(super) fn made_at(
         &self,
         name: &DirectoryName,
         habits: &mut FileHabits,

@@ -6,7 +6,7 @@ mod keys;
 use std::sync::Arc;
 
 use strongroom_client::Label;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, with_domain_before};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, with_domain_before};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::{check_is_none, is_type_name};
 use strongroom_domain::values::times::DateOrder;
@@ -74,7 +74,9 @@ impl RowReader {
     ) -> Vec<ImportRow> {
         let rows = self.check_count().and_then(|()| match self.header.kind {
             TableKind::Keys => self.keys(line, defaults, habits),
-            TableKind::Machines => self.check_unknown(false).and_then(|()| self.machine(line, defaults)),
+            TableKind::Machines => {
+                self.check_unknown(false).and_then(|()| self.machine(line, defaults, habits))
+            }
         });
         let mut rows = rows.unwrap_or_else(|invalid| vec![ImportRow::rejected(line, invalid)]);
         let is_rejected = rows.iter().any(|row| matches!(row.record, ImportRecord::Rejected(_)));
@@ -99,6 +101,14 @@ impl RowReader {
             rows.push(row);
         }
         rows
+    }
+
+    /// When the device of the current row was enrolled, in a table of machines.
+    pub(super) fn enrolled_at(&self, mut habits: FileHabits) -> Option<Timestamp> {
+        if self.header.kind != TableKind::Machines || self.check_count().is_err() {
+            return None;
+        }
+        self.made_at(&DirectoryName::default(), &mut habits, &mut Remarks::default())
     }
 
     /// Whether a script has noted in the row that a request failed.
@@ -165,7 +175,12 @@ impl RowReader {
         Ok(())
     }
 
-    fn machine(&self, line: u64, defaults: &ImportDefaults) -> Result<Vec<ImportRow>, Invalid> {
+    fn machine(
+        &self,
+        line: u64,
+        defaults: &ImportDefaults,
+        habits: &mut FileHabits,
+    ) -> Result<Vec<ImportRow>, Invalid> {
         let name = self.directory_name();
         if name.key_id.is_some() {
             return Err(missing_secret());
@@ -182,6 +197,8 @@ impl RowReader {
         let mut remarks = Remarks::default();
         let (machines, domain) = self.machine_names(&name, &mut remarks)?;
         let users = self.users("users", &mut remarks);
+        // This checks the date of `enrolled_at`, and learns from it.
+        self.made_at(&name, habits, &mut remarks);
         let mut text = |column, field| self.first(column, field, &mut remarks);
         let fields = MachineFields {
             machines: &machines,
