@@ -77,6 +77,8 @@ mutations! {
     GiveKeysOfOldDisks = "give-keys-of-old-disks",
     /// An import or an officer gives the keys of every later installation.
     GiveLaterInstallations = "give-later-installations",
+    /// The owner of one of Entra's devices gets the keys of all that have its name.
+    IgnoreListings = "ignore-listings",
     /// A user gets the key of a drive that was locked whenever they had the machine.
     GiveLockedDrives = "give-locked-drives",
     /// A new machine of another domain takes the name without a domain.

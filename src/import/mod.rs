@@ -49,7 +49,7 @@ pub(crate) use people::AccountRow;
 pub use people::PeopleRows;
 use strongroom_client::{ImportedDeposit, Label};
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp, VolumeId};
+use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_domain::values::secrets::SecretKind;
 
 use self::owners::Owners;
@@ -171,8 +171,8 @@ pub struct ImportRows {
     again: Option<SecondPass>,
     /// That has happened. In a pipe, only the earlier records count.
     has_read_all: bool,
-    /// The name and the domain from which the last row's key was kept apart.
-    left_name: Option<(MachineId, String)>,
+    /// The source's id of the last row's machine. [`ImportRow`] is released, so it cannot have this field.
+    source: Option<SourceId>,
 }
 
 type SecondPass = Box<dyn FnOnce() -> Result<Box<dyn FormatRows + Send>, ImportError> + Send>;
@@ -190,7 +190,7 @@ trait FormatRows: Iterator<Item = Result<ImportRow, ImportError>> {
         &[]
     }
 
-    /// When a device of the records so far was enrolled, if the source says so.
+    /// When the device of the last record was enrolled, if the source says so.
     fn enrolled_at(&self, _device: &str) -> Option<Timestamp> {
         None
     }
@@ -219,6 +219,10 @@ pub(crate) struct SourceId {
     pub(crate) is_followed: bool,
     /// When the device was enrolled, or made its newest key in the file.
     pub(crate) seen_at: Option<Timestamp>,
+    /// The users in the row, also if it may not assign them.
+    pub(crate) users: Vec<UserName>,
+    /// The row is of a device that has lost its name to another one in the file. Its id must join no key.
+    pub(crate) is_replaced: bool,
 }
 
 impl ImportRows {
@@ -243,20 +247,9 @@ impl ImportRows {
         self.owners.is_contested(row)
     }
 
-    /// The source's id of the machine of `row`, which is the last one, if the cluster must hear of it.
-    pub(crate) fn source_of(&self, row: &ImportRow) -> Option<SourceId> {
-        let id = match &row.record {
-            ImportRecord::Key(key) if self.left_name.is_some() => key.deposit.machine.clone(),
-            _ => row.device.parse().ok().filter(MachineId::is_source_id)?,
-        };
-        Some(SourceId {
-            id,
-            shares_name: self.owners.shares_name(row),
-            names_owner: self.rows.names_only_owner(&row.device),
-            left_name: self.left_name.clone(),
-            is_followed: false,
-            seen_at: self.owners.seen_at(row),
-        })
+    /// The source's id of the machine of the last row, if the cluster must hear of it.
+    pub(crate) fn take_source(&mut self) -> Option<SourceId> {
+        self.source.take()
     }
 
     fn with_whole_file(&mut self, mut row: ImportRow) -> Result<ImportRow, ImportError> {
@@ -273,10 +266,34 @@ impl ImportRows {
             self.owners.learn(&row, self.rows.enrolled_at(&row.device));
         }
         self.retired.correct(&mut row);
-        let is_by_serial = self.rows.is_by_serial(&row.device);
-        self.left_name = self.owners.correct(&mut row, is_by_serial);
-        self.owners.drop_shared_id(&mut row);
+        self.source = self.settle_device(&mut row);
         Ok(row)
+    }
+
+    /// Corrects `row` by what the file says about the other devices of its name, and returns the id of its own.
+    fn settle_device(&self, row: &mut ImportRow) -> Option<SourceId> {
+        if row.device.is_empty() {
+            return None;
+        }
+        let stated = row.device.parse().ok().filter(MachineId::is_source_id);
+        let (seen_at, users) = (self.owners.seen_at(row), owners::users_of(row).to_vec());
+        let left_name = self.owners.correct(row, self.rows.is_by_serial(&row.device));
+        let is_replaced = row.device.is_empty();
+        self.owners.drop_shared_id(row);
+        let id = match &row.record {
+            ImportRecord::Key(key) if left_name.is_some() => key.deposit.machine.clone(),
+            _ => stated.filter(|_| is_replaced || !row.device.is_empty())?,
+        };
+        Some(SourceId {
+            id,
+            shares_name: self.owners.shares_name(row),
+            names_owner: self.rows.names_only_owner(&row.device),
+            left_name,
+            is_followed: false,
+            seen_at,
+            users,
+            is_replaced,
+        })
     }
 }
 
@@ -317,7 +334,7 @@ pub fn rows(
         owners: Owners::default(),
         again,
         has_read_all: false,
-        left_name: None,
+        source: None,
     })
 }
 

@@ -221,6 +221,11 @@ impl<'a> Claim<'a> {
     }
 }
 
+/// The users whom `row` names for a machine.
+pub(super) fn users_of(row: &ImportRow) -> &[UserName] {
+    Claim::of(row).map_or(&[], |claim| claim.users)
+}
+
 fn id_of_key(row: &ImportRow) -> Option<u64> {
     if let ImportRecord::Key(key) = &row.record { key.deposit.key_id.map(hash) } else { None }
 }

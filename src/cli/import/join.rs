@@ -4,7 +4,7 @@ use strongroom_client::{Client, ClientError, ImportedDeposit, Label};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::Renaming;
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::MachineId;
+use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::latest::{JoinedRow, SourceRow};
 
 use super::run::{ImportRun, Purpose};
@@ -86,6 +86,13 @@ impl ImportRun {
         if source.names_owner && answer.has_primary_user && record.drop_users() {
             self.state().owners_left_out += 1;
         }
+        if answer.is_stale {
+            written.notes.is_retired = None;
+            if record.drop_users() && self.purpose != Purpose::Verify {
+                let remark = "a newer device of this name has named the users, so this row assigns nobody";
+                self.remark(label.line, None, Some(remark.to_owned()));
+            }
+        }
         self.state().shares_numbers |= answer.is_shared;
         if source.left_name.is_some() || source.id.as_str() == answer.machine {
             // Its key may be stored under the name that it has left. That machine is another one, and keeps its name.
@@ -119,6 +126,7 @@ impl DeviceLinks {
             (row.machine, row.domain, row.is_apart) = (name.to_string(), domain.clone(), true);
             // An earlier file without serial numbers may have stored the key under the name.
             row.serial.clear();
+            row.users = names(&source.users);
         } else if source.is_followed {
             row.machine = source.id.to_string();
         }
@@ -146,6 +154,13 @@ fn source_row((label, (record, written)): &(RecordLabel, (impl Record, Label))) 
         key_id: label.key_id.map(|id| id.to_string()).unwrap_or_default(),
         shares_name: source.shares_name,
         is_apart: false,
-        made_at_ms: source.seen_at.map(|at| at.0),
+        seen_at_ms: source.seen_at.map(|at| at.0),
+        is_replaced: source.is_replaced,
+        // A key that is kept apart may follow its id to the machine of its name, where its user is not assigned.
+        users: if source.left_name.is_some() { Vec::new() } else { names(&source.users) },
     })
+}
+
+fn names(users: &[UserName]) -> Vec<String> {
+    users.iter().map(UserName::to_string).collect()
 }

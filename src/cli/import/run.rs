@@ -185,7 +185,7 @@ impl ImportRun {
                 self.state().preview.note(&row);
             }
             let item = if rows.is_contested(&row) { ImportItem::Contested } else { ImportItem::Key };
-            let source = rows.source_of(&row);
+            let source = rows.take_source();
             let ImportRow { line, record, remark, device, label, notes } = row;
             let written = Label { notes: self.row_notes(notes), ..label };
             let mut take = |item| {

@@ -37,6 +37,7 @@
 //! | `proofs` | what a key proves about the device that sends it |
 //! | `drives`, [`disks`] | locked drives, and the keys of earlier disks |
 //! | [`imports`] | what each import has said about the users |
+//! | `listings` | which of Entra's devices of one name a user or a key belongs to |
 //! | [`labels`] | the serial number, the unit, and every name that the machine has had |
 //! | [`life`] | retirement and loss |
 //! | `marks` | the marks on single keys, and how they follow a key that moves |
@@ -68,6 +69,7 @@ pub mod latest;
 #[doc(hidden)]
 pub mod leavers;
 pub mod life;
+pub(crate) mod listings;
 pub mod lookup;
 mod marks;
 pub mod names;

@@ -222,6 +222,9 @@ impl Rights {
         {
             return Ok(Some(Reason::BeforeTheirTime));
         }
+        if self.is_of_other_device(rows, own, (key, &past))? {
+            return Ok(Some(Reason::OtherInstallation));
+        }
         // A row with the date of an earlier disk's key says nothing of the later installation.
         let later = self.senders(key.id).find(|sender| sender.began_at.is_some());
         let first_key = later.and_then(|later| self.device(later.device?)?.proved.first().copied());

@@ -10,6 +10,7 @@
 //! A row that has both the id and the machine makes the id one of that machine's former ids. If keys have come first, their
 //! machine joins it. A machine that only imports know follows its GUID to a new name. Otherwise the id moves no key.
 //! A device whose name another device has brought in an earlier file is a machine of its own, under its GUID.
+//! Wherever its keys are, the [listings](super::listings) keep them from the other's users.
 //!
 //! An id rests on the imports that have stated it. When all are undone, the keys that came by it go back to it.
 //!
@@ -19,10 +20,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::control::need::KeyPast;
 use super::enrolment::devices_of;
 use super::labels::MachineLabel;
+use super::listings::{DeviceFact, Listing, Listings, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
 use super::usage::Usage;
 use super::{FORMER_IDS_MAX, MachineAccess, lookup};
@@ -31,11 +34,13 @@ use crate::keys::sources::{CLAIMS_MAX, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp};
+use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, UserName};
 use crate::{keys, machines};
 
 /// Most ids of sources that one machine keeps. Entra makes a new one with each installation, and the other former ids must stay.
 pub(crate) const SOURCE_IDS_MAX: usize = FORMER_IDS_MAX / 2;
+/// Most facts of one row: about its key, its machine, and the machine that has its name.
+pub(crate) const FACTS_PER_ROW_MAX: usize = 3;
 /// What stands between the server and the number of a host of Fleet.
 pub const FLEET_INFIX: &str = "-host-fleet-";
 /// What stands between the server and the number of a computer of Jamf.
@@ -45,7 +50,12 @@ impl MachineId {
     /// Whether it has the form of another system's id.
     #[doc(hidden)]
     pub fn is_source_id(&self) -> bool {
-        self.is_source_number() || self.as_str().parse::<uuid::fmt::Hyphenated>().is_ok()
+        self.is_source_number() || self.guid().is_some()
+    }
+
+    /// The GUID, if it is the id of a device of Entra.
+    pub(crate) fn guid(&self) -> Option<Uuid> {
+        self.as_str().parse().ok().map(uuid::fmt::Hyphenated::into_uuid)
     }
 
     /// Whether it is an id of Fleet or Jamf. Nobody who looks for a key knows those.
@@ -72,12 +82,30 @@ pub struct SourceLink {
     pub is_apart: bool,
 }
 
+/// What else the row of a [`SourceLink`] and its file say about the device.
+#[derive(Debug, Default)]
+pub struct RowDetails {
+    /// The file has other devices of that name, with the same users.
+    pub shares_name: bool,
+    /// The file gives the name to another device, so the id joins nothing.
+    pub is_replaced: bool,
+    /// When the device was enrolled, or made its newest key.
+    pub seen_at: Option<Timestamp>,
+    /// The users in the row.
+    pub users: Vec<UserName>,
+}
+
 /// What an import does with the row of a [`SourceLink`].
+#[derive(Default)]
 pub struct LinkPlan {
     /// The machine of the row, if it is not the one that the row names.
     pub machine: Option<MachineId>,
     /// What must be committed first.
     pub news: Option<SourceLink>,
+    /// The new facts of the row, which must be committed too.
+    pub facts: Vec<DeviceFact>,
+    /// A newer device has named the users of the row's machine. So the row assigns nobody, and retires nothing.
+    pub is_stale: bool,
     /// A list with serial numbers, such as Intune's, has named the user of that device.
     pub has_primary_user: bool,
     /// Another machine has this number too.
@@ -112,17 +140,19 @@ impl SourceLink {
         self.label.machine.check_is_one().and(self.label.check())
     }
 
-    /// What `import` does with the row. With `shares_name`, its file has other devices of that name, with the same users.
-    /// `made_at` is the date of its key.
+    /// What `import` does with the row.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn plan<R: Rows>(
         &self,
         rows: &R,
-        import: Option<RequestId>,
-        (shares_name, made_at): (bool, Option<Timestamp>),
+        import: RequestId,
+        row: &RowDetails,
     ) -> Result<LinkPlan, StateError> {
+        if row.is_replaced {
+            return Ok(LinkPlan { facts: self.new_facts(rows, import, None, row)?, ..LinkPlan::default() });
+        }
         let stored = self.stored_key(rows)?.map(|key| key.machine);
         let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
@@ -139,13 +169,6 @@ impl SourceLink {
         let is_of_other_device = others.any(is_alike) && meant.as_ref() != Some(&id);
         let is_own_serial = |stated| named.serial.iter().chain([&id]).any(|known| known.has_host_of(stated));
         let has_serial = self.label.serial.iter().any(is_own_serial);
-        let of_successor = match (&stored, made_at) {
-            (Some(stored), _) if *stored == id && (has_serial || shares_name) => None,
-            (Some(stored), Some(made_at)) => {
-                self.is_superseded_on(rows, stored, made_at)?.then(|| stored.clone())
-            }
-            _ => None,
-        };
         let holders = self.holders_of_number(rows)?;
         let is_shared = if self.lacks_machine() {
             holders.len() > 1
@@ -168,9 +191,9 @@ impl SourceLink {
                     false
                 }
                 stored => {
-                    (stored.as_ref() == Some(&id) && of_successor.is_none())
+                    (stored.as_ref() == Some(&id) && !self.has_successor_on(rows, &id, row)?)
                         || has_serial
-                        || (shares_name && of_id.iter().all(|own| own.assignments.is_empty()))
+                        || (row.shares_name && of_id.iter().all(|own| own.assignments.is_empty()))
                 }
             };
             (is_of_other_device && !is_same).then(|| meant.unwrap_or_else(|| self.source.clone()))
@@ -182,46 +205,61 @@ impl SourceLink {
         let is_described = |access: &MachineAccess| {
             access.serial.is_some() && access.current().any(|own| own.source.is_import())
         };
-        let news = match of_successor {
-            Some(stored) => {
-                Some(Self { label: MachineLabel::read(stored, "", "", ""), is_apart: true, ..self.clone() })
-            }
-            None => (machine.is_none() || self.lacks_machine() || self.is_apart).then(|| self.clone()),
-        };
-        let change = news.as_ref().map(|news| news.change(rows, import)).transpose()?.flatten();
+        let is_news = (machine.is_none() || self.lacks_machine() || self.is_apart)
+            && self.change(rows, Some(import))?.is_some();
+        let target = machine.as_ref().unwrap_or(&id);
         Ok(LinkPlan {
-            news: change.and(news),
+            news: is_news.then(|| self.clone()),
+            facts: self.new_facts(rows, import, Some(target).filter(|_| !self.is_apart), row)?,
+            is_stale: self.has_successor_on(rows, target, row)?,
             has_primary_user: of_id.as_ref().is_some_and(is_described),
             is_shared,
             machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),
         })
     }
 
-    /// Whether `machine` is another device than the row's, with a key that is dated later than `made_at`. The row's key can then
-    /// have come there only by its name.
-    fn is_superseded_on<R: Rows>(
+    fn has_successor_on<R: Rows>(
         &self,
         rows: &R,
         machine: &MachineId,
-        made_at: Timestamp,
+        row: &RowDetails,
     ) -> Result<bool, StateError> {
-        let ids = source_ids_of(rows, machine)?;
-        // A machine with the most ids may have lost that of the row.
-        if self.source.is_source_number()
-            || ids.len() >= SOURCE_IDS_MAX
-            || ids.iter().all(MachineId::is_source_number)
-            || ids.iter().chain([machine]).any(|own| own.has_host_of(&self.source))
-        {
+        let Some((device, usage)) = self.source.guid().zip(Usage::read(rows, &machine.row_key())?) else {
             return Ok(false);
+        };
+        Ok(Listings::of(rows, &usage.listings)?.has_successor(&Listing::new(
+            device,
+            &row.users,
+            row.seen_at,
+            Tie::Own,
+        )))
+    }
+
+    /// What the cluster learns from the row. `target` is the machine whose users it names.
+    fn new_facts<R: Rows>(
+        &self,
+        rows: &R,
+        import: RequestId,
+        target: Option<&MachineId>,
+        row: &RowDetails,
+    ) -> Result<Vec<DeviceFact>, StateError> {
+        let Some(device) = self.source.guid() else { return Ok(Vec::new()) };
+        let listed =
+            |machine, tie| DeviceFact::Listed(machine, Listing::new(device, &row.users, row.seen_at, tie));
+        let mut facts = Vec::new();
+        if !self.lacks_machine() || !row.users.is_empty() {
+            let tie = if self.label.serial.is_some() { Tie::Serial } else { Tie::Own };
+            facts.extend(target.map(|target| listed(target.clone(), tie)));
+            let named = resolve(rows, &self.label.machine, &self.label.domain)?.id();
+            facts.extend((Some(&named) != target).then(|| listed(named, Tie::Namesake)));
         }
-        for key in first_keys_of(rows, machine, KEYS_PER_MACHINE_MAX)? {
-            if Some(key.id) != self.key
-                && keys::lookup::origin(rows, key.id)?.is_some_and(|own| own.made_at > made_at)
-            {
-                return Ok(true);
-            }
+        // Last, because the key of a device that is not listed yet would count as taken from its user.
+        facts.extend(self.key.map(|key| DeviceFact::Key(key, device)));
+        let mut news = Vec::new();
+        for fact in facts {
+            news.extend(fact.is_news(rows, import)?.then_some(fact));
         }
-        Ok(false)
+        Ok(news)
     }
 
     pub(crate) fn change<R: Rows>(

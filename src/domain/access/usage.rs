@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::installations::host_of;
+use super::listings::{Listing, Stated};
 use crate::access::control::need::{FormerUser, KEPT_PATTERNS_MAX};
 use crate::state::Table;
 use crate::state::growth::AddedRow;
@@ -44,6 +45,9 @@ pub struct Usage {
     /// The import that gave the machine its unit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit_import: Option<RequestId>,
+    /// Entra's devices that imports have listed under its name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listings: Vec<Stated<Listing>>,
 }
 
 /// The time in which imports wait for a second person.
@@ -153,6 +157,7 @@ impl Usage {
             imported_needs: None,
             source_imports: BTreeMap::new(),
             unit_import: None,
+            listings: Vec::new(),
         }
     }
 
@@ -191,6 +196,7 @@ impl Usage {
         self.observed_since = self.observed_since.max(other.observed_since);
         let room = super::FORMER_IDS_MAX.saturating_sub(self.source_imports.len());
         self.source_imports.extend(other.source_imports.into_iter().take(room));
+        self.listings.extend(other.listings);
         for (user, theirs) in other.waiting_ends {
             let own = self.waiting_ends.entry(user).or_insert(theirs);
             *own = own.with(theirs);

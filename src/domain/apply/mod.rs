@@ -257,9 +257,9 @@ impl<'a, S: State> ApplyContext<'a, S> {
             AddedAction::LiftBlock(ref name) => denials::lift(self, name),
             AddedAction::AskMany(ref asked) => control::many::ask(self, asked),
             AddedAction::RevealMany(ref page) => control::many::show(self, page),
-            AddedAction::JoinSources { ref links, ref sealings } => {
+            AddedAction::JoinSources { ref links, ref facts, ref sealings } => {
                 self.sealings = sealings;
-                machines::sources::apply(self, links)
+                machines::sources::apply(self, links, facts)
             }
             AddedAction::ImportAccounts(ref accounts) => leavers::import(self, accounts),
             AddedAction::StoreRevokingList(ref list, ref part) => {

@@ -11,6 +11,7 @@ use crate::access::control::many::{AskMany, RevealMany};
 use crate::access::credential;
 use crate::access::disclosure::denial::Denial;
 use crate::access::latest::{Credential, Source};
+use crate::access::listings::DeviceFact;
 use crate::access::revocation::{ListHeading, ListPart};
 use crate::access::sources::SourceLink;
 use crate::compliance::latest::AgentReport;
@@ -76,6 +77,9 @@ pub enum AddedAction {
     JoinSources {
         /// The rows that have such an id.
         links: Vec<SourceLink>,
+        /// What they say about Entra's devices.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        facts: Vec<DeviceFact>,
         /// The keys that move, sealed for their next machines.
         sealings: Vec<SealedCopy>,
     },
@@ -164,8 +168,12 @@ impl Command {
                     self
                 }
                 AddedAction::AskMany(_) | AddedAction::RevealMany(_) => self,
-                AddedAction::JoinSources { ref links, .. } => Self {
-                    action: Grown::Added(AddedAction::JoinSources { links: links.clone(), sealings }),
+                AddedAction::JoinSources { ref links, ref facts, .. } => Self {
+                    action: Grown::Added(AddedAction::JoinSources {
+                        links: links.clone(),
+                        facts: facts.clone(),
+                        sealings,
+                    }),
                     ..self
                 },
                 AddedAction::ImportAccounts(_) | AddedAction::StoreRevokingList(..) => self,

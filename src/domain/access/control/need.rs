@@ -14,9 +14,11 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use crate::access::assignments::EndCause;
 use crate::access::disclosure::opened_by;
+use crate::access::listings::{DEVICES_OF_KEY_MAX, Stated};
 use crate::access::people::UserNames;
 use crate::access::rights::Rights;
 use crate::access::usage::WaitingTime;
@@ -54,6 +56,9 @@ pub struct KeyPast {
     /// An import has shown that it is of another computer than the machine of that name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namesake: Option<Namesake>,
+    /// Entra's devices that imports have given it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub devices: Vec<Stated<Uuid>>,
 }
 
 /// The computer of a key that is stored under the name of another.
@@ -132,6 +137,7 @@ impl KeyPast {
         }
         add(&mut self.machines, &other.machines, FORMER_MACHINES_MAX);
         add(&mut self.patterns, &other.patterns, KEPT_PATTERNS_MAX);
+        add(&mut self.devices, &other.devices, DEVICES_OF_KEY_MAX);
         self.was_lost |= other.was_lost;
         self.user_waits_since = self.user_waits_since.max(other.user_waits_since);
         self.namesake = self.namesake.iter().chain(&other.namesake).min_by_key(|own| own.since).cloned();

@@ -226,6 +226,7 @@ impl AccessEdit {
         }
         let unshared = unmark_unused_shared_keys(context, &mut access)?;
         access.bound_assignments();
+        access.usage.listings = access.bounded(access.usage.listings.clone());
         need::keep_with_machine(
             context,
             &mut access,

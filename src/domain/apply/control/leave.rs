@@ -122,7 +122,7 @@ pub(crate) fn is_importer<S: State>(context: &ApplyContext<'_, S>) -> bool {
 }
 
 /// When this import began, but at most a day ago: an importer may use the id of an old one again.
-pub(super) fn began_at<S: State>(context: &ApplyContext<'_, S>) -> Result<Timestamp, StateError> {
+pub(crate) fn began_at<S: State>(context: &ApplyContext<'_, S>) -> Result<Timestamp, StateError> {
     let began = imports::log(context)?.map_or(context.at, |log| log.began_at);
     Ok(began.max(Timestamp(context.at.0.saturating_sub(DAY_MS))))
 }

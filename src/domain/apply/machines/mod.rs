@@ -8,6 +8,7 @@ pub(super) mod imports;
 pub(super) mod inventory;
 pub(super) mod labels;
 pub(super) mod life;
+mod listings;
 pub(super) mod machine;
 pub(super) mod merge;
 pub(super) mod review;

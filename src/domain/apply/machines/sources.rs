@@ -1,10 +1,13 @@
 //! Joining the keys and the machines of an import by their [source's id](crate::access::sources). Repeating it changes nothing.
 
-use super::{imports, labels, merge};
+use super::{imports, labels, listings, merge};
 use crate::access::FORMER_IDS_MAX;
 use crate::access::control::need::{Joined, KeyPast, Namesake};
+use crate::access::listings::DeviceFact;
 use crate::access::names::MachineName;
-use crate::access::sources::{LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of, stated_ids_of};
+use crate::access::sources::{
+    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of, stated_ids_of,
+};
 use crate::access::usage::Usage;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::control::leave::{Leave, is_importer};
@@ -25,34 +28,43 @@ use crate::values::refusal::Refusal;
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     links: &[SourceLink],
+    facts: &[DeviceFact],
 ) -> Result<Reply, ApplyError> {
     if !is_importer(context) {
         return Err(
             Refusal::Denied(format!("role {} may not import keys and machines", context.by().role)).into()
         );
     }
-    check_count("machines", links.len(), MACHINES_PER_ENTRY_MAX)?;
+    check_count(
+        "machines",
+        links.len().max(facts.len().div_ceil(FACTS_PER_ROW_MAX)),
+        MACHINES_PER_ENTRY_MAX,
+    )?;
     links.iter().try_for_each(SourceLink::check)?;
     imports::begin(context)?;
-    // Two machines would take the keys of one GUID from each other without end.
-    let is_contested = |link: &SourceLink| {
-        let states =
-            |own: &SourceLink| !(own.is_apart || own.lacks_machine() || own.source.is_source_number());
-        let contradicts = |other: &SourceLink| {
-            other.source.has_host_of(&link.source)
-                && states(other)
-                && !(other.label.machine.has_host_of(&link.label.machine)
-                    && other
-                        .label
-                        .serial
-                        .iter()
-                        .zip(&link.label.serial)
-                        .all(|(one, two)| one.has_host_of(two)))
-        };
-        states(link) && links.iter().any(contradicts)
-    };
-    refile::for_each(links, |link| if is_contested(link) { Ok(()) } else { store(context, link) })?;
+    // First, so that they move with a machine that is renamed or joined.
+    facts.iter().try_for_each(|fact| listings::store(context, fact))?;
+    refile::for_each(&uncontested(context, links)?, |link| store(context, link))?;
     Ok(Reply::AccessChanged)
+}
+
+/// Leaves out the links that give one GUID to two machines. These would take its keys from each other without end.
+fn uncontested<'l, S: State>(
+    context: &ApplyContext<'_, S>,
+    links: &'l [SourceLink],
+) -> Result<Vec<&'l SourceLink>, StateError> {
+    let mut claims = Vec::new();
+    for link in links {
+        let guid = link.source.guid().filter(|_| !link.is_apart && !link.lacks_machine());
+        claims.push((guid, link.label.place(context.state)?.id(), link));
+    }
+    let free = claims.iter().filter(|(guid, machine, link)| {
+        claims.iter().filter(|other| guid.is_some() && other.0 == *guid).all(|(_, theirs, other)| {
+            let mut serials = link.label.serial.iter().zip(&other.label.serial);
+            theirs == machine && serials.all(|(one, two)| one.has_host_of(two))
+        })
+    });
+    Ok(free.map(|(_, _, link)| *link).collect())
 }
 
 fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Result<(), ApplyError> {

@@ -3,7 +3,8 @@
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::apply::{ForeseenRow, ImportChanges, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::{AddedAction, SourceLink};
+use strongroom_domain::latest::{AddedAction, RowDetails, SourceLink};
+use strongroom_domain::machines::reported::facts::USERS_MAX;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
@@ -30,27 +31,33 @@ impl Service {
         if !self.follows_imports(caller).await? {
             return Ok(JoinSourcesResponse::default());
         }
-        let import = Some(caller.import_command(Action::ImportMachines(Vec::new())).request);
+        let import = caller.import_command(Action::ImportMachines(Vec::new())).request;
         let read = self.read_state(move |view| {
             let (mut rows, mut news) = (vec![proto::JoinedRow::default(); request.rows.len()], Vec::new());
+            let mut facts = Vec::new();
             for (row, joined) in request.rows.iter().zip(&mut rows) {
                 // A row that is not valid is refused when it is imported.
                 let Ok(link) = link(row) else { continue };
                 let link = SourceLink { label: link.label.with_lost_zeros(view)?, ..link };
-                let plan = link.plan(view, import, (row.shares_name, row.made_at_ms.map(Timestamp)))?;
+                let plan = link.plan(view, import, &details(row))?;
                 joined.machine = plan.machine.map(String::from).unwrap_or_default();
                 joined.has_primary_user = plan.has_primary_user;
                 joined.is_shared = plan.is_shared;
-                news.extend(plan.news.filter(|link| !request.dry_run && !news.contains(link)));
+                joined.is_stale = plan.is_stale;
+                news.extend(plan.news.filter(|link| !news.contains(link)));
+                facts.extend(plan.facts);
             }
-            Ok((rows, news))
+            Ok((rows, news, facts))
         });
-        let (rows, links) = read.await?;
-        if links.is_empty() {
+        let (rows, links, facts) = read.await?;
+        if request.dry_run || (links.is_empty() && facts.is_empty()) {
             return Ok(JoinSourcesResponse { rows, waiting_users: None });
         }
-        let command =
-            caller.import_command(Grown::Added(AddedAction::JoinSources { links, sealings: Vec::new() }));
+        let command = caller.import_command(Grown::Added(AddedAction::JoinSources {
+            links,
+            facts,
+            sealings: Vec::new(),
+        }));
         let committed = self.unless_removed(self.commit_to_end(command, None)).await?;
         self.node.wait_applied(committed.position.index).await?;
         Ok(JoinSourcesResponse { rows, waiting_users: committed.denial.map(waiting_users) })
@@ -104,6 +111,15 @@ fn link(row: &proto::SourceRow) -> Result<SourceLink, Invalid> {
         is_apart: row.is_apart,
     };
     link.check().map(|()| link)
+}
+
+fn details(row: &proto::SourceRow) -> RowDetails {
+    RowDetails {
+        shares_name: row.shares_name,
+        is_replaced: row.is_replaced,
+        seen_at: row.seen_at_ms.map(Timestamp),
+        users: row.users.iter().filter_map(|user| user.parse().ok()).take(USERS_MAX).collect(),
+    }
 }
 
 fn foreseen_row(row: proto::ForeseenRow) -> Result<ForeseenRow, Invalid> {

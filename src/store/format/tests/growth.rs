@@ -42,6 +42,24 @@ fn a_move_of_a_node_keeps_its_bytes() {
 }
 
 #[test]
+fn the_facts_about_devices_keep_their_bytes() {
+    use latest::{DeviceFact, Listing, Stated, Tie};
+
+    let (device, at) = (Uuid::from_u128(7), Some(Timestamp(9)));
+    let listed =
+        |tie| DeviceFact::Listed(machine(), Listing { device, users: vec![Uuid::max()], seen_at: at, tie });
+    let mut facts = Vec::from([Tie::Namesake, Tie::Own, Tie::Serial].map(listed));
+    facts.push(DeviceFact::Key(key_id(), device));
+    let action: latest::AnyAction =
+        Grown::Added(latest::AddedAction::JoinSources { links: Vec::new(), facts, sealings: Vec::new() });
+    let devices = vec![Stated { fact: device, imports: vec![RequestId(Uuid::max())], waits_since: at }];
+    let mut written = Written(Vec::new());
+    strongroom_domain::access::control::need::KeyPast { devices, ..Default::default() }
+        .put(&mut written, &[1]);
+    check("facts about devices", &(action, written.0));
+}
+
+#[test]
 fn the_sources_and_the_counts_of_imports_keep_their_bytes() {
     let label = strongroom_domain::access::labels::MachineLabel::read(machine(), "a", "b", "SN-1");
     let links = vec![latest::SourceLink {
@@ -51,7 +69,7 @@ fn the_sources_and_the_counts_of_imports_keep_their_bytes() {
         is_apart: false,
     }];
     let action: latest::AnyAction =
-        Grown::Added(latest::AddedAction::JoinSources { links, sealings: Vec::new() });
+        Grown::Added(latest::AddedAction::JoinSources { links, facts: Vec::new(), sealings: Vec::new() });
     let mut written = Written(Vec::new());
     strongroom_domain::apply::ImportChanges { machines_added: 2, assignments_ended: 3, ..Default::default() }
         .put(&mut written, &[1]);
@@ -295,6 +313,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         imported_needs: None,
         source_imports: Default::default(),
         unit_import: None,
+        listings: Vec::new(),
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put(&mut written, &[1]);

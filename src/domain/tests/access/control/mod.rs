@@ -3,6 +3,7 @@
 mod desk;
 mod imports;
 mod leavers;
+mod listings;
 mod many;
 mod need;
 mod not_drawn;

@@ -8,6 +8,7 @@ use crate::access::accounts::{AccountStatus, ImportedAccount};
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::invitations::Seat;
 use crate::access::labels::MachineLabel;
+use crate::access::listings::{DeviceFact, Listing, Tie};
 use crate::access::sources::SourceLink;
 use crate::command::filing::{Renaming, RowNotes};
 use crate::command::{
@@ -332,6 +333,13 @@ impl Search {
                         key: Some(key_id),
                         is_apart,
                     })),
+                    facts: vec![
+                        DeviceFact::Key(key_id, Uuid::nil()),
+                        DeviceFact::Listed(
+                            label.machine.clone(),
+                            Listing::new(Uuid::max(), &[], None, Tie::Own),
+                        ),
+                    ],
                     sealings: Vec::new(),
                 }),
             ),

@@ -3,7 +3,7 @@
 use super::imports::{importer, migrated};
 use super::*;
 use crate::access::labels::MachineLabel;
-use crate::access::sources::SourceLink;
+use crate::access::sources::{LinkPlan, RowDetails, SourceLink};
 use crate::apply::{ForeseenRow, ImportChanges};
 use crate::command::filing::RowNotes;
 use crate::latest::Command;
@@ -13,7 +13,7 @@ const DEVICE: &str = "de000000-0000-4000-8000-000000000001";
 const OTHER: &str = "de000000-0000-4000-8000-000000000002";
 const KIM: &str = r"CORP\kim";
 
-fn link(source: &str, machine: &str) -> SourceLink {
+pub(super) fn link(source: &str, machine: &str) -> SourceLink {
     SourceLink {
         source: id(source),
         label: MachineLabel::read(id(machine), "", "", ""),
@@ -22,30 +22,36 @@ fn link(source: &str, machine: &str) -> SourceLink {
     }
 }
 
-fn joining(links: Vec<SourceLink>) -> AnyAction {
-    Grown::Added(AddedAction::JoinSources { links, sealings: Vec::new() })
+pub(super) fn joining(links: Vec<SourceLink>) -> AnyAction {
+    Grown::Added(AddedAction::JoinSources { links, facts: Vec::new(), sealings: Vec::new() })
 }
 
 impl Fleet {
-    fn next_import(&self) -> RequestId {
+    pub(super) fn next_import(&self) -> RequestId {
         RequestId(Uuid::from_u128(u128::from(self.replica.index) << 80))
     }
 
+    /// What `import` would do with `link`.
+    fn plan(&self, import: RequestId, link: SourceLink) -> LinkPlan {
+        link.plan(&self.replica.state, import, &RowDetails::default()).unwrap()
+    }
+
     /// Joins a row as a node does, and returns its machine.
-    fn join_row(&mut self, import: RequestId, own: SourceLink, shares_name: bool) -> MachineId {
-        let plan = own.plan(&self.replica.state, Some(import), (shares_name, None)).unwrap();
-        if let Some(news) = plan.news {
-            let answer = self.send_as(import, &importer(), joining(vec![news]));
-            assert_eq!(answer.reply, Reply::AccessChanged);
+    fn join_row(&mut self, import: RequestId, own: SourceLink, row: &RowDetails) -> MachineId {
+        let LinkPlan { machine, news, facts, .. } = own.plan(&self.replica.state, import, row).unwrap();
+        if news.is_some() || !facts.is_empty() {
+            let action =
+                AddedAction::JoinSources { links: Vec::from_iter(news), facts, sealings: Vec::new() };
+            assert_eq!(self.send_as(import, &importer(), Grown::Added(action)).reply, Reply::AccessChanged);
         }
-        plan.machine.unwrap_or(own.label.machine)
+        machine.unwrap_or(own.label.machine)
     }
 
     /// A file with one key, whose machine is called `name`. Returns its import.
-    fn import_key(&mut self, source: &str, name: &str, number: u128) -> RequestId {
+    pub(super) fn import_key(&mut self, source: &str, name: &str, number: u128) -> RequestId {
         let (import, own) =
             (self.next_import(), SourceLink { key: Some(key_id(number)), ..link(source, name) });
-        let machine = self.join_row(import, own.clone(), false);
+        let machine = self.join_row(import, own.clone(), &RowDetails::default());
         let row = ImportedKey {
             request: RequestId(Uuid::from_u128(number << 64 | u128::from(self.replica.index))),
             escrow: self.key(machine.as_str(), "", number, None),
@@ -53,16 +59,16 @@ impl Fleet {
             made_at: None,
         };
         self.send_as(import, &importer(), Action::ImportKeys(vec![row]).into());
-        self.join_row(import, own, false);
+        self.join_row(import, own, &RowDetails::default());
         import
     }
 
     /// A file of keys that knows their machine only by `source`.
-    fn import_lone_key(&mut self, source: &str, number: u128) -> RequestId {
+    pub(super) fn import_lone_key(&mut self, source: &str, number: u128) -> RequestId {
         self.import_key(source, source, number)
     }
 
-    fn undo_on(&mut self, machine: &str, import: RequestId, keys: &[u128]) {
+    pub(super) fn undo_on(&mut self, machine: &str, import: RequestId, keys: &[u128]) {
         let keys = keys.iter().copied().map(key_id).collect();
         let undo = Correction::UndoImport { import, keys, machines: vec![id(machine)] };
         self.does(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
@@ -70,16 +76,19 @@ impl Fleet {
 
     /// A file of machines. Returns its import.
     fn import_host(&mut self, source: &str, machine: &str, owner: &str) -> RequestId {
-        self.import_host_of_many(link(source, machine), owner, false)
+        self.import_device(
+            link(source, machine),
+            &RowDetails { users: vec![user(owner)], ..RowDetails::default() },
+        )
     }
 
-    fn import_host_of_many(&mut self, mut own: SourceLink, owner: &str, shares_name: bool) -> RequestId {
+    pub(super) fn import_device(&mut self, mut own: SourceLink, details: &RowDetails) -> RequestId {
         let import = self.next_import();
-        own.label.machine = self.join_row(import, own.clone(), shares_name);
-        let (machine, users) = (own.label.machine.clone(), vec![user(owner)]);
+        own.label.machine = self.join_row(import, own.clone(), details);
+        let (machine, users) = (own.label.machine.clone(), details.users.clone());
         let row = ImportedMachine { machine, description: Description::default(), users };
         self.send_as(import, &importer(), Action::ImportMachines(vec![row]).into());
-        self.join_row(import, own, shares_name);
+        self.join_row(import, own, details);
         import
     }
 }
@@ -96,13 +105,7 @@ fn the_id_of_a_source_joins_a_key_to_its_machine_in_either_order_of_the_files() 
             fleet.import_lone_key(lone, 1);
             fleet.import_lone_key(lone, 2);
             assert_eq!(fleet.gets(KIM), [1, 2], "{lone:?} {keys_first}");
-            assert!(
-                link(lone, "C02X7")
-                    .plan(&fleet.replica.state, Some(import), (false, None))
-                    .unwrap()
-                    .news
-                    .is_none()
-            );
+            assert!(fleet.plan(import, link(lone, "C02X7")).news.is_none());
         }
     }
 }
@@ -112,13 +115,12 @@ fn a_number_that_two_servers_have_joins_no_key() {
     for source in ["a-host-fleet-7", "a-computer-jamf-7"] {
         let mut fleet = Fleet::staffed();
         for _night in 0..2 {
-            fleet.import_host(source, "C02X7", KIM);
-            fleet.import_host(source, "C02Y7", THIEF);
-            let plan = |name| link(source, name).plan(&fleet.replica.state, None, (false, None)).unwrap();
-            assert_eq!(plan(source).machine, Some(MachineId::none()), "{source}");
-            assert!(
-                [source, "C02X7", "C02Y7"].map(plan).iter().all(|plan| plan.is_shared && plan.news.is_none())
-            );
+            let first = fleet.import_host(source, "C02X7", KIM);
+            let second = fleet.import_host(source, "C02Y7", THIEF);
+            let plan = |(import, name)| fleet.plan(import, link(source, name));
+            assert_eq!(plan((first, source)).machine, Some(MachineId::none()), "{source}");
+            let plans = [(first, source), (first, "C02X7"), (second, "C02Y7")].map(plan);
+            assert!(plans.iter().all(|plan| plan.is_shared && plan.news.is_none()));
         }
     }
 }
@@ -164,7 +166,7 @@ fn the_ids_of_two_sources_mean_one_machine() {
     fleet.import_host("a-host-fleet-7", "SN7X", KIM);
     let of_intune =
         SourceLink { label: MachineLabel::read(id("PC-7"), "", "", "SN7X"), ..link(DEVICE, "PC-7") };
-    assert_eq!(fleet.join_row(RequestId(Uuid::max()), of_intune, false), id("PC-7"));
+    assert_eq!(fleet.join_row(RequestId(Uuid::max()), of_intune, &RowDetails::default()), id("PC-7"));
     fleet.import_lone_key(DEVICE, 1);
     assert_eq!(fleet.gets(KIM), [1]);
 }
@@ -273,6 +275,19 @@ fn an_id_that_one_command_gives_to_two_machines_joins_no_key() {
 }
 
 #[test]
+fn nor_does_an_id_that_it_gives_to_one_name_in_two_domains() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_lone_key(DEVICE, 1);
+    fleet.import_users("PC-1.corp.example", &[KIM]);
+    fleet.import_users("PC-1.lab.example", &[THIEF]);
+    fleet.does(
+        &importer(),
+        joining(vec![link(DEVICE, "PC-1.corp.example"), link(DEVICE, "PC-1.lab.example")]),
+    );
+    assert!(fleet.gets(KIM).is_empty() && fleet.gets(THIEF).is_empty());
+}
+
+#[test]
 fn a_device_is_not_its_own_namesake() {
     let mut fleet = Fleet::staffed();
     fleet.import_key(DEVICE, "PC-1", 1);
@@ -293,10 +308,8 @@ fn a_key_that_a_file_shows_to_be_of_a_namesake_goes_to_no_user_of_that_name() {
     for source in [DEVICE, "PC-1-758"] {
         let mut fleet = Fleet::staffed();
         fleet.import("PC-1", &[(1, Some(KIM), None), (2, None, None)]);
-        fleet.join_row(fleet.next_import(), apart(source, "PC-1"), false);
-        assert!(
-            apart(source, "PC-1").plan(&fleet.replica.state, None, (false, None)).unwrap().news.is_none()
-        );
+        fleet.join_row(fleet.next_import(), apart(source, "PC-1"), &RowDetails::default());
+        assert!(fleet.plan(fleet.next_import(), apart(source, "PC-1")).news.is_none());
         fleet.import_users("PC-1", &[KIM, THIEF]);
         assert_eq!([fleet.gets(KIM), fleet.gets(THIEF)], [[2], [2]]);
     }
@@ -379,7 +392,8 @@ fn the_ids_of_many_installations_are_bounded_and_no_news_every_night() {
     for _night in 0..2 {
         for number in 1..=9 {
             fleet.import_lone_key(&device(number), number);
-            fleet.import_host_of_many(link(&device(number), "PC-1"), KIM, true);
+            let details = RowDetails { shares_name: true, users: vec![user(KIM)], ..RowDetails::default() };
+            fleet.import_device(link(&device(number), "PC-1"), &details);
         }
         assert_eq!(fleet.gets(KIM), Vec::from_iter(1..=9));
         assert_eq!(fleet.access("PC-1").former_ids, [6, 7, 8, 9].map(|number| id(&device(number))));

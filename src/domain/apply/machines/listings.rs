@@ -1,0 +1,86 @@
+//! Storing what imports say about [Entra's devices](crate::access::listings). Repeating it changes nothing.
+
+use crate::access::control::{self, need::KeyPast};
+use crate::access::listings::{DeviceFact, Stated};
+use crate::access::rights::Rights;
+use crate::apply::ApplyContext;
+use crate::apply::access::{access_of, edit_id};
+use crate::apply::control::leave;
+use crate::keys::rotation::first_keys_of;
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::state::growth::AddedRow as _;
+use crate::state::{Rows, State, StateError};
+use crate::values::ids::{MachineId, Timestamp};
+
+/// Stores `fact`, unless its machine or key is unknown.
+pub(super) fn store<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    fact: &DeviceFact,
+) -> Result<(), StateError> {
+    let (import, is_controlled) = (context.command.request, control::is_on(context.state)?);
+    // Each key of a device repeats its listing.
+    if !fact.is_news(context.state, import)? {
+        return Ok(());
+    }
+    match fact {
+        DeviceFact::Listed(machine, listing) => {
+            let (before, mut new) = (access_of(context, machine)?, Stated::by(import, listing.clone()));
+            if is_controlled {
+                let mut after = access_of(context, machine)?;
+                after.usage.listings = before.listings_with(context.state, new.clone())?;
+                for key in first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX)? {
+                    let past = KeyPast::of(context.state, key.id)?;
+                    if takes_from_user(context.state, &key, (&before, &past), (&after, &past))? {
+                        let what = format!("it has the name of the device {}", listing.device);
+                        new.waits_since = wait(context, machine, what)?;
+                        break;
+                    }
+                }
+            }
+            let listings = before.listings_with(context.state, new)?;
+            edit_id(context, machine, |access| access.usage.listings = listings)
+        }
+        DeviceFact::Key(id, device) => {
+            let key: KeyRecord = context.state.required(&id.row_key())?;
+            let (before, mut new) = (KeyPast::of(context.state, *id)?, Stated::by(import, *device));
+            if is_controlled {
+                let rights = access_of(context, &key.machine)?;
+                let after =
+                    KeyPast { devices: before.devices_with(context.state, new.clone())?, ..before.clone() };
+                if takes_from_user(context.state, &key, (&rights, &before), (&rights, &after))? {
+                    new.waits_since =
+                        wait(context, &key.machine, format!("it has keys of the device {device}"))?;
+                }
+            }
+            KeyPast { devices: before.devices_with(context.state, new)?, ..before }
+                .put(context.state, &id.row_key());
+            Ok(())
+        }
+    }
+}
+
+/// Whether a change keeps `key` from a user of its machine.
+fn takes_from_user<R: Rows>(
+    rows: &R,
+    key: &KeyRecord,
+    before: (&Rights, &KeyPast),
+    after: (&Rights, &KeyPast),
+) -> Result<bool, StateError> {
+    for own in before.0.current() {
+        if after.0.is_of_other_device(rows, own, (key, after.1))?
+            && !before.0.is_of_other_device(rows, own, (key, before.1))?
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Counts a change against the importer's daily limit. Beyond it, returns the start of this import, which may have assigned a new user.
+fn wait<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    what: String,
+) -> Result<Option<Timestamp>, StateError> {
+    if leave::may_change(context, machine, what)? { Ok(None) } else { leave::began_at(context).map(Some) }
+}
