@@ -19,6 +19,7 @@ use uuid::Uuid;
 use crate::common::*;
 
 mod machines;
+mod orders;
 
 const HEADER: &str = "machine,volume,kind,key_id,secret,user\n";
 
