@@ -159,11 +159,15 @@ impl Service<'_> {
         let dir = StateDir::lock(self.agent.settings.state_dir()).await?;
         let members = AgentState::read(&dir.path)?.members;
         let configured = self.agent.endpoints.iter().map(ToString::to_string);
-        // The call below retries for longer than a user waits, and until it ends the nodes count as slow.
-        if all_fail_at_once(configured.chain(members.clone()).collect()).await {
-            self.broker.note_contact(false);
+        let addresses = configured.chain(members.clone()).collect();
+        let mut call =
+            pin!(async { Uplink::with_members(self.agent, &members).pending_keys().await.map(drop) });
+        // The call retries for longer than a user waits, and until it ends the nodes count as slow.
+        tokio::select! {
+            answer = &mut call => return answer,
+            true = all_fail_at_once(addresses) => self.broker.note_contact(false),
         }
-        Uplink::with_members(self.agent, &members).pending_keys().await.map(drop)
+        call.await
     }
 
     fn publish(&self) {
@@ -176,17 +180,17 @@ impl Service<'_> {
     }
 }
 
-/// Whether no address can be connected, as when the computer is offline. A slow one may yet answer.
+/// Whether every address refuses or closes a connection. A load balancer without nodes does the latter. A slow one may yet answer.
 async fn all_fail_at_once(addresses: Vec<String>) -> bool {
     let probe = async {
         for address in addresses {
-            if TcpStream::connect(address).await.is_ok() {
-                return false;
+            if let Ok(stream) = TcpStream::connect(address).await {
+                // A node waits for the client to begin, so only a failure ends this.
+                let _ = stream.peek(&mut [0]).await;
             }
         }
-        true
     };
-    timeout(PROBE_TIMEOUT, probe).await.unwrap_or(false)
+    timeout(PROBE_TIMEOUT, probe).await.is_ok()
 }
 
 #[cfg(test)]
@@ -202,5 +206,13 @@ mod tests {
             [silent.local_addr(), stopped.local_addr()].map(|own| own.unwrap().to_string());
         assert!(all_fail_at_once(vec![stopped.clone()]).await);
         assert!(!all_fail_at_once(vec![stopped, silent]).await);
+    }
+
+    #[tokio::test]
+    async fn so_is_a_load_balancer_that_closes_each_connection() {
+        let balancer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = balancer.local_addr().unwrap().to_string();
+        let close = async { drop(balancer.accept().await) };
+        assert!(tokio::join!(all_fail_at_once(vec![address]), close).0);
     }
 }
