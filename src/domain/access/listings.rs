@@ -103,18 +103,26 @@ impl Rights {
         let came_at = past.joined.as_ref().map_or(key.escrowed_at, |joined| joined.at);
         let since = Some(came_at.max(self.known_since(user)));
         let (listings, user) = (Listings(counting(rows, &self.usage.listings, since)?), hash(user));
-        let theirs = listings.devices_of(user, source.is_import());
+        let mut theirs = listings.devices_of(user, source.is_import());
+        if theirs.is_empty() {
+            return Ok(false);
+        }
+        let has_lost_name = listings.devices(|_| true).into_iter().any(|rival| {
+            theirs.iter().all(|&device| {
+                listings.replaces(rival, device) && !listings.has_outlived(device, rival, &[user])
+            })
+        });
         let mut of_key = BTreeSet::from_iter(past.joined.as_ref().and_then(|joined| joined.source.guid()));
         of_key.extend(counting(rows, &past.devices, since)?);
-        Ok(match () {
-            () if theirs.is_empty() => false,
-            () if of_key.is_empty() => listings.devices(|_| true).into_iter().any(|rival| {
-                theirs.iter().all(|&device| {
-                    listings.replaces(rival, device) && !listings.has_outlived(device, rival, &[user])
-                })
-            }),
-            () => !of_key.iter().any(|&other| theirs.iter().any(|&device| listings.opens(device, other))),
-        })
+        if of_key.is_empty() {
+            return Ok(has_lost_name);
+        }
+        // A source that knows only the name may then mean the other device.
+        theirs.retain(|&device| {
+            let owners = listings.users(device);
+            !has_lost_name || owners.is_empty() || owners.contains(&user)
+        });
+        Ok(!of_key.iter().any(|&other| theirs.iter().any(|&device| listings.opens(device, other))))
     }
 
     /// The listings of the machine, once an import has stated `new`.

@@ -104,6 +104,15 @@ fn a_table_gives_the_owner_of_an_older_device_only_a_newer_one_that_has_no_owner
 }
 
 #[test]
+fn a_table_gives_nobody_the_keys_of_an_owner_whose_device_has_lost_the_name() {
+    let mut fleet = Fleet::staffed().with_pc(&[KIM]);
+    fleet.import_lone_key(&device(2), 1);
+    fleet.list(3, &[ADA]);
+    fleet.import_users("PC-1", &[THIEF]);
+    assert!(fleet.gets(THIEF).is_empty());
+}
+
+#[test]
 fn an_undo_gives_back_what_a_wrong_file_has_kept_from_a_user() {
     let mut fleet = Fleet::staffed().with_pc(&[KIM]);
     let keys = fleet.import_lone_key(&device(7), 1);
