@@ -135,7 +135,7 @@ impl ImportRun {
                 import.summarize(id, counter.end(foreseen).await, waiting.clone())
             }
             (Ok(()), None) => import.summarize(id, None, waiting.clone()),
-            (Err(failure), _) => Err(import.with_resume_hint(failure, waiting.is_some())),
+            (Err(failure), _) => Err(import.fail(failure, waiting.is_some())),
         };
         waiting::finish(ended, waiting, "the keys and computers are stored")
     }
@@ -230,7 +230,14 @@ impl ImportRun {
         self.state().preview.mapping = rows.mapping();
         if !rows.dropped_fields().is_empty() {
             let names = rows.dropped_fields().join(", ");
-            self.progress.suspend(|| self.printer.note(&format!("ignored fields: {names}")));
+            self.note(&self.state(), &format!("ignored fields: {names}"));
+        }
+    }
+
+    /// Prints nothing after a failure, whose message must be the last line. The lock of `state` keeps that order.
+    fn note(&self, state: &ImportState, text: &str) {
+        if !state.has_failed {
+            self.progress.suspend(|| self.printer.note(text));
         }
     }
 
@@ -238,13 +245,10 @@ impl ImportRun {
     pub(super) fn remark(&self, line: u64, left_out: Option<Invalid>, surprise: Option<String>) {
         let left_out = left_out.map(|invalid| format!("kept, but for this: {invalid}"));
         for what in left_out.into_iter().chain(surprise) {
-            let remarks = {
-                let mut state = self.state();
-                state.counts.remarks += 1;
-                state.counts.remarks
-            };
-            if remarks <= PRINTED_MAX {
-                self.progress.suspend(|| self.printer.note(&format!("line {line}: {what}")));
+            let mut state = self.state();
+            state.counts.remarks += 1;
+            if state.counts.remarks <= PRINTED_MAX {
+                self.note(&state, &format!("line {line}: {what}"));
             }
         }
     }
@@ -273,7 +277,7 @@ impl ImportRun {
         state.counts.rejected += 1;
         let Some(file) = &mut state.rejected_out else {
             if state.counts.rejected <= PRINTED_MAX {
-                self.progress.suspend(|| self.printer.note(&rejection.to_string()));
+                self.note(&state, &rejection.to_string());
             }
             return true;
         };
@@ -285,10 +289,12 @@ impl ImportRun {
         is_written
     }
 
-    /// Adds to `failure` how far the import came, and how to resume it. No line may be skipped if users wait.
-    fn with_resume_hint(&self, failure: Failure, users_wait: bool) -> Failure {
+    /// Ends the output, and adds to `failure` how far the import came and how to resume it. No line may be skipped if users wait.
+    fn fail(&self, failure: Failure, users_wait: bool) -> Failure {
         let mut state = self.state();
-        if let Some(file) = &mut state.rejected_out {
+        state.has_failed = true;
+        self.progress.finish_and_clear();
+        if let Some(mut file) = state.rejected_out.take() {
             // Only the first failure is reported.
             let _ = file.flush();
         }

@@ -33,6 +33,8 @@ pub(super) struct ImportState {
     pub(super) rejected_out: Option<RejectionFile>,
     /// The failure that ended the reading early.
     pub(super) ended: Option<Failure>,
+    /// The import is over, though the reading thread may still run.
+    pub(super) has_failed: bool,
 }
 
 /// The part of a record that may be printed.
