@@ -1,14 +1,19 @@
 //! The columns of a table. A table is of keys if it has a column of secrets, else of machines.
 //!
-//! Columns are known by our own names and by those of common exports: scripts for Active Directory and Entra,
-//! `Get-BitLockerVolume`, `csvde`, Microsoft Graph, and the database of MBAM. Case, spaces and punctuation do
-//! not matter. If several columns can fill one field, the name that comes first in the list below wins.
+//! Columns are known by their [names]. Case, spaces and punctuation do not matter. If several columns can fill one field, the
+//! name that comes first in its list wins.
 //! For the machine, the user and the time, the next column counts in a row where that one has nothing
 //! usable. Unknown columns are skipped and reported.
+
+mod names;
 
 use strongroom_domain::values::ids::{Invalid, is_plain};
 use strongroom_domain::values::typed::{letters, lower};
 
+use self::names::{
+    ColumnNames, DEVICES, DISTINGUISHED_NAMES, ENCRYPTION_WORDS, KEY_COLUMNS, LAST_RESORTS, MACHINE_COLUMNS,
+    SERIALS,
+};
 use super::dropped::DroppedFields;
 use super::notes;
 
@@ -59,116 +64,9 @@ pub enum ImportColumn {
 }
 
 use ImportColumn::{
-    Class, Created, Date, Device, DistinguishedName, Domain, KeyId, Kind, Machine, Make, Model, Name, Note,
-    Os, Package, Parent, Protector, Secret, Serial, Time, TpmOwner, Type, Unit, User, Volume, VolumeType,
+    Class, Created, Date, Device, DistinguishedName, KeyId, Machine, Name, Note, Parent, Protector, Secret,
+    Time, TpmOwner, User, VolumeType,
 };
-
-/// Names of a column without case, spaces and punctuation, our own first.
-type ColumnNames = &'static [&'static str];
-
-/// The columns of a table of keys.
-#[rustfmt::skip]
-const KEY_COLUMNS: [(ImportColumn, ColumnNames); 19] = [
-    (Machine, &[
-        "machine", "computername", "pscomputername", "machinename", "devicename", "devicedisplayname", "computer",
-        "hostname", "pcname", "device", "host", "pc", "dnshostname", "serialnumber", "serial", "name", "displayname",
-        "netbiosname", "netbiosname0", "name0", "systemname", "endpointname", "assetname", "workstation", "fqdn",
-        "rechnername", "hardwareserial", "serialno", "servicetag", "udid",
-    ]),
-    (Volume, &["volume", "mountpoint", "driveletter", "drive", "volumeguid", "msfvevolumeguid", "volumeid"]),
-    (VolumeType, &["volumetype", "drivetype", "bitlockerdrivetype"]),
-    (Protector, &["keyprotectortype", "protectortype", "keyprotector", "protector", "keytype", "type"]),
-    (TpmOwner, &[
-        "tpmowner", "tpmpasswordhash", "tpmownerpasswordhash", "tpmownerpassword", "tpmownerauth", "ownerauth",
-        "tpmhash", "mstpmownerinformation",
-    ]),
-    (Kind, &["kind", "secrettype"]),
-    (Secret, &[
-        "secret", "recoverypassword", "recoverykey", "msfverecoverypassword", "bitlockerrecoverypassword",
-        "bitlockerrecoverykey", "bitlockerkey", "bitlockerpassword", "numericalpassword", "recoverypasswords",
-        "recoverykeys", "filevaultrecoverykey", "personalrecoverykey", "wiederherstellungsschlüssel",
-        "wiederherstellungskennwort", "clédérécupération", "clavederecuperación", "chiavediripristino", "password",
-        "key", "bitlockerrecoverykeys", "bitlockerkeys", "filevaultkey", "individualrecoverykey", "recoverycode",
-    ]),
-    (KeyId, &[
-        "keyid", "recoverykeyid", "passwordid", "recoverypasswordid", "bitlockerrecoverykeyid", "bitlockerkeyid",
-        "keyprotectorid", "protectorid", "recoveryguid", "msfverecoveryguid", "numericalpasswordid", "keyids",
-        "recoverykeyids", "keyidentifier", "id",
-    ]),
-    (Package, &["package", "keypackage", "recoverykeypackage", "recoverypackage", "msfvekeypackage"]),
-    (User, USERS),
-    (Created, &[
-        "created", "createddatetime", "whencreated", "dateescrowed", "escrowedat", "creationdate", "updatedat",
-        "createdat", "createdon", "createddate", "datecreated", "creationtime", "keycreated", "escrowdate",
-        "backupdate", "backuptime", "dateadded", "lastupdatetime", "lastupdated", "lastupdate", "updated",
-        "lastmodified", "lastmodifieddatetime", "whenchanged", "timestamp", "datetime",
-    ]),
-    (Date, &["date", "datum"]),
-    (Time, &["time"]),
-    (Domain, &["domain", "domainname", "machinedomain"]),
-    (Device, DEVICES),
-    (DistinguishedName, DISTINGUISHED_NAMES),
-    (Parent, &["lastknownparent"]),
-    (Serial, SERIALS),
-    (Name, &["computername", "devicename", "hostname", "name", "displayname", "assetname", "systemname"]),
-];
-
-/// The columns of a table of machines.
-#[rustfmt::skip]
-const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 14] = [
-    (Machine, &[
-        "machine", "computername", "pscomputername", "machinename", "devicename", "computer", "hostname", "pcname",
-        "serialnumber", "serial", "netbiosname0", "name0", "systemname", "endpointname", "assetname",
-    ]),
-    (DistinguishedName, DISTINGUISHED_NAMES),
-    (Class, &["objectclass"]),
-    (Domain, &["domain", "domainname"]),
-    (Name, &["name", "displayname", "dnshostname", "assetname", "systemname", "devicename"]),
-    (Device, DEVICES),
-    (Make, &["make", "manufacturer", "vendor"]),
-    (Model, &["model"]),
-    (Type, &["type", "machinetype", "devicetype"]),
-    (Os, &["os", "operatingsystem"]),
-    (Unit, &["ou", "organizationalunit", "organisationalunit", "orgunitpath"]),
-    (User, USERS),
-    (Serial, SERIALS),
-    (Created, &[
-        "created", "enrolleddatetime", "enrollmentdate", "registrationdatetime", "registrationtime", "createddatetime",
-    ]),
-];
-
-/// Names of a column of distinguished names, in either table.
-const DISTINGUISHED_NAMES: ColumnNames =
-    &["distinguishedname", "dn", "computerdistinguishedname", "computerdn"];
-
-/// Names of a column with Microsoft's id of the device, in either table. Beside one of the others, `deviceid` is Intune's own.
-const DEVICES: ColumnNames = &["azureaddeviceid", "entradeviceid", "microsoftentradeviceid", "deviceid"];
-
-/// Parts of the names of columns that make a table one about encryption.
-const ENCRYPTION_WORDS: [&str; 5] = ["bitlocker", "filevault", "encrypt", "protect", "tpm"];
-
-/// Names of columns that give a machine its id only if no better column does.
-const LAST_RESORTS: ColumnNames = &["name", "displayname", "dnshostname", "uuid"];
-
-/// Names of a column of serial numbers, in either table.
-const SERIALS: ColumnNames = &[
-    "serial",
-    "serialnumber",
-    "serialno",
-    "servicetag",
-    "biosserialnumber",
-    "systemserialnumber",
-    "deviceserialnumber",
-];
-
-/// Names of a column of users, in either table. The user who signed in last is missing: that may be a
-/// technician.
-#[rustfmt::skip]
-const USERS: ColumnNames = &[
-    "user", "username", "owner", "userprincipalname", "upn", "primaryuser", "primaryuserupn", "assigneduser", "users",
-    "primaryuserprincipalname", "primaryusername", "primaryusers", "ownerupn", "owners", "registeredowner",
-    "registeredowners", "deviceowner", "assignedto", "enduser", "endusers", "idpusername",
-];
 
 /// Whether `text`, in the column of users with this `name`, names accounts. A column of owners often has display names, and
 /// that of Entra has nothing else unless a script has filled it.
@@ -451,6 +349,7 @@ impl TableHeader {
 
 #[cfg(test)]
 mod tests {
+    use super::ImportColumn::{Kind, Os, Serial, Volume};
     use super::*;
 
     fn read(header: &str) -> TableHeader {
