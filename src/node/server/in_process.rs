@@ -3,11 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::pki_types::pem::PemObject as _;
 use strongroom_client::Client;
 use strongroom_config::Config;
 use strongroom_domain::latest::Source;
 use strongroom_domain::values::ids::NodeId;
 use strongroom_local_cluster::{ClusterPlan, LocalCluster};
+use strongroom_protocol::tls::ca::{Authority, FileNames, Selector};
+use strongroom_protocol::tls::{Tls, TlsPaths};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -79,6 +83,19 @@ impl Fixture {
     /// A client with a profile of the layout.
     pub(crate) fn client(&self, profile: &str, nodes: &[NodeId]) -> Client {
         self.layout.client(profile, nodes).unwrap()
+    }
+
+    /// Revokes a profile of the layout, and returns the CA's new list (DER). No node gets it.
+    pub(crate) fn revoke(&self, profile: &str) -> Vec<u8> {
+        let layout = self.layout.layout();
+        let own = Tls::load(TlsPaths::in_directory(&layout.profile(profile), FileNames::CLIENT)).unwrap();
+        let copy = tempfile::tempdir().unwrap();
+        for file in std::fs::read_dir(layout.authority()).unwrap().map(Result::unwrap) {
+            std::fs::copy(file.path(), copy.path().join(file.file_name())).unwrap();
+        }
+        let authority = Authority::open(copy.path()).unwrap();
+        authority.revoke(&Selector::Serial(own.serial())).unwrap();
+        CertificateRevocationListDer::from_pem_file(authority.revocation_list_path()).unwrap().to_vec()
     }
 
     pub(crate) async fn initialize(&self, id: NodeId) {

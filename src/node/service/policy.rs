@@ -115,7 +115,7 @@ impl Service {
         let DecideApproval { approval: id, granted } = decide;
         // The quorum is checked first, so that a decision of this node alone never gets into the log as well,
         // where it would mean nothing.
-        let answer = match self.no_quorum().await? {
+        let answer = match Box::pin(self.check_second_person(caller)).await? {
             None => {
                 if !Box::pin(self.decide_in_queue(caller, request, &decide)).await? {
                     self.commit_approval(caller, request, decide).await?;

@@ -77,6 +77,20 @@ impl Service {
         self.check_caller_certificate(certificate)
     }
 
+    /// As [`Self::check_still_valid`], by all that a quorum has stored. Returns why there is no quorum, if so.
+    ///
+    /// A list takes back the grants before it, and the revoked person must not repeat one at a node that is behind.
+    pub(super) async fn check_second_person(
+        &self,
+        caller: &Caller,
+    ) -> Result<Option<NodeError>, ServiceError> {
+        let confirmed = self.confirmed_index().await?;
+        if let Ok(index) = confirmed {
+            self.node.wait_applied(index).await?;
+        }
+        self.check_still_valid(caller).await.map(|()| confirmed.err())
+    }
+
     /// The error is a sentence for the status.
     async fn enforce_lists(&self) -> Result<(), String> {
         let this = self.clone();

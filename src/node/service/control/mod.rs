@@ -139,7 +139,6 @@ impl Service {
         if !self.has_control() || !decides(caller) || lookup::approval(&self.node.view()?, id)?.is_some() {
             return Ok(false);
         }
-        self.catch_up().await;
         let known = self.read_state(move |view| {
             let deed =
                 Request::queue(view, now())?.into_iter().find(|own| own.has_had_id(id)).map(|own| own.deed);

@@ -121,3 +121,25 @@ async fn one_officer_changes_no_recipient_or_policy_not_even_by_a_forged_salvage
     assert_eq!(Vec::from_iter(waiting.iter().map(|own| own.kind.as_str())), ["remove-recipients"]);
     running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stored_revocation_list_stops_the_very_next_approval() {
+    let fixture = Fixture::new(1);
+    let running = first_node(&fixture).await;
+    let (node, approver) = (&running.node, fixture.client("helpdesk-advanced", &[1]));
+    let list = running.service.tls.signed_list(&fixture.revoke("helpdesk-advanced")).unwrap();
+    let grant = async || format!("{:?}", approver.decide_approval(Uuid::from_u128(7), true).await);
+    // After this entry, the duty that loads the lists rests.
+    let before = grant().await;
+    assert!(before.starts_with("Err(NotFound"), "{before}");
+
+    let store = node.action_to_store(&list).unwrap();
+    for part in list.heading().split(list.der()) {
+        let action = store(list.heading().clone(), part);
+        assert!(matches!(action, Grown::Added(AddedAction::StoreRevokingList(..))));
+        assert_eq!(node.propose(&node.own_command(action)).await.unwrap().reply, Reply::ListPartStored);
+    }
+    let after = grant().await;
+    assert!(after.to_lowercase().contains("revoked"), "{after}");
+    running.stop().await;
+}

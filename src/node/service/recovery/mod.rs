@@ -401,10 +401,15 @@ impl Service {
 
     /// Checks for a quorum. Returns the error if none answers within the time that a reveal waits for one.
     pub(super) async fn no_quorum(&self) -> Result<Option<NodeError>, ServiceError> {
+        self.confirmed_index().await.map(Result::err)
+    }
+
+    /// The last entry that a quorum confirms, or why there is no quorum.
+    pub(super) async fn confirmed_index(&self) -> Result<Result<u64, NodeError>, ServiceError> {
         match timeout(self.reveal_timeout, self.node.read_index()).await {
-            Ok(Ok(_)) => Ok(None),
+            Ok(Ok(index)) => Ok(Ok(index)),
             Ok(Err(error)) if !matches!(*error, NodeError::NoQuorum(_)) => Err(error::shared(error)),
-            Ok(Err(_)) | Err(_) => Ok(Some(NodeError::NoQuorum(self.reveal_timeout))),
+            Ok(Err(_)) | Err(_) => Ok(Err(NodeError::NoQuorum(self.reveal_timeout))),
         }
     }
 
