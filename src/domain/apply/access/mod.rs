@@ -226,7 +226,8 @@ impl AccessEdit {
         }
         let unshared = unmark_unused_shared_keys(context, &mut access)?;
         access.bound_assignments();
-        access.usage.listings = access.bounded(access.usage.listings.clone());
+        let listings = std::mem::take(&mut access.usage.listings);
+        access.usage.listings = access.bounded(listings);
         need::keep_with_machine(
             context,
             &mut access,

@@ -10,7 +10,7 @@ use crate::access::sources::{
 };
 use crate::access::usage::Usage;
 use crate::apply::access::{access_of, edit_id};
-use crate::apply::control::leave::{Leave, is_importer};
+use crate::apply::control::leave::{Leave, is_importer, may_change};
 use crate::apply::keys::refile;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
@@ -145,13 +145,10 @@ fn note_namesake<S: State>(
     keys: &[KeyRecord],
 ) -> Result<(), StateError> {
     let mut since = Timestamp(0);
-    if access_of(context, machine)?.current().next().is_some() {
-        match Leave::for_other(context, machine, format!("it has keys of another computer, {}", link.source))?
-        {
-            Some(leave) => leave.use_up(context)?,
-            // This import may have assigned the new user already.
-            None => since = imports::log(context)?.map_or(context.at, |log| log.began_at),
-        }
+    let what = format!("it has keys of another computer, {}", link.source);
+    if access_of(context, machine)?.current().next().is_some() && !may_change(context, machine, what)? {
+        // This import may have assigned the new user already, even days ago.
+        since = imports::log(context)?.map_or(context.at, |log| log.began_at);
     }
     edit_pasts(context, keys, |_, past| {
         let since = past.namesake.as_ref().map_or(since, |known| known.since.min(since));
