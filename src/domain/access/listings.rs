@@ -9,7 +9,8 @@
 //! | its device is known | that device, and a newer one with the same serial number |
 //! | it came by the name alone | the newest device of that name |
 //!
-//! A user whom no device names counts as a user of the machine's own devices. Nothing limits what an officer has decided.
+//! A user whom no device names counts as a user of the machine's own devices, unless one has an owner and may have lost the name.
+//! Nothing limits what an officer has decided.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -92,7 +93,7 @@ impl Rights {
     ) -> Result<bool, StateError> {
         let Assignment { user, source, .. } = assignment;
         if self.usage.listings.is_empty()
-|| Mutation::IgnoreListings.is_active()
+            || Mutation::IgnoreListings.is_active()
             || source.is_officer()
             // Agents know better who has signed in on the installation of their keys.
             || (!source.is_import() && self.senders(key.id).next().is_some())
@@ -107,20 +108,21 @@ impl Rights {
         if theirs.is_empty() {
             return Ok(false);
         }
-        let has_lost_name = listings.devices(|_| true).into_iter().any(|rival| {
-            theirs.iter().all(|&device| {
-                listings.replaces(rival, device) && !listings.has_outlived(device, rival, &[user])
-            })
-        });
+        let rivals = listings.devices(|_| true);
+        let takes_name = |rival, device| {
+            listings.replaces(rival, device) && !listings.has_outlived(device, rival, &[user])
+        };
         let mut of_key = BTreeSet::from_iter(past.joined.as_ref().and_then(|joined| joined.source.guid()));
         of_key.extend(counting(rows, &past.devices, since)?);
         if of_key.is_empty() {
-            return Ok(has_lost_name);
+            return Ok(rivals.iter().any(|&rival| theirs.iter().all(|&device| takes_name(rival, device))));
         }
-        // A source that knows only the name may then mean the other device.
+        // A source that knows only the name may mean the device that has it now.
         theirs.retain(|&device| {
             let owners = listings.users(device);
-            !has_lost_name || owners.is_empty() || owners.contains(&user)
+            owners.is_empty()
+                || owners.contains(&user)
+                || !rivals.iter().any(|&rival| takes_name(rival, device))
         });
         Ok(!of_key.iter().any(|&other| theirs.iter().any(|&device| listings.opens(device, other))))
     }

@@ -105,11 +105,18 @@ fn a_table_gives_the_owner_of_an_older_device_only_a_newer_one_that_has_no_owner
 
 #[test]
 fn a_table_gives_nobody_the_keys_of_an_owner_whose_device_has_lost_the_name() {
-    let mut fleet = Fleet::staffed().with_pc(&[KIM]);
-    fleet.import_lone_key(&device(2), 1);
-    fleet.list(3, &[ADA]);
-    fleet.import_users("PC-1", &[THIEF]);
-    assert!(fleet.gets(THIEF).is_empty());
+    let stories: [&[&[&str]]; 4] = [&[&[ADA]], &[&[]], &[&[ADA], &[]], &[&[], &[ADA]]];
+    for newer in stories {
+        let mut fleet = Fleet::staffed().with_pc(&[KIM]);
+        fleet.import_lone_key(&device(2), 1);
+        for (number, owners) in (3..).zip(newer) {
+            fleet.list(number, owners);
+        }
+        fleet.import_users("PC-1", &[THIEF]);
+        // Key 2 came by the name alone, so it follows the newest device. Without an owner, that is the table's user's.
+        let by_name = newer.last().unwrap().is_empty().then_some(2);
+        assert_eq!(fleet.gets(THIEF), by_name.as_slice(), "{newer:?}");
+    }
 }
 
 #[test]
