@@ -1,25 +1,43 @@
 """A software TPM at FOLDER/socket, until this process is terminated: tpm.py FOLDER
 
 systemd leaves sessions in a TPM, which has room for three, and relies on the kernel to drop them. A container has no
-such driver, so this relay drops them whenever another process begins to talk. Programs must not overlap.
+such driver, so this relay serves one process at a time, and drops them before the next.
 """
 
 import os
+import select
 import signal
 import socket
 import struct
 import subprocess
 import sys
+import time
 
 FLUSH_CONTEXT = 0x165
 NO_SESSIONS = 0x8001
 # The handles of HMAC sessions, policy sessions and transient objects.
 HANDLES = [kind << 24 | slot for kind in (0x02, 0x03, 0x80) for slot in range(3)]
+# A process that lives on loses its turn after this long without a command.
+TURN_SECONDS = 5
 
 
 def receive(connection):
     header = connection.recv(6, socket.MSG_WAITALL)
     return header and header + connection.recv(int.from_bytes(header[2:], "big") - 6, socket.MSG_WAITALL)
+
+
+def turns(listener):
+    """Yields each connection, which carries one command, and whether it begins the turn of another process."""
+    waiting, owner, ends = {}, None, 0
+    while True:
+        if select.select([listener], [], [], 0.05 if waiting else None)[0]:
+            client = listener.accept()[0]
+            waiting[client] = struct.unpack("3i", client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
+        for client, process in list(waiting.items()):
+            if process == owner or time.monotonic() > ends or not os.path.exists(f"/proc/{owner}"):
+                del waiting[client]
+                yield client, process != owner
+                owner, ends = process, time.monotonic() + TURN_SECONDS
 
 
 def main():
@@ -34,14 +52,12 @@ def main():
         tpm.sendall(command)
         return receive(tpm)
 
-    listener, last = socket.create_server("socket", family=socket.AF_UNIX), None
+    listener = socket.create_server("socket", family=socket.AF_UNIX)
     try:
-        while True:
-            with listener.accept()[0] as client:
-                caller = client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
-                for handle in HANDLES if caller != last else []:
+        for client, is_new_turn in turns(listener):
+            with client:
+                for handle in HANDLES if is_new_turn else []:
                     execute(struct.pack(">HIII", NO_SESSIONS, 14, FLUSH_CONTEXT, handle))
-                last = caller
                 if command := receive(client):
                     client.sendall(execute(command))
     finally:
