@@ -311,9 +311,11 @@ fn listed(desk: &Desk, head: u64) {
     assert_eq!(list(&[]), (all.clone(), false.into()));
     assert_eq!(list(&["--limit", "2"]), (vec![head, head - 1], true.into()));
     assert_eq!(list(&["--oldest-first", "--limit", "2"]), (vec![1, 2], true.into()));
-    // The last records: three reveals, a denial, a conflict.
+    // The last records: three imported users, three reveals, a denial, a conflict.
     assert_eq!(list(&["--outcome", "denied"]).0, [head, head - 1]);
-    assert_eq!(list(&["--machine", "PC-00001", "--outcome", "allowed"]).0, [head - 4]);
+    assert_eq!(list(&["--machine", "PC-00001", "--outcome", "allowed"]).0, [head - 4, head - 7]);
+    let first = good(&desk.audit(&ALL, &["list", "--machine", "PC-00001", "--oldest-first"]));
+    assert_eq!(first["records"][0]["event"], "users-imported");
     assert_eq!(list(&["--key-id", &desk.keys[1].to_string()]).0, [head - 3]);
     let denied = good(&desk.audit(&ALL, &["list", "--outcome", "denied"]));
     let actor = denied["records"][1]["actor"].as_str().expect("an actor");
