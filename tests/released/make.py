@@ -87,6 +87,7 @@ def fill(m: Making) -> None:
             people.end_a_directory_run,
             people.keep_needs,
             people.join_sources,
+            people.list_namesakes,
             people.enrol_namesakes,
             staff.bind_accounts,
             staff.invite,

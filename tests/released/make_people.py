@@ -64,6 +64,17 @@ def join_sources(m: Making) -> None:
     m.goes_to("the id of a source has joined the key to its machine", key_id, "ines@corp.example")
 
 
+def list_namesakes(m: Making) -> None:
+    """A table has two keys under one name. Entra knows the device of one, and then lists a newer device of that name."""
+    of_device, by_name, older = m.import_key("LISTED-1"), m.import_key("LISTED-1"), new_id()
+    header = "Device name,Azure AD Device ID,Enrollment date,Primary user UPN"
+    m.import_table(header, f"LISTED-1,{older},2023-01-01T08:00:00Z,lena@corp.example")
+    m.import_table("Id,DeviceId,Key", f"{of_device},{older},{m.keys[of_device]['secret']}")
+    m.import_table(header, f"LISTED-1,{new_id()},2024-01-01T08:00:00Z,noor@corp.example")
+    m.goes_to("the key is of the older device", of_device, "lena@corp.example", not_to=["noor@corp.example"])
+    m.goes_to("a newer device has the name", by_name, not_to=["lena@corp.example"])
+
+
 def enrol_namesakes(m: Making) -> None:
     """Two devices under one name."""
     for profile, user in (("first-namesake", "CORP\\one"), ("second-namesake", "CORP\\two")):
