@@ -67,9 +67,14 @@ pub async fn audit_of(test: &TestCluster, node: NodeId) -> Vec<AuditRecord> {
     records
 }
 
-/// What the audit trail of a running node goes on with after `head`; its chain holds. Events of releases after 0.2.0
-/// count for the chain, and are not returned.
+/// The records of a running node after `head`, without the events of releases after 0.2.0. The whole chain is checked.
 pub async fn audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
+    let mut records = chain_after(test, node, head).await;
+    records.retain(|record| record.to_latest().event.released().is_some());
+    records
+}
+
+async fn chain_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
     let request = ReadAuditRequest { after: head.sequence, ..ReadAuditRequest::default() };
     let mut trail = test.client("auditor", &[node]).read_audit(&request).await.expect("a local read");
     let mut records = Vec::new();
@@ -84,14 +89,13 @@ pub async fn audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> V
     let _judging = Judging;
     let reached = audit::follow(&records, head).expect("the chain is whole");
     assert_eq!(reached.sequence, trail.begin().head, "node {node} gives all it has");
-    records.retain(|record| record.to_latest().event.released().is_some());
     records
 }
 
-/// As [`audit_after`], without the salvaged keys at its end. A node returns keys that were cut off its log some seconds
+/// The chain after `head`, without the salvaged keys at its end. A node returns keys that were cut off its log some seconds
 /// after a change of the leader, so they may come while trails are compared.
 pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
-    let mut records = audit_after(test, node, head).await;
+    let mut records = chain_after(test, node, head).await;
     while records.pop_if(|last| matches!(last.event, AuditEvent::KeySalvaged { .. })).is_some() {}
     records
 }
