@@ -372,8 +372,10 @@ fn an_upgrade_gives_every_client_a_root_and_a_backup_follows() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("had no root yet"), "{output:?}");
     restored.start();
     // Clients that call before and after the node makes its root would store different CAs.
+    let config = Config::load(&restored.at("node/node.toml")).unwrap();
     wait_until("the root of the restored node", || {
-        done(restored.command("cert status --timeout 60"))["devices_lacking"][0] == "LNX-1"
+        let given = credential::stored(&config).unwrap().directory.unwrap_or_default().authorities;
+        given.iter().any(|der| CertificateFacts::parse(der).unwrap().subject.contains("Strongroom root"))
     });
     site.is_trusted(&restored);
     drop(restored);
