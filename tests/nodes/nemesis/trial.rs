@@ -11,7 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use strongroom::domain::access::disclosure::REPEAT_MAX_MS;
-use strongroom::domain::audit::{self, AuditRecord, ChainHead};
+use strongroom::domain::audit::{self, AuditEvent, AuditRecord, ChainHead};
 use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::{ClusterPlan, Layout, NODES_MAX, NodePlan};
 use tokio::task::JoinHandle;
@@ -290,7 +290,11 @@ impl Trial {
 /// Whether a clock jump has put the second copy of a reveal beyond the time for repeats, where it gets its own record.
 fn is_split_by_a_clock(records: &[AuditRecord], reason: &str) -> bool {
     let is_copy = |record: &&AuditRecord| shown(slice::from_ref(record)).contains_key(reason);
-    let times: Vec<u64> = records.iter().filter(is_copy).map(|record| record.at.0).collect();
+    let shown_at = |record: &AuditRecord| match &record.event {
+        AuditEvent::RevealReconciled { reveal, .. } => reveal.at.min(record.at).0,
+        _ => record.at.0,
+    };
+    let times: Vec<u64> = records.iter().filter(is_copy).map(shown_at).collect();
     times[0].abs_diff(times[1]) > REPEAT_MAX_MS
 }
 
