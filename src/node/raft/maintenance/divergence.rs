@@ -61,7 +61,7 @@ use super::disk_usage::UsageMeter;
 use super::progress::StallDetector;
 use super::repair::RepairTask;
 use crate::duties::{Failure, report};
-use crate::raft::admission::clock_skew::{ClockReading, Skew, majority_skew};
+use crate::raft::admission::clock_skew::{ClockReading, Skew, next_skew};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::membership::Membership;
@@ -253,8 +253,8 @@ impl VoterComparison {
         compare_digests(&self.own, self.votes, &self.others, self.voters)
     }
 
-    fn skew(&self) -> Option<Skew> {
-        majority_skew(&self.clock_offsets, self.votes, self.voters)
+    fn skew(&self, known: Skew) -> Option<Skew> {
+        next_skew(known, &self.clock_offsets, self.votes, self.voters)
     }
 
     /// Whether a majority of the voters, this node included, has clocks near this node's. A clock that is
@@ -332,7 +332,7 @@ impl DivergenceMonitor {
     /// Stores the skew of this node's clock, and hands over the leadership if the clock is wrong.
     async fn check_clock(&mut self, comparison: &VoterComparison) {
         let consensus = &self.divergence.consensus;
-        consensus.clock().set_skew(comparison.skew(), comparison.began);
+        consensus.clock().set_skew(comparison.skew(consensus.clock_skew()), comparison.began);
         if let Some(skew) = consensus.clock_fault() {
             if !std::mem::replace(&mut self.is_clock_fault_logged, true) {
                 tracing::error!(%skew, "this node takes no commands until its clock is right");

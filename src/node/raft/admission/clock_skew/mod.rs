@@ -14,6 +14,7 @@
 //!
 //! Between two comparisons the wall clock is checked against the monotonic one, so that a step counts at
 //! once. Without answers from a majority nobody knows which clock is wrong, and every clock is trusted.
+//! With a voter down, one clock may stand against one. A clock that has stepped ahead then stays the wrong one.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -82,7 +83,7 @@ fn signed(at: Timestamp) -> i64 {
 ///
 /// `offsets` has the [offset](ClockReading::offset_from) from each voter that answered. Voters that did not
 /// answer count as agreeing, and so does this node itself if it `votes`.
-pub(in crate::raft) fn majority_skew(offsets: &[i64], votes: bool, voters: usize) -> Option<Skew> {
+fn majority_skew(offsets: &[i64], votes: bool, voters: usize) -> Option<Skew> {
     let majority = voters / 2 + 1;
     if voters == 0 || offsets.len() + usize::from(votes) < majority {
         return None;
@@ -93,6 +94,16 @@ pub(in crate::raft) fn majority_skew(offsets: &[i64], votes: bool, voters: usize
     let ahead_of_most = offsets[offsets.len() - majority];
     let behind_most = offsets[majority - 1];
     Some(Skew(if ahead_of_most > 0 { ahead_of_most } else { behind_most.min(0) }))
+}
+
+/// As [`majority_skew`], for a node whose skew was `known` before. A clock that was ahead stays so until a majority has
+/// reached its time. A voter that did not answer cannot confirm that.
+pub(in crate::raft) fn next_skew(known: Skew, offsets: &[i64], votes: bool, voters: usize) -> Option<Skew> {
+    let found = majority_skew(offsets, votes, voters)?;
+    let mut answered = Vec::from_iter(offsets.iter().copied().chain(votes.then_some(0)));
+    answered.sort_unstable();
+    let kept = Skew(known.0.min(*answered.get(voters / 2)?).max(0));
+    Some(if kept.is_too_much() && !found.is_too_much() { kept } else { found })
 }
 
 /// This node's clock, and its skew at the last comparison.

@@ -52,13 +52,14 @@ proptest! {
     #[test]
     fn some_running_node_may_always_lead_whatever_the_clocks_show(
         clocks in prop::collection::vec((-4_i64..4, any::<bool>()), 1..8),
+        known in prop::array::uniform8(-4_i64..8),
     ) {
         let up: Vec<i64> = clocks.iter().filter(|(_, up)| *up).map(|(hours, _)| hours * HOUR).collect();
         let skews = (0..up.len()).map(|own| {
-            let mut others = up.clone();
+            let (mut others, known) = (up.clone(), Skew(known[own] * HOUR));
             let own = others.remove(own);
             let offsets: Vec<_> = others.into_iter().map(|other| own - other).collect();
-            majority_skew(&offsets, true, clocks.len())
+            next_skew(known, &offsets, true, clocks.len())
         });
         let mut skews = skews.peekable();
         prop_assert!(skews.peek().is_none() || skews.any(|skew| skew.is_none_or(|skew| !skew.is_too_much())));
@@ -153,6 +154,50 @@ async fn a_node_with_a_wrong_clock_neither_stamps_commands_nor_leads() {
     first.node.clock().set_ahead(Duration::ZERO);
     assert!(!refused(&first).await, "the clock is right again");
     for running in [first, second, third] {
+        running.stop().await;
+    }
+}
+
+#[test]
+fn a_clock_that_has_stepped_ahead_is_wrong_until_a_majority_confirms_it() {
+    // The known skew, the offsets from the voters that answered, how many voters there are, and the new skew.
+    let table: [(i64, &[i64], usize, Option<i64>); 10] = [
+        (HOUR, &[HOUR], 3, Some(HOUR)),
+        (HOUR, &[HOUR, HOUR], 5, Some(HOUR)),
+        (HOUR, &[2 * HOUR, 2 * HOUR], 3, Some(2 * HOUR)),
+        // The step was a correction.
+        (HOUR, &[0], 3, Some(0)),
+        (HOUR, &[HOUR, 0], 3, Some(0)),
+        (HOUR, &[], 1, Some(0)),
+        // The other clock has fallen behind, or this one has.
+        (0, &[HOUR], 3, Some(0)),
+        (-HOUR, &[-HOUR], 3, Some(0)),
+        // Survivors without a quorum must serve.
+        (HOUR, &[], 3, None),
+        (HOUR, &[HOUR], 5, None),
+    ];
+    for (known, offsets, voters, skew) in table {
+        assert_eq!(
+            next_skew(Skew(known), offsets, true, voters),
+            skew.map(Skew),
+            "{known} {offsets:?} {voters}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_a_voter_down_a_leader_whose_clock_jumps_ahead_gives_way() {
+    let fixture = Fixture::new(3);
+    let [first, second, third] = fixture.three().await;
+    third.stop().await;
+    until("the clocks were compared", || first.node.clock().is_compared()).await;
+    first.node.clock().set_ahead(Duration::from_secs(3_600));
+    until("the other node leads", || second.node.leader_in_contact() == Some(2)).await;
+
+    let refused = first.node.propose(&command(&first.node, first.node.clock().now())).await;
+    assert!(matches!(refused, Err(NodeError::Clock(_))), "{refused:?}");
+    second.node.propose_within(&command(&second.node, crate::raft::now()), CLOCK_BOUND).await.unwrap();
+    for running in [first, second] {
         running.stop().await;
     }
 }
