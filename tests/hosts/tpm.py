@@ -4,6 +4,7 @@ systemd leaves sessions in a TPM, which has room for three, and relies on the ke
 such driver, so this relay serves one process at a time, and drops them before the next.
 """
 
+import contextlib
 import os
 import select
 import signal
@@ -55,7 +56,8 @@ def main():
     listener = socket.create_server("socket", family=socket.AF_UNIX)
     try:
         for client, is_new_turn in turns(listener):
-            with client:
+            # A process may be stopped while it waits.
+            with client, contextlib.suppress(ConnectionError):
                 for handle in HANDLES if is_new_turn else []:
                     execute(struct.pack(">HIII", NO_SESSIONS, 14, FLUSH_CONTEXT, handle))
                 if command := receive(client):
