@@ -286,7 +286,8 @@ test("a client secret that the provider refuses is named as the cause, and a new
   if (process.env.STRONGROOM_LONG) {
     await sleep(60_000);
     const status = () => cluster.cli("operator", "status").catch((error) => error.stdout);
-    await eventually(async () => assert.match(await status(), /duty identity-provider .* refuses the portal/s));
+    const unwrapped = async () => (await status()).replaceAll(/\n +/g, " ");
+    await eventually(async () => assert.match(await unwrapped(), /duty identity-provider .* refuses the portal/));
   }
   fs.writeFileSync(`${cluster.dir}/secret`, CLIENT_SECRET);
   await says(await signIn(DESK), "Sign out");
