@@ -254,7 +254,9 @@ impl VoterComparison {
     }
 
     fn skew(&self, known: Skew) -> Option<Skew> {
-        next_skew(known, &self.clock_offsets, self.votes, self.voters)
+        // A doubtful clock is better than no node for the help desk. Quarantined voters send only their time.
+        let others_serve = self.full.is_empty() && self.others.len() >= self.clock_offsets.len();
+        next_skew(if others_serve { known } else { Skew(0) }, &self.clock_offsets, self.votes, self.voters)
     }
 
     /// Whether a majority of the voters, this node included, has clocks near this node's. A clock that is
@@ -332,7 +334,8 @@ impl DivergenceMonitor {
     /// Stores the skew of this node's clock, and hands over the leadership if the clock is wrong.
     async fn check_clock(&mut self, comparison: &VoterComparison) {
         let consensus = &self.divergence.consensus;
-        consensus.clock().set_skew(comparison.skew(consensus.clock_skew()), comparison.began);
+        let known = consensus.clock().known_skew(comparison.began);
+        consensus.clock().set_skew(comparison.skew(known), comparison.began);
         if let Some(skew) = consensus.clock_fault() {
             if !std::mem::replace(&mut self.is_clock_fault_logged, true) {
                 tracing::error!(%skew, "this node takes no commands until its clock is right");
@@ -510,4 +513,27 @@ impl DivergenceMonitor {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::admission::clock_skew::Clock;
+
+    #[test]
+    fn a_doubtful_clock_serves_if_the_only_other_voter_cannot() {
+        let hour = 3_600_000;
+        for (is_quarantined, is_full, skew) in [(false, false, hour), (true, false, 0), (false, true, 0)] {
+            let comparison = VoterComparison {
+                own: DigestsByIndex::default(),
+                votes: true,
+                others: (!is_quarantined).then(|| (2, DigestsByIndex::default())).into_iter().collect(),
+                voters: 3,
+                began: Clock::default().reading(),
+                clock_offsets: vec![hour],
+                full: Vec::from_iter(is_full.then_some(2)),
+            };
+            assert_eq!(comparison.skew(Skew(hour)), Some(Skew(skew)));
+        }
+    }
 }

@@ -6,15 +6,17 @@
 //! So nodes exchange the time whenever they compare digests
 //! ([`divergence`](crate::raft::maintenance::divergence)). A node stamps no commands if its clock is more
 //! than [`CLOCK_BOUND`] away from those of a majority of the voters, all on the same side. It sends its
-//! clients to other nodes and hands over the leadership, but still votes and answers lookups. One voter
-//! always has the median clock, so this never stops all of them.
+//! clients to other nodes and hands over the leadership, but still votes and answers lookups. This never
+//! stops the voter with the latest time that a majority has reached.
 //!
 //! A leader also replaces a forwarded timestamp that is more than that bound ahead of its own clock with its
 //! own time. Refusing the command instead would let a leader whose clock is behind stop every write.
 //!
 //! Between two comparisons the wall clock is checked against the monotonic one, so that a step counts at
 //! once. Without answers from a majority nobody knows which clock is wrong, and every clock is trusted.
-//! With a voter down, one clock may stand against one. A clock that has stepped ahead then stays the wrong one.
+//!
+//! The clocks of a quorum may also disagree without such a majority, as one against one. A node that has seen its clock
+//! step ahead then stays out, if the others can serve. It forgets that step when it restarts.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -110,6 +112,8 @@ pub(in crate::raft) fn next_skew(known: Skew, offsets: &[i64], votes: bool, vote
 #[derive(Debug, Default)]
 pub(in crate::raft) struct Clock {
     last: Mutex<Option<(Skew, ClockReading)>>,
+    /// As `last`, of the last comparison that reached a majority.
+    known: Mutex<Option<(Skew, ClockReading)>>,
     #[cfg(test)]
     set_ahead_ms: std::sync::atomic::AtomicU64,
 }
@@ -144,6 +148,15 @@ impl Clock {
     /// Stores the result of a comparison that began at `began`.
     pub(in crate::raft) fn set_skew(&self, skew: Option<Skew>, began: ClockReading) {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = skew.map(|skew| (skew, began));
+        if let Some(skew) = skew {
+            *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some((skew, began));
+        }
+    }
+
+    /// The skew at `reading`, by the last comparison that reached a majority and the steps since.
+    pub(in crate::raft) fn known_skew(&self, reading: ClockReading) -> Skew {
+        let known = *self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        known.map_or(Skew(0), |(skew, began)| skew_at(skew, began, reading))
     }
 
     /// The skew now: the last one found, plus any step of the clock since; 0 if it is not known.

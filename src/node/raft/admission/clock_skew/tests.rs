@@ -193,10 +193,12 @@ async fn with_a_voter_down_a_leader_whose_clock_jumps_ahead_gives_way() {
     until("the clocks were compared", || first.node.clock().is_compared()).await;
     first.node.clock().set_ahead(Duration::from_secs(3_600));
     until("the other node leads", || second.node.leader_in_contact() == Some(2)).await;
-
-    let refused = first.node.propose(&command(&first.node, first.node.clock().now())).await;
-    assert!(matches!(refused, Err(NodeError::Clock(_))), "{refused:?}");
     second.node.propose_within(&command(&second.node, crate::raft::now()), CLOCK_BOUND).await.unwrap();
+
+    second.stop().await;
+    until("the last node serves", || first.node.clock_fault().is_none()).await;
+    let second = fixture.serve(2).await;
+    until("it has remembered the jump", || first.node.clock_fault().is_some()).await;
     for running in [first, second] {
         running.stop().await;
     }
