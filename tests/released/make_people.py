@@ -65,7 +65,7 @@ def join_sources(m: Making) -> None:
 
 
 def list_namesakes(m: Making) -> None:
-    """A table has two keys under one name. Entra knows the device of one, and then lists a newer device of that name."""
+    """A table has two keys under one name. Entra knows the device of one, and then lists a newer namesake."""
     of_device, by_name, older = m.import_key("LISTED-1"), m.import_key("LISTED-1"), new_id()
     header = "Device name,Azure AD Device ID,Enrollment date,Primary user UPN"
     m.import_table(header, f"LISTED-1,{older},2023-01-01T08:00:00Z,lena@corp.example")

@@ -9,7 +9,7 @@
 //! | its device is known | that device, and a newer one with the same serial number |
 //! | it came by the name alone | the newest device of that name |
 //!
-//! A user whom no device names counts as a user of the machine's own devices, unless one has an owner and may have lost the name.
+//! A user whom no device names counts as a user of the machine's own devices, except those with an owner that may have lost the name.
 //! Nothing limits what an officer has decided.
 
 use std::cmp::Ordering;
