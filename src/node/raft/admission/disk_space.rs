@@ -28,9 +28,22 @@ pub const RESERVE_BYTES: u64 = 64 << 20;
 pub(in crate::raft) struct DiskSpace(Mutex<Vec<NodeId>>);
 
 impl DiskSpace {
+    /// Takes the result of a comparison, and logs when the refusal of writes starts or ends.
+    pub(in crate::raft) fn note(&self, full: &[NodeId], voters: usize) {
+        if self.update(full, voters) {
+            match &self.full()[..] {
+                [] => tracing::info!("a majority of the voters has room on its disks again"),
+                full => tracing::error!(
+                    ?full,
+                    "no majority of the voters has room on its disk: machines and imports cannot write"
+                ),
+            }
+        }
+    }
+
     /// Stores which of `voters` voters have `full` disks. Returns whether that starts or ends the
     /// refusal of writes.
-    pub(in crate::raft) fn update(&self, full: &[NodeId], voters: usize) -> bool {
+    fn update(&self, full: &[NodeId], voters: usize) -> bool {
         let full = if has_majority_with_space(full.len(), voters) { Vec::new() } else { full.to_vec() };
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_changed = known.is_empty() != full.is_empty();

@@ -42,26 +42,24 @@
 //! repair runs in a task of its own (`repair`). The comparisons go on while a snapshot is
 //! fetched, so that this node still hands over the leadership, and notices when there is no leader.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use strongroom_domain::values::ids::{NodeId, Timestamp};
-use strongroom_protocol::proto::peer::{DigestAt, DigestsRequest, DigestsResponse};
-use strongroom_store::digest::{Digest, DigestValue, MILESTONES_MAX};
+use strongroom_domain::values::ids::NodeId;
+use strongroom_store::digest::Digest;
 use strongroom_store::quarantine::{Cause, Quarantine, Stage};
+use strongroom_util::mutex::lock;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use super::digest_vote::{
-    Agreement, DigestVerdict, DigestsByIndex, compare_digests, digests_by_index, voters_in_majority,
-};
+use super::clock_check::ClockCheck;
+use super::digest_vote::{Agreement, DigestVerdict};
 use super::disk_usage::UsageMeter;
 use super::progress::StallDetector;
 use super::repair::RepairTask;
+pub use super::voter_comparison::ABOUT_MAX;
+use super::voter_comparison::VoterComparison;
 use crate::duties::{Failure, report};
-use crate::raft::admission::clock_skew::{ClockReading, Skew, next_skew};
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
 use crate::raft::membership::Membership;
@@ -72,12 +70,6 @@ use crate::raft::{StopReason, every};
 pub const COMPARE_EVERY: Duration = Duration::from_secs(2);
 /// Between two attempts until the first result, so that `status` has one for a node that has just joined.
 const FIRST_COMPARISON_EVERY: Duration = Duration::from_millis(200);
-/// Longest wait for the answer of a voter.
-const DIGESTS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Most indices in one request for digests.
-pub const ABOUT_MAX: usize = 64;
-/// Most digests that are read from one answer: those asked for, the milestones, and the current one.
-const DIGESTS_MAX: usize = ABOUT_MAX + MILESTONES_MAX + 1;
 /// How long a quarantined node waits for another leader before it stands for election itself.
 pub const LEADERLESS_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -86,7 +78,7 @@ pub const LEADERLESS_PATIENCE: Duration = Duration::from_secs(10);
 pub struct Divergence {
     pub(super) consensus: Consensus,
     membership: Membership,
-    usage: UsageMeter,
+    pub(super) usage: UsageMeter,
     status: Arc<DivergenceStatus>,
 }
 
@@ -113,7 +105,7 @@ impl Divergence {
             leader_seen_at: Instant::now(),
             repair: RepairTask::new(),
             is_damage_logged: false,
-            is_clock_fault_logged: false,
+            clock: ClockCheck::default(),
         };
         consensus.duties().start("state-comparison", monitor.run());
         divergence
@@ -145,71 +137,6 @@ impl Divergence {
         }
     }
 
-    /// Answers another node's request for digests.
-    pub fn digests(&self, request: &DigestsRequest) -> DigestsResponse {
-        let about = &request.about[..request.about.len().min(ABOUT_MAX)];
-        let digests = self.consensus.storage().state_store.digests_about(about).into_iter();
-        let digests = digests
-            .map(|digest| DigestAt { index: digest.index, value: digest.value.to_bytes().to_vec().into() });
-        DigestsResponse {
-            digests: digests.collect(),
-            quarantined: self.consensus.quarantine().is_some(),
-            now_ms: Some(self.consensus.clock().now().0),
-            disk_full: Some(self.usage.is_full()),
-        }
-    }
-
-    /// Asks every other voter for its digests, its time and whether its disk is full.
-    async fn ask_voters(&self) -> VoterComparison {
-        let began = self.consensus.clock().reading();
-        // Read before the others are asked, so that they are more likely to have reached these indices.
-        let own = self.consensus.storage().state_store.digests();
-        let id = self.consensus.options().id;
-        let mut voters = self.consensus.voters();
-        voters.sort_unstable();
-        voters.dedup();
-        self.consensus.round_trips().keep(&voters);
-        let requests =
-            voters.iter().filter(|voter| **voter != id).map(|voter| self.ask_voter(*voter, &own, began));
-        let votes = voters.contains(&id);
-        let (mut others, mut clock_offsets) = (BTreeMap::new(), Vec::new());
-        let mut full: Vec<NodeId> = (votes && self.usage.is_full()).then_some(id).into_iter().collect();
-        for (id, answer) in join_all(requests).await.into_iter().flatten() {
-            others.extend(answer.digests.map(|digests| (id, digests)));
-            clock_offsets.extend(answer.clock_offset);
-            full.extend(answer.is_full.then_some(id));
-        }
-        full.sort_unstable();
-        let (own, voters) = (digests_by_index(own), voters.len());
-        VoterComparison { own, votes, others, voters, began, clock_offsets, full }
-    }
-
-    /// Asks the voter `id`; `None` if it does not answer.
-    async fn ask_voter(
-        &self,
-        id: NodeId,
-        own: &[Digest],
-        began: ClockReading,
-    ) -> Option<(NodeId, VoterAnswer)> {
-        let about = own.iter().rev().take(ABOUT_MAX).map(|digest| digest.index).collect();
-        let mut peer = self.consensus.member_client(id)?;
-        let (asked, sent) = (self.consensus.clock().reading(), Instant::now());
-        let answer = timeout(DIGESTS_TIMEOUT, peer.digests(DigestsRequest { about })).await.ok()?;
-        let answer = answer
-            .inspect_err(|status| tracing::debug!(node = id, %status, "a voter does not send its digests"))
-            .ok()?;
-        let (answer, heard) = (answer.into_inner(), self.consensus.clock().reading());
-        self.consensus.round_trips().note(id, sent.elapsed());
-        let clock_offset = answer.now_ms.map(|shown| began.offset_from(Timestamp(shown), asked, heard));
-        let is_full = answer.disk_full.unwrap_or(false);
-        let digests = answer.digests.into_iter().take(DIGESTS_MAX).filter_map(|digest| {
-            let value = DigestValue::from_bytes(digest.value.as_ref().try_into().ok()?);
-            Some(Digest { index: digest.index, value })
-        });
-        let digests = (!answer.quarantined).then(|| digests_by_index(digests));
-        Some((id, VoterAnswer { digests, clock_offset, is_full }))
-    }
-
     /// Quarantines this node, or notes how far its repair is.
     fn set_quarantine(&self, cause: Cause, index: u64, stage: Stage) {
         let since_ms =
@@ -222,57 +149,6 @@ impl Divergence {
     }
 }
 
-/// The answers of the voters, and what this node has at the same time.
-struct VoterComparison {
-    own: DigestsByIndex,
-    /// Whether this node is a voter.
-    votes: bool,
-    /// The digests of the other voters that answered and are not quarantined.
-    others: BTreeMap<NodeId, DigestsByIndex>,
-    /// How many voters there are, with or without an answer.
-    voters: usize,
-    /// This node's clock before the voters were asked.
-    began: ClockReading,
-    /// The offset of this node's clock from that of each voter that sent its time.
-    clock_offsets: Vec<i64>,
-    /// The voters with full disks, including this node.
-    full: Vec<NodeId>,
-}
-
-/// The answer of one voter.
-struct VoterAnswer {
-    /// `None` if the voter is quarantined: its state does not count.
-    digests: Option<DigestsByIndex>,
-    /// `None` if the voter's release does not send its time.
-    clock_offset: Option<i64>,
-    is_full: bool,
-}
-
-impl VoterComparison {
-    fn verdict(&self) -> DigestVerdict {
-        compare_digests(&self.own, self.votes, &self.others, self.voters)
-    }
-
-    fn skew(&self, known: Skew) -> Option<Skew> {
-        // A doubtful clock is better than no node for the help desk. Quarantined voters send only their time.
-        let others_serve = self.full.is_empty() && self.others.len() >= self.clock_offsets.len();
-        next_skew(if others_serve { known } else { Skew(0) }, &self.clock_offsets, self.votes, self.voters)
-    }
-
-    /// Whether a majority of the voters, this node included, has clocks near this node's. A clock that is
-    /// merely not known to be wrong is not confirmed: too few voters may have answered.
-    fn is_clock_confirmed(&self) -> bool {
-        let near = self.clock_offsets.iter().filter(|offset| !Skew(**offset).is_too_much()).count();
-        near + usize::from(self.votes) > self.voters / 2
-    }
-
-    /// The voters whose state this node can copy. `own_counts` says whether this node's digest
-    /// may help to form a majority.
-    fn repair_sources(&self, own_counts: bool) -> Vec<NodeId> {
-        voters_in_majority((own_counts && self.votes).then_some(&self.own), &self.others, self.voters)
-    }
-}
-
 /// The background task of [`Divergence`].
 struct DivergenceMonitor {
     divergence: Divergence,
@@ -282,7 +158,7 @@ struct DivergenceMonitor {
     leader_seen_at: Instant,
     repair: RepairTask,
     is_damage_logged: bool,
-    is_clock_fault_logged: bool,
+    clock: ClockCheck,
 }
 
 impl DivergenceMonitor {
@@ -309,8 +185,9 @@ impl DivergenceMonitor {
 
     async fn compare(&mut self) {
         let comparison = self.divergence.ask_voters().await;
-        self.check_clock(&comparison).await;
-        self.check_disk_space(&comparison);
+        let Divergence { consensus, membership, .. } = &self.divergence;
+        self.clock.run(consensus, membership, &comparison).await;
+        consensus.disk_space().note(&comparison.full, comparison.voters);
         let applied =
             comparison.others.iter().filter_map(|(id, digests)| Some((*id, *digests.last_key_value()?.0)));
         self.divergence.status.stalls.update(applied, self.divergence.consensus.applied());
@@ -329,42 +206,6 @@ impl DivergenceMonitor {
             self.last_verdict = Some(verdict);
         }
         report(Ok(()));
-    }
-
-    /// Stores the skew of this node's clock, and hands over the leadership if the clock is wrong.
-    async fn check_clock(&mut self, comparison: &VoterComparison) {
-        let consensus = &self.divergence.consensus;
-        let known = consensus.clock().known_skew(comparison.began);
-        consensus.clock().set_skew(comparison.skew(known), comparison.began);
-        if let Some(skew) = consensus.clock_fault() {
-            if !std::mem::replace(&mut self.is_clock_fault_logged, true) {
-                tracing::error!(%skew, "this node takes no commands until its clock is right");
-            }
-            if consensus.leads() {
-                self.divergence.membership.hand_over().await;
-            }
-        } else if std::mem::take(&mut self.is_clock_fault_logged) {
-            if comparison.is_clock_confirmed() {
-                tracing::info!("the clock of this node is right again");
-            } else {
-                tracing::warn!(
-                    "too few voters answer to check the clock of this node: it takes commands again"
-                );
-            }
-        }
-    }
-
-    fn check_disk_space(&self, comparison: &VoterComparison) {
-        let disk_space = self.divergence.consensus.disk_space();
-        if disk_space.update(&comparison.full, comparison.voters) {
-            match &disk_space.full()[..] {
-                [] => tracing::info!("a majority of the voters has room on its disks again"),
-                full => tracing::error!(
-                    ?full,
-                    "no majority of the voters has room on its disk: machines and imports cannot write"
-                ),
-            }
-        }
     }
 
     /// Logs a verdict that differs from the last one.
@@ -507,33 +348,6 @@ impl DivergenceMonitor {
         consensus.allow_election(|| self.leader_seen_at.elapsed() >= LEADERLESS_PATIENCE);
         if leads {
             self.divergence.membership.hand_over().await;
-        }
-    }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::raft::admission::clock_skew::Clock;
-
-    #[test]
-    fn a_doubtful_clock_serves_if_the_only_other_voter_cannot() {
-        let hour = 3_600_000;
-        for (is_quarantined, is_full, skew) in [(false, false, hour), (true, false, 0), (false, true, 0)] {
-            let comparison = VoterComparison {
-                own: DigestsByIndex::default(),
-                votes: true,
-                others: (!is_quarantined).then(|| (2, DigestsByIndex::default())).into_iter().collect(),
-                voters: 3,
-                began: Clock::default().reading(),
-                clock_offsets: vec![hour],
-                full: Vec::from_iter(is_full.then_some(2)),
-            };
-            assert_eq!(comparison.skew(Skew(hour)), Some(Skew(skew)));
         }
     }
 }

@@ -3,8 +3,9 @@
 //! | duty | what it does |
 //! |---|---|
 //! | `audit_expiry` | deletes audit records that are older than the policy keeps them |
+//! | `clock_check` | hands over the leadership if this node's clock is wrong |
 //! | [`degraded_reveals`] | decides reveals without a quorum, and records them later |
-//! | [`digest_vote`], [`divergence`], `repair` | compare the replicas, and repair one that is wrong |
+//! | `voter_comparison`, [`digest_vote`], [`divergence`], `repair` | compare the replicas, and repair one that is wrong |
 //! | [`disk_usage`] | measures the disk and memory that this node uses |
 //! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one, and fetches them |
 //! | `handover` | brings the keys and reveals of a replaced cluster to its successor |
@@ -18,6 +19,7 @@
 //! | [`reseal`] | rotates the data key, and seals the stored keys again under the newest one |
 
 mod audit_expiry;
+mod clock_check;
 pub mod degraded_reveals;
 pub mod digest_vote;
 pub mod disk_usage;
@@ -33,6 +35,7 @@ mod repair;
 pub mod reports;
 pub(super) mod rescue;
 pub mod reseal;
+mod voter_comparison;
 
 use strongroom_store::census::CensusFile;
 use strongroom_store::directory::DataDir;
