@@ -170,7 +170,10 @@ impl PeerService for Service {
 
     async fn digests(&self, request: Request<DigestsRequest>) -> Result<Response<DigestsResponse>, Status> {
         self.authorize_member(&request)?;
-        Ok(Response::new(self.node.maintenance.divergence.digests(&request.into_inner())))
+        let request = request.into_inner();
+        let mut answer = self.node.maintenance.divergence.digests(&request);
+        answer.cannot_reveal = request.asks_readiness && self.check_can_reveal().is_err();
+        Ok(Response::new(answer))
     }
 
     async fn readmit(&self, request: Request<ReadmitRequest>) -> Result<Response<ReadmitResponse>, Status> {

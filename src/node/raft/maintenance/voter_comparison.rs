@@ -34,6 +34,7 @@ impl Divergence {
             quarantined: self.consensus.quarantine().is_some(),
             now_ms: Some(self.consensus.clock().now().0),
             disk_full: Some(self.usage.is_full()),
+            ..DigestsResponse::default()
         }
     }
 
@@ -52,14 +53,16 @@ impl Divergence {
         let votes = voters.contains(&id);
         let (mut others, mut clock_offsets) = (BTreeMap::new(), Vec::new());
         let mut full: Vec<NodeId> = (votes && self.usage.is_full()).then_some(id).into_iter().collect();
+        let mut another_serves = false;
         for (id, answer) in join_all(requests).await.into_iter().flatten() {
+            another_serves |= answer.serves();
             others.extend(answer.digests.map(|digests| (id, digests)));
             clock_offsets.extend(answer.clock_offset);
             full.extend(answer.is_full.then_some(id));
         }
         full.sort_unstable();
         let (own, voters) = (digests_by_index(own), voters.len());
-        VoterComparison { own, votes, others, voters, began, clock_offsets, full }
+        VoterComparison { own, votes, others, voters, began, clock_offsets, full, another_serves }
     }
 
     /// Asks the voter `id`; `None` if it does not answer.
@@ -70,9 +73,11 @@ impl Divergence {
         began: ClockReading,
     ) -> Option<(NodeId, VoterAnswer)> {
         let about = own.iter().rev().take(ABOUT_MAX).map(|digest| digest.index).collect();
+        let asks_readiness = self.consensus.clock().known_skew(began).is_too_much();
         let mut peer = self.consensus.member_client(id)?;
         let (asked, sent) = (self.consensus.clock().reading(), Instant::now());
-        let answer = timeout(DIGESTS_TIMEOUT, peer.digests(DigestsRequest { about })).await.ok()?;
+        let answer =
+            timeout(DIGESTS_TIMEOUT, peer.digests(DigestsRequest { about, asks_readiness })).await.ok()?;
         let answer = answer
             .inspect_err(|status| tracing::debug!(node = id, %status, "a voter does not send its digests"))
             .ok()?;
@@ -85,7 +90,7 @@ impl Divergence {
             Some(Digest { index: digest.index, value })
         });
         let digests = (!answer.quarantined).then(|| digests_by_index(digests));
-        Some((id, VoterAnswer { digests, clock_offset, is_full }))
+        Some((id, VoterAnswer { digests, clock_offset, is_full, cannot_reveal: answer.cannot_reveal }))
     }
 }
 
@@ -104,6 +109,8 @@ pub(super) struct VoterComparison {
     clock_offsets: Vec<i64>,
     /// The voters with full disks, including this node.
     pub(super) full: Vec<NodeId>,
+    /// Whether another voter can answer the help desk.
+    another_serves: bool,
 }
 
 /// The answer of one voter.
@@ -113,6 +120,13 @@ struct VoterAnswer {
     /// `None` if the voter's release does not send its time.
     clock_offset: Option<i64>,
     is_full: bool,
+    cannot_reveal: bool,
+}
+
+impl VoterAnswer {
+    fn serves(&self) -> bool {
+        self.digests.is_some() && !self.is_full && !self.cannot_reveal
+    }
 }
 
 impl VoterComparison {
@@ -121,9 +135,13 @@ impl VoterComparison {
     }
 
     pub(super) fn skew(&self, known: Skew) -> Option<Skew> {
-        // A doubtful clock is better than no node for the help desk. Quarantined voters send only their time.
-        let others_serve = self.full.is_empty() && self.others.len() >= self.clock_offsets.len();
-        next_skew(if others_serve { known } else { Skew(0) }, &self.clock_offsets, self.votes, self.voters)
+        // A doubtful clock is better than no node for the help desk.
+        next_skew(
+            if self.another_serves { known } else { Skew(0) },
+            &self.clock_offsets,
+            self.votes,
+            self.voters,
+        )
     }
 
     /// Whether a majority of the voters, this node included, has clocks near this node's. A clock that is
@@ -148,15 +166,27 @@ mod tests {
     #[test]
     fn a_doubtful_clock_serves_if_the_only_other_voter_cannot() {
         let hour = 3_600_000;
-        for (is_quarantined, is_full, skew) in [(false, false, hour), (true, false, 0), (false, true, 0)] {
+        let fit = || VoterAnswer {
+            digests: Some(DigestsByIndex::default()),
+            clock_offset: Some(hour),
+            is_full: false,
+            cannot_reveal: false,
+        };
+        for (answer, skew) in [
+            (fit(), hour),
+            (VoterAnswer { digests: None, ..fit() }, 0),
+            (VoterAnswer { is_full: true, ..fit() }, 0),
+            (VoterAnswer { cannot_reveal: true, ..fit() }, 0),
+        ] {
             let comparison = VoterComparison {
                 own: DigestsByIndex::default(),
                 votes: true,
-                others: (!is_quarantined).then(|| (2, DigestsByIndex::default())).into_iter().collect(),
+                others: BTreeMap::new(),
                 voters: 3,
                 began: Clock::default().reading(),
                 clock_offsets: vec![hour],
-                full: Vec::from_iter(is_full.then_some(2)),
+                full: Vec::new(),
+                another_serves: answer.serves(),
             };
             assert_eq!(comparison.skew(Skew(hour)), Some(Skew(skew)));
         }
