@@ -52,8 +52,35 @@ async fn a_leader_whose_clock_jumps_stamps_no_command() {
         trial.test.cluster.wait_settled(&ALL).await.expect("settled, with equal digests");
         load.progress(20).await;
     }
-    let (kept, _) = load.finish().await;
+    assert_right_times(&trial, load, began).await;
+}
 
+/// The leader is left alone, and its clock jumps. Clients keep asking it while a second voter returns.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_jumps_during_an_outage_moves_no_cluster_time() {
+    let trial = Trial::without_disks("").await;
+    let (began, cluster) = (now(), &trial.test.cluster);
+    let load = Load::start(&trial.test, 4);
+    load.progress(20).await;
+    let node = trial.test.leader().await;
+    for other in others(node) {
+        cluster.kill(other).await.expect("killed");
+    }
+    cluster
+        .wait_for("no leader", SOON, &[node], |status| status.leader.is_none())
+        .await
+        .expect("it is alone");
+    trial.shims[&node].set_clock(JUMPS_SECONDS[0]);
+    for other in others(node) {
+        cluster.start(other).await.expect("comes back");
+        load.progress(20).await;
+    }
+    trial.shims[&node].set_clock(0);
+    assert_right_times(&trial, load, began).await;
+}
+
+async fn assert_right_times(trial: &Trial, load: Load, began: Duration) {
+    let (kept, _) = load.finish().await;
     let is_right = |at: Timestamp| {
         let at = Duration::from_millis(at.0);
         began - CLOCK_BOUND <= at && at <= now() + CLOCK_BOUND
@@ -61,7 +88,7 @@ async fn a_leader_whose_clock_jumps_stamps_no_command() {
     for (_, receipt) in &kept {
         assert!(is_right(receipt.at), "{receipt:?}");
     }
-    for record in all_have(&trial, &kept).await {
+    for record in all_have(trial, &kept).await {
         assert!(is_right(record.at), "{record:?}");
     }
 }

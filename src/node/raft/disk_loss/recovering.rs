@@ -58,7 +58,7 @@ use strongroom_domain::command::Action;
 use strongroom_domain::mutation::Mutation;
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_protocol::proto::peer::ReadmitRequest;
 use strongroom_store::StoreError;
 use strongroom_store::format;
@@ -288,9 +288,10 @@ impl Consensus {
     pub async fn readmit(&self, member: NodeId) -> Result<LogPosition, NodeError> {
         // A command that changes nothing, and that every release can apply.
         let lowest = FeatureLevel::FIRST;
-        let entry = Forwarded::decode(
-            format::encode(&self.own_command(Action::RaiseFeatureLevel(lowest)).stored(lowest)).into(),
-        )?;
+        let mut command = self.own_command(Action::RaiseFeatureLevel(lowest));
+        // A leader with a wrong clock readmits too, and must not move cluster time.
+        command.at = Timestamp(0);
+        let entry = Forwarded::decode(format::encode(&command.stored(lowest)).into())?;
         let entry = self.commit_forwarded(entry).await?.position;
         tracing::warn!(
             member,

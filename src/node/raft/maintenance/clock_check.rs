@@ -18,7 +18,8 @@ impl ClockCheck {
         comparison: &VoterComparison,
     ) {
         let known = consensus.clock().known_skew(comparison.began);
-        consensus.clock().set_skew(comparison.skew(known), comparison.began);
+        let leads = consensus.leader_in_contact() == Some(consensus.options().id);
+        consensus.clock().set_skew(comparison.skew(known), comparison.began, leads);
         if let Some(skew) = consensus.clock_fault() {
             if !std::mem::replace(&mut self.is_fault_logged, true) {
                 tracing::error!(%skew, "this node takes no commands until its clock is right");

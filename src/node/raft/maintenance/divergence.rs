@@ -69,6 +69,7 @@ use crate::raft::{StopReason, every};
 /// Between two comparisons. Each costs a short request to every voter.
 pub const COMPARE_EVERY: Duration = Duration::from_secs(2);
 /// Between two attempts until the first result, so that `status` has one for a node that has just joined.
+/// Also while commands wait for a result.
 const FIRST_COMPARISON_EVERY: Duration = Duration::from_millis(200);
 /// How long a quarantined node waits for another leader before it stands for election itself.
 pub const LEADERLESS_PATIENCE: Duration = Duration::from_secs(10);
@@ -164,11 +165,18 @@ struct DivergenceMonitor {
 impl DivergenceMonitor {
     async fn run(mut self) {
         let mut ticks = every(COMPARE_EVERY);
+        let mut leader = self.divergence.consensus.leader_changes();
         loop {
             // A comparison is never interrupted, and the result of a repair is handled between two of them.
             // So the quarantine does not change while its comparison runs.
             let repaired = tokio::select! {
                 _ = ticks.tick() => None,
+                Ok(()) = leader.changed() => {
+                    if !self.commands_wait() {
+                        continue;
+                    }
+                    None
+                }
                 repaired = self.repair.finished() => Some(repaired),
             };
             match repaired {
@@ -177,10 +185,16 @@ impl DivergenceMonitor {
             }
             let consensus = &self.divergence.consensus;
             let may_learn = consensus.leader_in_contact().is_some() || consensus.voters().is_empty();
-            if self.last_verdict.is_none() && may_learn {
+            if (self.last_verdict.is_none() && may_learn) || self.commands_wait() {
                 ticks.reset_after(FIRST_COMPARISON_EVERY);
             }
         }
+    }
+
+    /// Whether this node leads, and its own commands wait for a comparison of the clocks.
+    fn commands_wait(&self) -> bool {
+        let consensus = &self.divergence.consensus;
+        consensus.leads() && !consensus.clock().is_trusted() && consensus.clock_fault().is_none()
     }
 
     async fn compare(&mut self) {

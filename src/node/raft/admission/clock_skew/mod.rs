@@ -16,19 +16,24 @@
 //! once. Without answers from a majority nobody knows which clock is wrong, and every clock is trusted.
 //!
 //! The clocks of a quorum may also disagree without such a majority, as one against one. A node that has seen its clock
-//! step ahead then stays out, if the others can serve. It forgets that step when it restarts.
+//! step ahead then stays out, if another can serve. It forgets that step when it restarts.
+//!
+//! Nobody checks a leader's own timestamps. So after a start, or a step during an outage, they wait for a comparison.
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use strongroom_domain::values::ids::Timestamp;
+use strongroom_util::mutex::lock;
 
 use crate::raft::consensus::quorum::since_boot;
 
 /// How far a clock may be from the others. Synchronised clocks are within a fraction of a second, and limits
 /// are counted in slots of ten minutes.
 pub const CLOCK_BOUND: Duration = Duration::from_secs(30);
+/// After this many comparisons without a majority, a leader's commands no longer wait for one.
+const LEADER_MISSES_MAX: u8 = 3;
 
 /// How far this node's clock is ahead of those of a majority of the voters, in milliseconds;
 /// behind if negative.
@@ -111,11 +116,25 @@ pub(in crate::raft) fn next_skew(known: Skew, offsets: &[i64], votes: bool, vote
 /// This node's clock, and its skew at the last comparison.
 #[derive(Debug, Default)]
 pub(in crate::raft) struct Clock {
-    last: Mutex<Option<(Skew, ClockReading)>>,
-    /// As `last`, of the last comparison that reached a majority.
-    known: Mutex<Option<(Skew, ClockReading)>>,
+    compared: Mutex<Compared>,
     #[cfg(test)]
     set_ahead_ms: std::sync::atomic::AtomicU64,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Compared {
+    /// The result of the last comparison that reached a majority, and when it began.
+    known: Option<(Skew, ClockReading)>,
+    /// Whether that was the last comparison of all.
+    is_current: bool,
+    /// How many in a row have reached none, although this node led a quorum.
+    leader_misses: u8,
+}
+
+impl Compared {
+    fn skew_at(self, reading: ClockReading) -> Option<Skew> {
+        self.known.map(|(skew, began)| skew_at(skew, began, reading))
+    }
 }
 
 impl Clock {
@@ -142,27 +161,35 @@ impl Clock {
     /// Whether the last comparison reached a majority.
     #[cfg(test)]
     pub(in crate::raft) fn is_compared(&self) -> bool {
-        self.last.lock().unwrap().is_some()
+        lock(&self.compared).is_current
     }
 
-    /// Stores the result of a comparison that began at `began`.
-    pub(in crate::raft) fn set_skew(&self, skew: Option<Skew>, began: ClockReading) {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = skew.map(|skew| (skew, began));
-        if let Some(skew) = skew {
-            *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some((skew, began));
-        }
+    /// Stores the result of a comparison that began at `began`, and whether this node `leads` a quorum.
+    pub(in crate::raft) fn set_skew(&self, skew: Option<Skew>, began: ClockReading, leads: bool) {
+        let mut compared = lock(&self.compared);
+        *compared = Compared {
+            known: skew.map(|skew| (skew, began)).or(compared.known),
+            is_current: skew.is_some(),
+            leader_misses: if skew.is_none() && leads { compared.leader_misses.saturating_add(1) } else { 0 },
+        };
     }
 
     /// The skew at `reading`, by the last comparison that reached a majority and the steps since.
     pub(in crate::raft) fn known_skew(&self, reading: ClockReading) -> Skew {
-        let known = *self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.map_or(Skew(0), |(skew, began)| skew_at(skew, began, reading))
+        lock(&self.compared).skew_at(reading).unwrap_or(Skew(0))
     }
 
     /// The skew now: the last one found, plus any step of the clock since; 0 if it is not known.
     pub(in crate::raft) fn skew(&self) -> Skew {
-        let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.map_or(Skew(0), |(skew, began)| skew_at(skew, began, self.reading()))
+        let compared = *lock(&self.compared);
+        compared.skew_at(self.reading()).filter(|_| compared.is_current).unwrap_or(Skew(0))
+    }
+
+    /// Whether this node, as the leader, may append a command that it has stamped itself.
+    pub(in crate::raft) fn is_trusted(&self) -> bool {
+        let compared = *lock(&self.compared);
+        compared.leader_misses >= LEADER_MISSES_MAX
+            || compared.skew_at(self.reading()).is_some_and(|skew| !skew.is_too_much())
     }
 }
 

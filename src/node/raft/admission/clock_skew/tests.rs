@@ -4,6 +4,7 @@ use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{KeyId, RequestId};
 use strongroom_store::format;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::*;
@@ -198,8 +199,34 @@ async fn with_a_voter_down_a_leader_whose_clock_jumps_ahead_gives_way() {
     second.stop().await;
     until("the last node serves", || first.node.clock_fault().is_none()).await;
     let second = fixture.serve(2).await;
-    until("it has remembered the jump", || first.node.clock_fault().is_some()).await;
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !matches!(
+        first.node.propose(&command(&first.node, first.node.clock().now())).await,
+        Err(NodeError::Clock(_))
+    ) {
+        assert!(Instant::now() < deadline, "it has forgotten the jump");
+    }
+    assert!(last_stamp(&first.node) <= crate::raft::now(), "none of its timestamps was committed");
     for running in [first, second] {
         running.stop().await;
     }
+}
+
+#[test]
+fn a_leader_waits_for_a_comparison_only_with_a_reason_and_not_for_ever() {
+    let clock = Clock::default();
+    assert!(!clock.is_trusted(), "it has just started");
+    clock.set_skew(Some(Skew(0)), clock.reading(), true);
+    clock.set_skew(None, clock.reading(), true);
+    assert!(clock.is_trusted(), "a late answer stops no writes");
+
+    clock.set_ahead(Duration::from_secs(3_600));
+    for leads in [false, true] {
+        for _ in 0..LEADER_MISSES_MAX {
+            assert!(!clock.is_trusted());
+            clock.set_skew(None, clock.reading(), leads);
+            assert_eq!(clock.skew(), Skew(0), "a survivor serves");
+        }
+    }
+    assert!(clock.is_trusted(), "a quorum follows it, and never tells the time");
 }

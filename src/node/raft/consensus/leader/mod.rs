@@ -186,6 +186,10 @@ impl Consensus {
         if leader != self.options().id {
             return self.forward(leader, proposal).await;
         }
+        // A comparison follows soon. If the clock is wrong, the next leader replaces the timestamp.
+        if !self.core.clock.is_trusted() {
+            return Ok(Attempt::NotBegun);
+        }
         match self.commit(proposal).await {
             Ok(committed) => Ok(Attempt::Done(committed)),
             Err(NodeError::NotLeader(_) | NodeError::NoQuorum(_) | NodeError::Quarantined(_)) => {
