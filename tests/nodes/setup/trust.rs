@@ -11,6 +11,7 @@ use strongroom::raft::network::peers::Peers;
 use strongroom::raft::types::Member;
 use strongroom::seal::NodeKey;
 use strongroom::server::{credential, load_tls};
+use strongroom::tls::ca::is_root_certificate;
 use strongroom::tls::{CertificateFacts, ExpectedPeer};
 
 use super::authority::{YEAR_SECONDS, wait_until};
@@ -375,7 +376,7 @@ fn an_upgrade_gives_every_client_a_root_and_a_backup_follows() {
     let config = Config::load(&restored.at("node/node.toml")).unwrap();
     wait_until("the root of the restored node", || {
         let given = credential::stored(&config).unwrap().directory.unwrap_or_default().authorities;
-        given.iter().any(|der| CertificateFacts::parse(der).unwrap().subject.contains("Strongroom root"))
+        given.iter().any(|der| is_root_certificate(der))
     });
     site.is_trusted(&restored);
     drop(restored);
