@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{NodeId, Role, Timestamp};
 use strongroom_protocol::proto::latest::{
@@ -22,6 +23,7 @@ use super::serving::ResponseStream;
 use super::sessions::OtherServer;
 use super::{Service, ServiceError, health, now, places, settings, wire};
 use crate::raft::RotationOrder;
+use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::admission::feature_level::{held_back, supported_by};
 use crate::raft::consensus::AuthorityChange;
 use crate::raft::network::peers::{describe, process};
@@ -228,10 +230,22 @@ impl Service {
         let uses_cluster_ca = self.own.file.is_some();
         let advice = match caller.identity.role {
             Role::Agent | Role::SelfService => Vec::new(),
-            _ => settings::advice(&summaries),
+            _ => settings::advice(&summaries).into_iter().chain(self.time_advice()?).collect(),
         };
         let additions = StatusAdditions { round_trips, failing_duties, advice, ..StatusAdditions::default() };
         Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect(), additions))
+    }
+
+    /// Says so if cluster time stands still, because a clock was ahead.
+    fn time_advice(&self) -> Result<Option<String>, ServiceError> {
+        let stamp = lookup::heads(&self.node.view()?)?.last_stamp;
+        let stands_still = !is_credible(stamp, now()) && self.node.clock_fault().is_none();
+        Ok(stands_still.then(|| {
+            format!(
+                "the cluster's time stands still until the clocks reach {stamp}, so limits and approvals last longer: \
+                 check each node with `timedatectl`"
+            )
+        }))
     }
 
     /// This node's own status.

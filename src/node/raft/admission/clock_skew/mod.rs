@@ -199,7 +199,7 @@ fn skew_at(last: Skew, began: ClockReading, now: ClockReading) -> Skew {
 }
 
 /// Whether a leader whose clock shows `now` accepts a forwarded timestamp.
-pub(in crate::raft) fn is_credible(stamp: Timestamp, now: Timestamp) -> bool {
+pub(crate) fn is_credible(stamp: Timestamp, now: Timestamp) -> bool {
     u128::from(stamp.0.saturating_sub(now.0)) <= CLOCK_BOUND.as_millis()
 }
 

@@ -230,3 +230,17 @@ fn a_leader_waits_for_a_comparison_only_with_a_reason_and_not_for_ever() {
     }
     assert!(clock.is_trusted(), "a quorum follows it, and never tells the time");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_says_until_when_cluster_time_stands_still() {
+    let fixture = Fixture::new(1);
+    fixture.initialize(1).await;
+    let only = fixture.serve(1).await;
+    let client = fixture.client("admin", &[1]);
+    let advice = async || client.status_with_additions().await.unwrap().1.advice.concat();
+    assert!(!advice().await.contains("stands still"));
+    let ahead = Timestamp(crate::raft::now().0 + 3_600_000);
+    only.node.propose_within(&command(&only.node, ahead), CLOCK_BOUND).await.unwrap();
+    assert!(advice().await.contains(&format!("stands still until the clocks reach {ahead}")));
+    only.stop().await;
+}
