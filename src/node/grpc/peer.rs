@@ -172,9 +172,7 @@ impl PeerService for Service {
         self.authorize_member(&request)?;
         let request = request.into_inner();
         let mut answer = self.node.maintenance.divergence.digests(&request);
-        // The caller must not trust its clock for the moment that a stop takes. Without a quorum it serves anyway.
-        answer.cannot_reveal =
-            request.asks_readiness && self.check_can_reveal().is_err() && !self.is_draining();
+        answer.cannot_reveal = request.asks_readiness && self.has_lasting_fault();
         Ok(Response::new(answer))
     }
 

@@ -230,22 +230,22 @@ impl Service {
         let uses_cluster_ca = self.own.file.is_some();
         let advice = match caller.identity.role {
             Role::Agent | Role::SelfService => Vec::new(),
-            _ => settings::advice(&summaries).into_iter().chain(self.time_advice()?).collect(),
+            _ => settings::advice(&summaries).into_iter().chain(self.time_advice()).collect(),
         };
         let additions = StatusAdditions { round_trips, failing_duties, advice, ..StatusAdditions::default() };
         Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect(), additions))
     }
 
     /// Says so if cluster time stands still, because a clock was ahead.
-    fn time_advice(&self) -> Result<Option<String>, ServiceError> {
-        let stamp = lookup::heads(&self.node.view()?)?.last_stamp;
+    fn time_advice(&self) -> Option<String> {
+        let stamp = lookup::heads(&self.node.view().ok()?).ok()?.last_stamp;
         let stands_still = !is_credible(stamp, now()) && self.node.clock_fault().is_none();
-        Ok(stands_still.then(|| {
+        stands_still.then(|| {
             format!(
                 "the cluster's time stands still until the clocks reach {stamp}, so limits and approvals last longer: \
                  check each node with `timedatectl`"
             )
-        }))
+        })
     }
 
     /// This node's own status.

@@ -56,6 +56,11 @@ impl Service {
         }
     }
 
+    /// Whether this node cannot reveal keys, for a reason that neither its stop nor an election ends in a moment.
+    pub(crate) fn has_lasting_fault(&self) -> bool {
+        !matches!(self.check_can_reveal(), Ok(()) | Err(CannotReveal::Stopping | CannotReveal::NoQuorum))
+    }
+
     fn can_journal(&self) -> bool {
         let journal = self.node.maintenance.degraded_reveals.journal_stats();
         let needed = journal.bytes as u64 + JOURNAL_MARGIN_BYTES;

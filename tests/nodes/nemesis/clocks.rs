@@ -58,21 +58,23 @@ async fn a_leader_whose_clock_jumps_stamps_no_command() {
 /// The leader is left alone, and its clock jumps. Clients keep asking it while a second voter returns.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_jumps_during_an_outage_moves_no_cluster_time() {
-    let trial = Trial::without_disks("").await;
-    let (began, cluster) = (now(), &trial.test.cluster);
+    let mut trial = Trial::without_disks("").await;
+    let began = now();
     let load = Load::start(&trial.test, 4);
     load.progress(20).await;
     let node = trial.test.leader().await;
     for other in others(node) {
-        cluster.kill(other).await.expect("killed");
+        trial.test.cluster.kill(other).await.expect("killed");
     }
-    cluster
+    trial
+        .test
+        .cluster
         .wait_for("no leader", SOON, &[node], |status| status.leader.is_none())
         .await
         .expect("it is alone");
     trial.shims[&node].set_clock(JUMPS_SECONDS[0]);
     for other in others(node) {
-        cluster.start(other).await.expect("comes back");
+        trial.test.cluster.start(other).await.expect("comes back");
         load.progress(20).await;
     }
     trial.shims[&node].set_clock(0);

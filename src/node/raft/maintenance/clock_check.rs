@@ -1,11 +1,14 @@
 //! Acts on a comparison of the clocks. [`clock_skew`](crate::raft::admission::clock_skew) has the rules.
 
+use tokio::time::Instant;
+
 use super::voter_comparison::VoterComparison;
 use crate::raft::consensus::Consensus;
 use crate::raft::membership::Membership;
 
 #[derive(Default)]
 pub(super) struct ClockCheck {
+    last_run: Option<Instant>,
     is_fault_logged: bool,
 }
 
@@ -18,7 +21,9 @@ impl ClockCheck {
         comparison: &VoterComparison,
     ) {
         let known = consensus.clock().known_skew(comparison.began);
-        let leads = consensus.leader_in_contact() == Some(consensus.options().id);
+        // Only if a quorum has answered since the last run: a leader notices an outage seconds later.
+        let since = self.last_run.replace(Instant::now()).map(|at| at.elapsed());
+        let leads = consensus.leads() && consensus.quorum_age().is_some_and(|age| Some(age) < since);
         consensus.clock().set_skew(comparison.skew(known), comparison.began, leads);
         if let Some(skew) = consensus.clock_fault() {
             if !std::mem::replace(&mut self.is_fault_logged, true) {

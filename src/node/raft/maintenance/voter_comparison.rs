@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_protocol::proto::peer::{DigestAt, DigestsRequest, DigestsResponse};
 use strongroom_store::digest::{Digest, DigestValue, MILESTONES_MAX};
@@ -48,21 +49,30 @@ impl Divergence {
         voters.sort_unstable();
         voters.dedup();
         self.consensus.round_trips().keep(&voters);
-        let requests =
-            voters.iter().filter(|voter| **voter != id).map(|voter| self.ask_voter(*voter, &own, began));
         let votes = voters.contains(&id);
-        let (mut others, mut clock_offsets) = (BTreeMap::new(), Vec::new());
-        let mut full: Vec<NodeId> = (votes && self.usage.is_full()).then_some(id).into_iter().collect();
-        let mut another_serves = false;
-        for (id, answer) in join_all(requests).await.into_iter().flatten() {
-            another_serves |= answer.serves();
-            others.extend(answer.digests.map(|digests| (id, digests)));
-            clock_offsets.extend(answer.clock_offset);
-            full.extend(answer.is_full.then_some(id));
+        let mut comparison = VoterComparison {
+            own: digests_by_index(own.clone()),
+            votes,
+            others: BTreeMap::new(),
+            voters: voters.len(),
+            began,
+            clock_offsets: Vec::new(),
+            full: Vec::from_iter((votes && self.usage.is_full()).then_some(id)),
+            another_serves: false,
+        };
+        voters.retain(|voter| *voter != id);
+        let mut answers: FuturesUnordered<_> =
+            voters.into_iter().map(|voter| self.ask_voter(voter, &own, began)).collect();
+        while let Some(answer) = answers.next().await {
+            let Some((id, answer)) = answer else { continue };
+            comparison.add(id, answer);
+            // Commands may be waiting, and a silent voter must not hold them up.
+            if comparison.is_clock_confirmed() && !self.consensus.clock().is_trusted() {
+                self.consensus.clock().set_skew(Some(Skew(0)), began, false);
+            }
         }
-        full.sort_unstable();
-        let (own, voters) = (digests_by_index(own), voters.len());
-        VoterComparison { own, votes, others, voters, began, clock_offsets, full, another_serves }
+        comparison.full.sort_unstable();
+        comparison
     }
 
     /// Asks the voter `id`; `None` if it does not answer.
@@ -123,13 +133,14 @@ struct VoterAnswer {
     cannot_reveal: bool,
 }
 
-impl VoterAnswer {
-    fn serves(&self) -> bool {
-        self.digests.is_some() && !self.is_full && !self.cannot_reveal
-    }
-}
-
 impl VoterComparison {
+    fn add(&mut self, id: NodeId, answer: VoterAnswer) {
+        self.another_serves |= answer.digests.is_some() && !answer.is_full && !answer.cannot_reveal;
+        self.others.extend(answer.digests.map(|digests| (id, digests)));
+        self.clock_offsets.extend(answer.clock_offset);
+        self.full.extend(answer.is_full.then_some(id));
+    }
+
     pub(super) fn verdict(&self) -> DigestVerdict {
         compare_digests(&self.own, self.votes, &self.others, self.voters)
     }
@@ -178,16 +189,17 @@ mod tests {
             (VoterAnswer { is_full: true, ..fit() }, 0),
             (VoterAnswer { cannot_reveal: true, ..fit() }, 0),
         ] {
-            let comparison = VoterComparison {
+            let mut comparison = VoterComparison {
                 own: DigestsByIndex::default(),
                 votes: true,
                 others: BTreeMap::new(),
                 voters: 3,
                 began: Clock::default().reading(),
-                clock_offsets: vec![hour],
+                clock_offsets: Vec::new(),
                 full: Vec::new(),
-                another_serves: answer.serves(),
+                another_serves: false,
             };
+            comparison.add(2, answer);
             assert_eq!(comparison.skew(Skew(hour)), Some(Skew(skew)));
         }
     }

@@ -33,7 +33,7 @@ use crate::raft::consensus::quorum::since_boot;
 /// are counted in slots of ten minutes.
 pub const CLOCK_BOUND: Duration = Duration::from_secs(30);
 /// After this many comparisons without a majority, a leader's commands no longer wait for one.
-const LEADER_MISSES_MAX: u8 = 3;
+const LEADER_MISSES_MAX: u8 = 5;
 
 /// How far this node's clock is ahead of those of a majority of the voters, in milliseconds;
 /// behind if negative.
@@ -127,7 +127,7 @@ struct Compared {
     known: Option<(Skew, ClockReading)>,
     /// Whether that was the last comparison of all.
     is_current: bool,
-    /// How many in a row have reached none, although this node led a quorum.
+    /// How many have reached none since, although this node led a quorum.
     leader_misses: u8,
 }
 
@@ -170,7 +170,11 @@ impl Clock {
         *compared = Compared {
             known: skew.map(|skew| (skew, began)).or(compared.known),
             is_current: skew.is_some(),
-            leader_misses: if skew.is_none() && leads { compared.leader_misses.saturating_add(1) } else { 0 },
+            leader_misses: if skew.is_none() {
+                compared.leader_misses.saturating_add(leads.into())
+            } else {
+                0
+            },
         };
     }
 

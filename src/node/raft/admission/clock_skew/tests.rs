@@ -236,7 +236,7 @@ async fn the_status_says_until_when_cluster_time_stands_still() {
     let fixture = Fixture::new(1);
     fixture.initialize(1).await;
     let only = fixture.serve(1).await;
-    let client = fixture.client("admin", &[1]);
+    let client = fixture.client("operator", &[1]);
     let advice = async || client.status_with_additions().await.unwrap().1.advice.concat();
     assert!(!advice().await.contains("stands still"));
     let ahead = Timestamp(crate::raft::now().0 + 3_600_000);
