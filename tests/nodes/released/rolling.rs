@@ -240,6 +240,8 @@ async fn upgrade_from(release: Release) {
         versions[node as usize - 1] = version;
         mixed.lead_in_turn(versions, release.level, &old, &load).await;
     }
+    let verifies = |cli: &Cli| assert_eq!(cli.succeed("auditor", &["audit", "verify"], "")["verified"], true);
+    verifies(&old);
     for node in ALL {
         let config = mixed.test.cluster.layout().node(node).expect("a node").config_path();
         fs::write(&config, fs::read_to_string(&config).expect("read").replace(&release.hold(), ""))
@@ -270,8 +272,13 @@ async fn upgrade_from(release: Release) {
         let shown = desk.recover(key(number), "after the upgrade", None).await.expect("still there");
         assert!(same(&shown.secret, &deposit(number).secret));
     }
-    for cli in [&old, &new] {
-        assert_eq!(cli.succeed("auditor", &["audit", "verify"], "")["verified"], true);
+    verifies(&new);
+    if release.version == "0.1.0" {
+        // Level 13 records the users that an importer names, and 0.1.0 cannot check an event that it does not know.
+        let (code, error) = failure(&old.run("auditor", &["audit", "verify"], ""));
+        assert!(code == 5 && error.to_string().contains("too old to check audit record"), "{error}");
+    } else {
+        verifies(&old);
     }
 
     mixed.test.cluster.stop(1).await.expect("stopped");
