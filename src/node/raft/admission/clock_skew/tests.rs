@@ -220,6 +220,7 @@ fn a_leader_waits_for_a_comparison_only_with_a_reason_and_not_for_ever() {
     clock.set_skew(None, clock.reading(), true);
     assert!(clock.is_trusted(), "a late answer stops no writes");
 
+    clock.set_skew(Some(Skew(0)), clock.reading(), true);
     clock.set_ahead(Duration::from_secs(3_600));
     for leads in [false, true] {
         for _ in 0..LEADER_MISSES_MAX {
