@@ -1,12 +1,18 @@
 //! Whether this node can reveal keys. A load balancer asks this, so the last survivor must say yes.
 
+use std::time::Duration;
+
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_store::journal::OWN_ENTRIES_MAX;
+use strongroom_util::task::spawn_blocking;
+use tokio::sync::Semaphore;
 
 use super::Service;
 
 /// Free disk space that a further journal entry needs, beside a new copy of the journal.
 const JOURNAL_MARGIN_BYTES: u64 = 64 * 1024;
+/// One check runs at a time, so that strangers cannot take the threads.
+static TURN: Semaphore = Semaphore::const_new(1);
 
 /// Why a node cannot reveal keys. Strangers read these texts, so they have no details.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -34,8 +40,13 @@ pub(crate) enum CannotReveal {
 }
 
 impl Service {
-    /// Checks what a reveal needs of this node. It asks no other node, but may read from the disk.
-    pub(crate) fn check_can_reveal(&self) -> Result<(), CannotReveal> {
+    /// Checks what a reveal needs of this node, within `limit`. It asks no other node.
+    pub(crate) async fn check_can_reveal(&self, limit: Duration) -> Result<(), CannotReveal> {
+        let service = self.clone();
+        in_turn(&TURN, limit, move || service.readiness()).await.unwrap_or(Err(CannotReveal::Unreadable))
+    }
+
+    fn readiness(&self) -> Result<(), CannotReveal> {
         if self.is_draining() {
             return Err(CannotReveal::Stopping);
         }
@@ -57,8 +68,9 @@ impl Service {
     }
 
     /// Whether this node cannot reveal keys, for a reason that neither its stop nor an election ends in a moment.
-    pub(crate) fn has_lasting_fault(&self) -> bool {
-        !matches!(self.check_can_reveal(), Ok(()) | Err(CannotReveal::Stopping | CannotReveal::NoQuorum))
+    pub(crate) async fn has_lasting_fault(&self, limit: Duration) -> bool {
+        let checked = self.check_can_reveal(limit).await;
+        !matches!(checked, Ok(()) | Err(CannotReveal::Stopping | CannotReveal::NoQuorum))
     }
 
     fn can_journal(&self) -> bool {
@@ -69,5 +81,39 @@ impl Service {
         // The keys of requests for many have a space of their own.
         let single = journal.own.saturating_sub(self.node.maintenance.degraded_reveals.keys_of_many());
         journal.fault.is_empty() && single < OWN_ENTRIES_MAX && has_space
+    }
+}
+
+/// Runs `work` on a thread for blocking work, because it may read from a disk that hangs. That thread keeps the turn.
+async fn in_turn<T: Send + 'static>(
+    turns: &'static Semaphore,
+    limit: Duration,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let done = async {
+        let turn = turns.acquire().await.ok()?;
+        spawn_blocking(move || {
+            let _turn = turn;
+            work()
+        })
+        .await
+        .ok()
+    };
+    tokio::time::timeout(limit, done).await.ok().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_check_that_hangs_takes_one_thread_and_holds_up_no_caller() {
+        static TURNS: Semaphore = Semaphore::const_new(1);
+        let (release, disk) = std::sync::mpsc::channel::<()>();
+        let limit = Duration::from_millis(50);
+        assert_eq!(in_turn(&TURNS, limit, move || disk.recv()).await, None);
+        assert_eq!(in_turn(&TURNS, limit, || 1).await, None, "the first check still has the turn");
+        drop(release);
+        assert_eq!(in_turn(&TURNS, Duration::from_secs(60), || 1).await, Some(1));
     }
 }

@@ -58,6 +58,7 @@ use super::disk_usage::UsageMeter;
 use super::progress::StallDetector;
 use super::repair::RepairTask;
 pub use super::voter_comparison::ABOUT_MAX;
+pub(crate) use super::voter_comparison::DIGESTS_TIMEOUT;
 use super::voter_comparison::VoterComparison;
 use crate::duties::{Failure, report};
 use crate::raft::consensus::Consensus;

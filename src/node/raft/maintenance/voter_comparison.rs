@@ -17,7 +17,7 @@ use super::divergence::Divergence;
 use crate::raft::admission::clock_skew::{ClockReading, Skew, next_skew};
 
 /// Longest wait for the answer of a voter.
-const DIGESTS_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const DIGESTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most indices in one request for digests.
 pub const ABOUT_MAX: usize = 64;
 /// Most digests that are read from one answer: those asked for, the milestones, and the current one.
