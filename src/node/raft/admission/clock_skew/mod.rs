@@ -9,7 +9,7 @@
 //! clients to other nodes and hands over the leadership, but still votes and answers lookups. This never
 //! stops the voter with the latest time that a majority has reached.
 //!
-//! A leader also replaces a forwarded timestamp that is more than that bound ahead of its own clock with its
+//! A leader also replaces any timestamp that is more than that bound ahead of its own clock with its
 //! own time. Refusing the command instead would let a leader whose clock is behind stop every write.
 //!
 //! Between two comparisons the wall clock is checked against the monotonic one, so that a step counts at
@@ -18,7 +18,7 @@
 //! The clocks of a quorum may also disagree without such a majority, as one against one. A node that has seen its clock
 //! step ahead then stays out, if another can serve. It forgets that step when it restarts.
 //!
-//! Nobody checks a leader's own timestamps. So after a start, or a step during an outage, they wait for a comparison.
+//! No other node checks a leader's own timestamps. So after a start, or a step during an outage, they wait for a comparison.
 
 use std::fmt;
 use std::sync::Mutex;
@@ -202,7 +202,7 @@ fn skew_at(last: Skew, began: ClockReading, now: ClockReading) -> Skew {
     Skew(last.0.saturating_add(step))
 }
 
-/// Whether a leader whose clock shows `now` accepts a forwarded timestamp.
+/// Whether a leader whose clock shows `now` accepts a timestamp.
 pub(crate) fn is_credible(stamp: Timestamp, now: Timestamp) -> bool {
     u128::from(stamp.0.saturating_sub(now.0)) <= CLOCK_BOUND.as_millis()
 }

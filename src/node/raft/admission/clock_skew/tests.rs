@@ -126,6 +126,12 @@ async fn the_leader_replaces_a_timestamp_from_the_future() {
     };
     let day = 24 * 3_600_000;
     assert!(forward(day).await <= crate::raft::now().0, "the leader's own time takes its place");
+    let own = command(&leader.node, Timestamp(crate::raft::now().0 + day));
+    leader.node.propose_within(&own, CLOCK_BOUND).await.unwrap();
+    assert!(
+        last_stamp(&leader.node) <= crate::raft::now(),
+        "its clock was corrected while the command waited"
+    );
     let within = forward(20_000).await;
     assert!(within > crate::raft::now().0, "a difference within the bound is accepted");
     leader.stop().await;
@@ -240,8 +246,12 @@ async fn the_status_says_until_when_cluster_time_stands_still() {
     let client = fixture.client("operator", &[1]);
     let advice = async || client.status_with_additions().await.unwrap().1.advice.concat();
     assert!(!advice().await.contains("stands still"));
-    let ahead = Timestamp(crate::raft::now().0 + 3_600_000);
+    only.node.clock().set_ahead(Duration::from_secs(3_600));
+    until("the only clock counts as right", || only.node.clock().is_trusted()).await;
+    let ahead = only.node.clock().now();
     only.node.propose_within(&command(&only.node, ahead), CLOCK_BOUND).await.unwrap();
+    only.node.clock().set_ahead(Duration::ZERO);
+    until("so does the corrected clock", || only.node.clock().is_trusted()).await;
     assert!(advice().await.contains(&format!("stands still until the clocks reach {ahead}")));
     only.stop().await;
 }

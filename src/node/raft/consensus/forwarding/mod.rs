@@ -25,7 +25,6 @@ use super::Consensus;
 use super::group_commit::{Batching, COMMANDS_PER_GROUP_MAX, GroupCommit, MemoryPermit};
 use super::leader::{Attempt, COMMAND_MAX_BYTES, Committed, PROPOSE_TIMEOUT, Proposal};
 use crate::duties::Duties;
-use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::error::NodeError;
 use crate::raft::network::PeerError;
 use crate::raft::network::peers::{PeerClient, Peers};
@@ -62,14 +61,6 @@ impl Forwarded {
         let requires = command.required_level().max(form);
         Ok(Self { body, at: command.at, source: command.source.node, kind, requires, is_routine })
     }
-
-    /// Replaces the timestamp of the command with `now`.
-    fn restamped(self, now: Timestamp) -> Result<Self, NodeError> {
-        let mut command: StoredCommand<'_> = format::decode(&self.body)?;
-        command.at = now;
-        let body = format::encode(&command).into();
-        Ok(Self { body, at: now, ..self })
-    }
 }
 
 impl Consensus {
@@ -79,18 +70,11 @@ impl Consensus {
     /// [`NodeError::NotLeader`] if this node does not lead, [`NodeError::NoQuorum`] if it
     /// has lost contact with the majority: nothing was written. [`NodeError::Unconfirmed`]
     /// if the command may still take effect.
-    pub async fn commit_forwarded(&self, mut forwarded: Forwarded) -> Result<Committed, NodeError> {
-        let now = self.core.clock.now();
-        // A leader whose own clock is wrong cannot judge the timestamp.
-        if !is_credible(forwarded.at, now) && self.clock_fault().is_none() {
-            let (source, stamp) = (forwarded.source, forwarded.at);
-            tracing::warn!(source, %stamp, "a command from the future counts as given now");
-            forwarded = forwarded.restamped(now)?;
-        }
-        let Forwarded { body: command, source, kind, requires, is_routine, .. } = forwarded;
+    pub async fn commit_forwarded(&self, forwarded: Forwarded) -> Result<Committed, NodeError> {
+        let Forwarded { body: command, at, source, kind, requires, is_routine } = forwarded;
         let permit = self.memory_permit(command.len())?;
         let batching = if is_routine { Batching::Always } else { Batching::Never };
-        let proposal = Proposal { command, batching, requires, permit };
+        let proposal = Proposal { command, at, batching, requires, permit };
         let committed = timeout(PROPOSE_TIMEOUT, self.commit(proposal)).await;
         let committed = committed.map_err(|_| NodeError::Unconfirmed(PROPOSE_TIMEOUT))??;
         let index = committed.position.index;
@@ -109,7 +93,7 @@ impl Consensus {
         leader: NodeId,
         proposal: Proposal,
     ) -> Result<Attempt<Committed>, NodeError> {
-        let Proposal { command, batching, requires, permit } = proposal;
+        let Proposal { command, batching, requires, permit, .. } = proposal;
         // If the feature level may not allow the command yet, the leader first asks all members what they
         // support. Other commands must not wait for that.
         let batching = if self.is_allowed(requires)? { batching } else { Batching::Never };

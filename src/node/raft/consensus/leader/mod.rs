@@ -15,10 +15,10 @@ use openraft::errors::{ClientWriteError, RaftError};
 use serde::{Deserialize, Serialize};
 use strongroom_domain::apply::too_new;
 use strongroom_domain::command::Reply;
-use strongroom_domain::latest::{Answer, Command, Denial};
+use strongroom_domain::latest::{Answer, Command, Denial, StoredCommand};
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_store::format;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Code, Status};
@@ -28,6 +28,7 @@ pub use super::forwarding::Forwarded;
 use super::group_commit::{Batching, GroupCommit, MemoryPermit};
 use crate::duties::Duties;
 use crate::metrics::ProposalOutcome;
+use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::admission::feature_level;
 use crate::raft::error::NodeError;
 use crate::raft::storage::log_store::position;
@@ -81,6 +82,8 @@ impl From<Committed> for (LogPosition, Answer) {
 #[derive(Clone)]
 pub(super) struct Proposal {
     pub(super) command: Bytes,
+    /// The timestamp in the command.
+    pub(super) at: Timestamp,
     pub(super) batching: Batching,
     /// The feature level that the command needs.
     pub(super) requires: FeatureLevel,
@@ -168,10 +171,10 @@ impl Consensus {
         }
         self.core.disk_space.check(&command.action)?;
         let batching = if command.action.is_routine() { Batching::WhenBusy } else { Batching::Never };
-        let requires = command.required_level();
+        let (at, requires) = (command.at, command.required_level());
         let command = Bytes::from(format::encode(&command.stored(level)));
         let permit = self.memory_permit(command.len())?;
-        Ok(Proposal { command, batching, requires, permit })
+        Ok(Proposal { command, at, batching, requires, permit })
     }
 
     /// Reserves memory for a command of `bytes`.
@@ -202,7 +205,7 @@ impl Consensus {
 
     /// Commits a proposal as the leader.
     pub(super) async fn commit(&self, proposal: Proposal) -> Result<Committed, NodeError> {
-        let Proposal { command, batching, requires, permit } = proposal;
+        let Proposal { command, at, batching, requires, permit } = proposal;
         // The reply would come from this node's state, which is wrong.
         if let Some(why) = self.quarantine() {
             return Err(NodeError::Quarantined(why));
@@ -216,6 +219,7 @@ impl Consensus {
             return Err(NodeError::NoQuorum(fresh));
         }
         self.check_allowed(requires).await?;
+        let command = self.with_credible_stamp(command, at)?;
         let began = Instant::now();
         let committed = match self.core.log_writer.submit(command, permit, batching).await {
             Some(Ok(committed)) => committed,
@@ -226,6 +230,21 @@ impl Consensus {
         };
         self.options().metrics.raft.commit.observe(began.elapsed());
         Ok(committed)
+    }
+
+    /// Replaces the timestamp of a command with this leader's time, if it is too far ahead.
+    fn with_credible_stamp(&self, encoded: Bytes, stamp: Timestamp) -> Result<Bytes, NodeError> {
+        let now = self.core.clock.now();
+        // A leader whose own clock is wrong cannot judge the timestamp.
+        if is_credible(stamp, now) || self.clock_fault().is_some() {
+            return Ok(encoded);
+        }
+        let mut command: StoredCommand<'_> = format::decode(&encoded)?;
+        command.at = now;
+        let restamped = format::encode(&command).into();
+        let source = command.into_command().source.node;
+        tracing::warn!(source, %stamp, "a command from the future counts as given now");
+        Ok(restamped)
     }
 
     /// Refuses a command that the cluster's feature level does not allow, before it is in the log: a member
