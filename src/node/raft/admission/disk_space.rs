@@ -12,10 +12,11 @@
 //! A minority without space changes nothing: it costs no more than nodes that are down, while
 //! refusing writes would cost everybody.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use strongroom_domain::latest::AnyAction;
 use strongroom_domain::values::ids::NodeId;
+use strongroom_util::mutex::lock;
 
 use crate::raft::error::NodeError;
 
@@ -45,7 +46,7 @@ impl DiskSpace {
     /// refusal of writes.
     fn update(&self, full: &[NodeId], voters: usize) -> bool {
         let full = if has_majority_with_space(full.len(), voters) { Vec::new() } else { full.to_vec() };
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         let is_changed = known.is_empty() != full.is_empty();
         *known = full;
         is_changed
@@ -62,7 +63,7 @@ impl DiskSpace {
 
     /// The voters with full disks, if routine writes are refused because of them.
     pub(in crate::raft) fn full(&self) -> Vec<NodeId> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 }
 
