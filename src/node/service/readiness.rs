@@ -12,7 +12,9 @@ use super::Service;
 /// Free disk space that a further journal entry needs, beside a new copy of the journal.
 const JOURNAL_MARGIN_BYTES: u64 = 64 * 1024;
 /// One check runs at a time, so that strangers cannot take the threads.
-static TURN: Semaphore = Semaphore::const_new(1);
+static STRANGERS_TURN: Semaphore = Semaphore::const_new(1);
+/// Members do not wait behind strangers, who could otherwise make this node look unfit.
+static MEMBERS_TURN: Semaphore = Semaphore::const_new(1);
 
 /// Why a node cannot reveal keys. Strangers read these texts, so they have no details.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -42,8 +44,12 @@ pub(crate) enum CannotReveal {
 impl Service {
     /// Checks what a reveal needs of this node, within `limit`. It asks no other node.
     pub(crate) async fn check_can_reveal(&self, limit: Duration) -> Result<(), CannotReveal> {
+        self.check_in_turn(&STRANGERS_TURN, limit).await
+    }
+
+    async fn check_in_turn(&self, turns: &'static Semaphore, limit: Duration) -> Result<(), CannotReveal> {
         let service = self.clone();
-        in_turn(&TURN, limit, move || service.readiness()).await.unwrap_or(Err(CannotReveal::Unreadable))
+        in_turn(turns, limit, move || service.readiness()).await.unwrap_or(Err(CannotReveal::Unreadable))
     }
 
     fn readiness(&self) -> Result<(), CannotReveal> {
@@ -69,7 +75,7 @@ impl Service {
 
     /// Whether this node cannot reveal keys, for a reason that neither its stop nor an election ends in a moment.
     pub(crate) async fn has_lasting_fault(&self, limit: Duration) -> bool {
-        let checked = self.check_can_reveal(limit).await;
+        let checked = self.check_in_turn(&MEMBERS_TURN, limit).await;
         !matches!(checked, Ok(()) | Err(CannotReveal::Stopping | CannotReveal::NoQuorum))
     }
 

@@ -37,7 +37,7 @@ impl ClockCheck {
                 tracing::info!("the clock of this node is right again");
             } else {
                 tracing::warn!(
-                    "too few voters answer to check the clock of this node: it takes commands again"
+                    "no majority confirms the clock of this node, but it has to take commands again"
                 );
             }
         }

@@ -16,7 +16,8 @@
 //! once. Without answers from a majority nobody knows which clock is wrong, and every clock is trusted.
 //!
 //! The clocks of a quorum may also disagree without such a majority, as one against one. A node that has seen its clock
-//! step ahead then stays out, if another can serve. It forgets that step when it restarts.
+//! step ahead then stays out, if another can serve. It forgets that step when it restarts, or has to serve: two such
+//! nodes could otherwise give way to each other for ever.
 //!
 //! No other node checks a leader's own timestamps. So after a start, or a step during an outage, they wait for a comparison.
 
