@@ -23,8 +23,9 @@ before(async () => {
     await cluster.cli("operator", "notify", "forget", "hook");
   });
   await eventually(async () => {
+    // The receiver misses what happens until its node has registered it again.
     await reveal("first");
-    assert.ok(hook.taken.length);
+    assert.ok(hook.taken.some(({ data }) => data.details?.reason === "first"));
   });
 });
 after(() => cluster.stop());
