@@ -3,7 +3,7 @@
 //!
 //! Commands are forwarded in batches, except urgent ones: see `group_commit`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -18,6 +18,7 @@ use strongroom_protocol::proto::peer::{
     Envelope, ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
 };
 use strongroom_store::format;
+use strongroom_util::mutex::lock;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -173,7 +174,7 @@ impl Forwarding {
     }
 
     fn queue_for(&self, leader: NodeId) -> Arc<LeaderQueue> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.current);
         match &*current {
             Some((last, queue)) if *last == leader => queue.clone(),
             _ => {
