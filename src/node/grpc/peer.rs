@@ -25,7 +25,7 @@ use super::authz::PeerCaller;
 use super::{StatusStream, streamed};
 use crate::raft::disk_loss::recovering::VotingState;
 use crate::raft::leader::Forwarded;
-use crate::raft::maintenance::divergence::DIGESTS_TIMEOUT;
+use crate::raft::maintenance::divergence::READINESS_TIMEOUT;
 use crate::raft::network::PeerError;
 use crate::raft::{Committed, NodeError, forwarding};
 use crate::service::authz::Caller;
@@ -173,7 +173,7 @@ impl PeerService for Service {
         self.authorize_member(&request)?;
         let request = request.into_inner();
         let mut answer = self.node.maintenance.divergence.digests(&request);
-        answer.cannot_reveal = request.asks_readiness && self.has_lasting_fault(DIGESTS_TIMEOUT / 2).await;
+        answer.cannot_reveal = request.asks_readiness && self.has_lasting_fault(READINESS_TIMEOUT).await;
         Ok(Response::new(answer))
     }
 

@@ -9,6 +9,8 @@ use crate::raft::membership::Membership;
 #[derive(Default)]
 pub(super) struct ClockCheck {
     last_run: Option<Instant>,
+    /// The comparisons in a row in which no other voter could serve the help desk.
+    unfit_answers: u8,
     is_fault_logged: bool,
 }
 
@@ -24,7 +26,11 @@ impl ClockCheck {
         // Only if a quorum has answered since the last run: a leader notices an outage seconds later.
         let since = self.last_run.replace(Instant::now()).map(|at| at.elapsed());
         let leads = consensus.leads() && consensus.quorum_age().is_some_and(|age| Some(age) < since);
-        consensus.clock().set_skew(comparison.skew(known), comparison.began, leads);
+        consensus.clock().set_skew(comparison.skew(known, &mut self.unfit_answers), comparison.began, leads);
+        if commands_wait(consensus) {
+            // So that the next run counts, however rare heartbeats are. This fails only if Raft has stopped.
+            _ = consensus.raft().trigger().heartbeat().await;
+        }
         if let Some(skew) = consensus.clock_fault() {
             if !std::mem::replace(&mut self.is_fault_logged, true) {
                 tracing::error!(%skew, "this node takes no commands until its clock is right");
@@ -42,4 +48,9 @@ impl ClockCheck {
             }
         }
     }
+}
+
+/// Whether this node leads, and its own commands wait for a comparison of the clocks.
+pub(super) fn commands_wait(consensus: &Consensus) -> bool {
+    consensus.leads() && !consensus.clock().is_trusted() && consensus.clock_fault().is_none()
 }

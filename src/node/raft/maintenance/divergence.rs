@@ -52,13 +52,13 @@ use strongroom_util::mutex::lock;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::clock_check::ClockCheck;
+use super::clock_check::{ClockCheck, commands_wait};
 use super::digest_vote::{Agreement, DigestVerdict};
 use super::disk_usage::UsageMeter;
 use super::progress::StallDetector;
 use super::repair::RepairTask;
 pub use super::voter_comparison::ABOUT_MAX;
-pub(crate) use super::voter_comparison::DIGESTS_TIMEOUT;
+pub(crate) use super::voter_comparison::READINESS_TIMEOUT;
 use super::voter_comparison::VoterComparison;
 use crate::duties::{Failure, report};
 use crate::raft::consensus::Consensus;
@@ -173,7 +173,7 @@ impl DivergenceMonitor {
             let repaired = tokio::select! {
                 _ = ticks.tick() => None,
                 Ok(()) = leader.changed() => {
-                    if !self.commands_wait() {
+                    if !commands_wait(&self.divergence.consensus) {
                         continue;
                     }
                     None
@@ -186,16 +186,10 @@ impl DivergenceMonitor {
             }
             let consensus = &self.divergence.consensus;
             let may_learn = consensus.leader_in_contact().is_some() || consensus.voters().is_empty();
-            if (self.last_verdict.is_none() && may_learn) || self.commands_wait() {
+            if (self.last_verdict.is_none() && may_learn) || commands_wait(consensus) {
                 ticks.reset_after(FIRST_COMPARISON_EVERY);
             }
         }
-    }
-
-    /// Whether this node leads, and its own commands wait for a comparison of the clocks.
-    fn commands_wait(&self) -> bool {
-        let consensus = &self.divergence.consensus;
-        consensus.leads() && !consensus.clock().is_trusted() && consensus.clock_fault().is_none()
     }
 
     async fn compare(&mut self) {

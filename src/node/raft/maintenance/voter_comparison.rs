@@ -17,7 +17,11 @@ use super::divergence::Divergence;
 use crate::raft::admission::clock_skew::{ClockReading, Skew, next_skew};
 
 /// Longest wait for the answer of a voter.
-pub(crate) const DIGESTS_TIMEOUT: Duration = Duration::from_secs(1);
+const DIGESTS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The part of it in which that voter checks whether it can reveal keys.
+pub(crate) const READINESS_TIMEOUT: Duration = Duration::from_millis(500);
+/// A doubtful clock serves after this many comparisons in a row in which no other voter could. One slow check is no reason.
+const UNFIT_ANSWERS_MAX: u8 = 3;
 /// Most indices in one request for digests.
 pub const ABOUT_MAX: usize = 64;
 /// Most digests that are read from one answer: those asked for, the milestones, and the current one.
@@ -145,14 +149,13 @@ impl VoterComparison {
         compare_digests(&self.own, self.votes, &self.others, self.voters)
     }
 
-    pub(super) fn skew(&self, known: Skew) -> Option<Skew> {
+    /// The new skew of a clock whose skew was `known`. The caller keeps the count of `unfit_answers` between comparisons.
+    pub(super) fn skew(&self, known: Skew, unfit_answers: &mut u8) -> Option<Skew> {
+        let skew_after = |known| next_skew(known, &self.clock_offsets, self.votes, self.voters);
+        let skew = skew_after(known)?;
+        *unfit_answers = if self.another_serves { 0 } else { unfit_answers.saturating_add(1) };
         // A doubtful clock is better than no node for the help desk.
-        next_skew(
-            if self.another_serves { known } else { Skew(0) },
-            &self.clock_offsets,
-            self.votes,
-            self.voters,
-        )
+        if *unfit_answers < UNFIT_ANSWERS_MAX { Some(skew) } else { skew_after(Skew(0)) }
     }
 
     /// Whether a majority of the voters, this node included, has clocks near this node's. A clock that is
@@ -174,21 +177,21 @@ mod tests {
     use super::*;
     use crate::raft::admission::clock_skew::Clock;
 
-    #[test]
-    fn a_doubtful_clock_serves_if_the_only_other_voter_cannot() {
-        let hour = 3_600_000;
-        let fit = || VoterAnswer {
+    const HOUR: i64 = 3_600_000;
+
+    fn fit() -> VoterAnswer {
+        VoterAnswer {
             digests: Some(DigestsByIndex::default()),
-            clock_offset: Some(hour),
+            clock_offset: Some(HOUR),
             is_full: false,
             cannot_reveal: false,
-        };
-        for (answer, skew) in [
-            (fit(), hour),
-            (VoterAnswer { digests: None, ..fit() }, 0),
-            (VoterAnswer { is_full: true, ..fit() }, 0),
-            (VoterAnswer { cannot_reveal: true, ..fit() }, 0),
-        ] {
+        }
+    }
+
+    /// The skew of a clock that has jumped, after a comparison with each of these answers of one of three voters.
+    fn skew_after(answers: impl IntoIterator<Item = Option<VoterAnswer>>) -> Skew {
+        let mut unfit_answers = 0;
+        answers.into_iter().fold(Skew(HOUR), |known, answer| {
             let mut comparison = VoterComparison {
                 own: DigestsByIndex::default(),
                 votes: true,
@@ -199,8 +202,24 @@ mod tests {
                 full: Vec::new(),
                 another_serves: false,
             };
-            comparison.add(2, answer);
-            assert_eq!(comparison.skew(Skew(hour)), Some(Skew(skew)));
-        }
+            answer.into_iter().for_each(|answer| comparison.add(2, answer));
+            comparison.skew(known, &mut unfit_answers).unwrap_or(known)
+        })
+    }
+
+    #[test]
+    fn a_doubtful_clock_serves_if_the_only_other_voter_cannot() {
+        let after = |answer: fn() -> VoterAnswer| skew_after((0..UNFIT_ANSWERS_MAX).map(|_| Some(answer())));
+        assert_eq!(after(fit), Skew(HOUR));
+        assert_eq!(after(|| VoterAnswer { digests: None, ..fit() }), Skew(0));
+        assert_eq!(after(|| VoterAnswer { is_full: true, ..fit() }), Skew(0));
+        assert_eq!(after(|| VoterAnswer { cannot_reveal: true, ..fit() }), Skew(0));
+    }
+
+    #[test]
+    fn a_voter_that_is_slow_at_times_or_after_an_outage_does_not_excuse_a_jump() {
+        let slow = || Some(VoterAnswer { cannot_reveal: true, ..fit() });
+        assert_eq!(skew_after([slow(), slow(), Some(fit()), slow(), slow()]), Skew(HOUR));
+        assert_eq!(skew_after([None, None, None, slow()]), Skew(HOUR));
     }
 }
