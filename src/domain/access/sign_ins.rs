@@ -114,9 +114,25 @@ impl Rights {
         let was_away = !is_released
             && sighting.is_of_agent
             && sighting.at.0 >= away_since.0.saturating_add(ABSENCE_DAYS * DAY_MS);
-        let was_with_others =
-            accounts.iter().any(|other| away_since < other.last && other.last < sighting.at);
+        let mut others =
+            accounts.iter().map(|other| other.last).chain(self.last_of_successor(sighting.device, names));
+        let was_with_others = others.any(|last| away_since < last && last < sighting.at);
         !(was_away || was_with_others) || Mutation::KeepRemovedUsersOut.is_active()
+    }
+
+    /// The last sign-in before `device` was installed of somebody who had taken over from the account with these `names`.
+    fn last_of_successor(&self, device: Option<DeviceId>, names: &[UserName]) -> Option<Timestamp> {
+        let believed = self.usage.installations.iter().filter(|own| self.is_authoritative(own.device));
+        let accounts = believed.flat_map(|own| &own.accounts).filter(|own| !own.is_from_importer);
+        let (theirs, others): (Vec<_>, Vec<_>) =
+            accounts.partition(|own| own.names.iter().any(|name| names.contains(name)));
+        let last =
+            others.iter().map(|other| other.last).filter(|last| *last <= self.came_at(device)).max()?;
+        let has_returned = self.current().any(|own| {
+            matches!(own.source, AssignedBy::Device(other) if self.is_authoritative(other))
+                && names.contains(&own.user)
+        });
+        (has_returned || theirs.iter().all(|own| own.last < last)).then_some(last)
     }
 
     fn note_account(&mut self, sighting: Sighting<'_>, names: &[UserName], now: Timestamp) {

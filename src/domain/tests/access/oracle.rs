@@ -302,6 +302,28 @@ fn an_export_from_before_a_rotation_opens_no_earlier_disk() {
     }
 }
 
+#[test]
+fn a_removed_user_gets_the_key_of_a_laptop_that_is_reinstalled_for_him() {
+    let mut company = Company::new([true; 2]);
+    let reinstalled_twice = [Step::Reinstall(1), Step::Settle, Step::Reinstall(1)];
+    for step in [[Step::HandOver(1), Step::HandOver(2), Step::Remove(1)], reinstalled_twice].concat() {
+        company.take(0, step);
+        company.check();
+    }
+}
+
+#[test]
+fn a_removed_user_who_keeps_the_laptop_does_not_return_by_reinstalling_it() {
+    let mut company = Company::new([true; 2]);
+    company.take(0, Step::HandOver(1));
+    company.fleet.change(MACHINES[0], MachineChange::RemoveUser(user(BEN)));
+    company.fleet.report(&named(MACHINES[0]), &[ADA], &[1]);
+    for step in [Step::Round, Step::Thief(false), Step::Reinstall(1), Step::Settle, Step::Round] {
+        company.take(0, step);
+        assert_eq!(company.fleet.gets(BEN), NOTHING, "{step:?}");
+    }
+}
+
 proptest! {
     #[test]
     fn a_key_goes_to_its_owner_and_to_nobody_else(self_named in any::<[bool; 2]>(), steps in steps()) {
