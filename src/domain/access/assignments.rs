@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
+use super::imports::ImportStatement;
 use crate::machines::{MachineRecord, USERS_PER_MACHINE_MAX};
 use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
@@ -94,6 +95,29 @@ pub(super) struct ImportedUsers<'a> {
     pub made_at: Option<Timestamp>,
     /// The row has a key that was not stored before, so it is no repetition.
     pub has_new_key: bool,
+    /// The rows that came before it. None up to feature level 12.
+    pub earlier: &'a [ImportStatement],
+}
+
+impl ImportedUsers<'_> {
+    /// The date of `old` with which this row competes. Only the earlier rows have it if a list without dates has made the
+    /// assignment, or an officer has ended it.
+    fn date_of(&self, old: &Assignment) -> Option<Timestamp> {
+        let is_rival =
+            !self.users.contains(&old.user) && (old.source.is_import() || old.ended_by_officer().is_some());
+        // A list names the users of today, so the dates before it no longer count.
+        let since_list =
+            self.earlier.iter().rev().take_while(|row| row.made_at.is_some() || row.users.is_empty());
+        let theirs = since_list.filter(|row| is_rival && row.users.contains(&old.user));
+        old.is_dated().then_some(old.last).or_else(|| theirs.filter_map(|row| row.made_at).max())
+    }
+}
+
+impl EndCause {
+    /// The end of a device, or of the machine's use, says nothing about the user.
+    pub(super) fn is_about_user(self) -> bool {
+        matches!(self, Self::Lapsed | Self::NewVolume | Self::Removed | Self::Released)
+    }
 }
 
 impl AssignedBy {
@@ -188,11 +212,11 @@ impl MachineAccess {
     /// newer key counts, in whatever order they are imported.
     pub(super) fn apply_import_row(&mut self, row: ImportedUsers<'_>, now: Timestamp) {
         let ImportedUsers { users, run, made_at, .. } = row;
-        let named = || self.assignments.iter().filter(|old| old.is_still_named && old.is_dated());
-        let is_outdated = made_at.is_some_and(|made_at| named().any(|old| old.last > made_at));
+        let named = || self.assignments.iter().filter(|old| old.is_still_named);
+        let is_outdated = made_at.is_some() && named().any(|old| row.date_of(old) > made_at);
         for old in self.assignments.iter_mut().filter(|old| old.is_still_named && !users.contains(&old.user))
         {
-            let is_older = old.is_dated() && made_at.is_some_and(|made_at| made_at > old.last);
+            let is_older = row.date_of(old).is_some_and(|date| made_at > Some(date));
             if let AssignedBy::Import { run: old_run, .. } = &mut old.source
                 && (*old_run != run || is_older)
                 && !(users.is_empty() || is_outdated || Mutation::KeepOlderImports.is_active())

@@ -12,8 +12,10 @@ use serde::{Deserialize, Serialize};
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::imports::dated_users;
+use super::rights::Rights;
 use crate::keys::rotation::{MachineKeyState, archived_keys_of, keys_of};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineKey, lookup};
+use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::words::VolumeKind;
 use crate::machines::reported::{MachineReport, VolumeReport};
@@ -190,9 +192,10 @@ impl MachineAccess {
                 self.end_old_disk(&users, Timestamp(0)..began, now);
             }
         }
+        let is_exact = legacy::RIGHTS_BY_NAME.holds(rows)?;
         let is_unchanged = |known: &SystemVolume| {
             known.is_checked
-                && known.volume == system.volume
+                && (known.volume == system.volume || (!is_exact && known.volume.is_same(&system.volume)))
                 && system.recovery_keys.as_ref().is_none_or(|keys| *keys == known.keys)
         };
         if self.system_volume.as_ref().is_some_and(is_unchanged) {
@@ -344,18 +347,6 @@ impl MachineAccess {
         Ok(())
     }
 
-    /// Recomputes which keys the imports close, after a correction.
-    pub(crate) fn recompute_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
-        let (was_closed, mut shown) = (self.closed_ids(), BTreeSet::new());
-        self.closed_keys.retain(|closed| !closed.by_import);
-        // A later row may have moved or hidden a change of owner. That change still keeps keys closed, but it closes no
-        // key that a report has reopened.
-        self.replayed(|so_far| shown.extend(so_far.changes_of_owner()));
-        self.close_keys_at(rows, &Vec::from_iter(shown))?;
-        self.closed_keys.retain(|closed| was_closed.contains(&closed.key_id));
-        self.close_keys_at(rows, &self.changes_of_owner())
-    }
-
     /// The periods in which the machine went to a user whom an import has dated. Each runs from the first time at which
     /// anybody else was seen to the first time at which that user was seen.
     pub(crate) fn changes_of_owner(&self) -> Vec<OwnerChange> {
@@ -405,5 +396,45 @@ impl MachineAccess {
             self.closed_keys.retain(|closed| listed.remove(&closed.key_id));
         }
         Ok(())
+    }
+}
+
+impl Rights {
+    /// Whether dated rows give `key` to an earlier owner, and its successor to the user of `own`. Such a key is not closed if a
+    /// list without dates has made that assignment, because it then starts at no date.
+    pub(super) fn is_of_earlier_owner<R: Rows>(
+        &self,
+        rows: &R,
+        own: &Assignment,
+        key: &KeyRecord,
+    ) -> Result<bool, StateError> {
+        if self.is_by_name
+            || !own.source.is_import()
+            || own.starts_at_key_date()
+            || self.senders(key.id).next().is_some()
+        {
+            return Ok(false);
+        }
+        let made = made_at(rows, key)?;
+        let dates = || dated_users(&self.imports).map(|(at, users)| (at, users.contains(&own.user)));
+        let then = dates().filter(|(at, _)| *at <= made).max();
+        let next = dates().filter(|(at, is_theirs)| *is_theirs && *at > made).min();
+        let (Some((_, false)), Some((came_at, _))) = (then, next) else { return Ok(false) };
+        let mut trial = self.released.clone();
+        trial.close_keys_at(rows, &[(made, came_at)])?;
+        Ok(trial.closed_at(key.id).is_some())
+    }
+
+    /// Recomputes which keys the imports close, after a correction.
+    pub(crate) fn recompute_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        let (was_closed, mut shown) = (self.closed_ids(), BTreeSet::new());
+        self.closed_keys.retain(|closed| !closed.by_import);
+        // A later row may have moved or hidden a change of owner. That change still keeps keys closed, but it closes no
+        // key that a report has reopened.
+        self.replayed(|so_far| shown.extend(so_far.changes_of_owner()));
+        self.close_keys_at(rows, &Vec::from_iter(shown))?;
+        self.closed_keys.retain(|closed| was_closed.contains(&closed.key_id));
+        let changes = self.changes_of_owner();
+        self.close_keys_at(rows, &changes)
     }
 }

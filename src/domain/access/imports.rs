@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause, ImportedUsers};
+use super::rights::Rights;
 use crate::values::ids::{RequestId, Timestamp, UserName};
 
 /// Most statements about a machine. Redundant ones are dropped first, and then the oldest.
@@ -43,9 +44,9 @@ impl ImportStatement {
         self.import == FORGOTTEN
     }
 
-    fn row(&self) -> ImportedUsers<'_> {
+    fn row<'a>(&'a self, earlier: &'a [Self]) -> ImportedUsers<'a> {
         let Self { import: run, made_at, has_new_key, .. } = *self;
-        ImportedUsers { users: &self.users, run, made_at, has_new_key }
+        ImportedUsers { users: &self.users, run, made_at, has_new_key, earlier }
     }
 
     fn says_the_same(&self, other: &Self) -> bool {
@@ -70,16 +71,88 @@ impl ImportStatement {
 }
 
 /// The statements since the last import that overrules.
-fn in_effect(all: &[ImportStatement]) -> impl Iterator<Item = &ImportStatement> {
+fn in_effect(all: &[ImportStatement]) -> &[ImportStatement] {
     let overruling = all.iter().rfind(|own| own.overrules && !own.users.is_empty());
-    all.iter().skip_while(move |own| overruling.is_some_and(|last| last.import != own.import))
+    let first = overruling.and_then(|last| all.iter().position(|own| own.import == last.import));
+    &all[first.unwrap_or(0)..]
 }
 
 /// The date and the users of each statement in effect that has both. A forgotten person gives a date without users.
 pub(super) fn dated_users(all: &[ImportStatement]) -> impl Iterator<Item = (Timestamp, &[UserName])> {
     let forgotten = all.iter().filter(|own| own.is_of_forgotten_person());
-    let named = in_effect(all).filter(|own| !own.users.is_empty());
+    let named = in_effect(all).iter().filter(|own| !own.users.is_empty());
     forgotten.chain(named).filter_map(|own| Some((own.made_at?, &own.users[..])))
+}
+
+impl Rights {
+    /// Applies a row of an import to the assignments, and stores it for later replays.
+    pub(crate) fn apply_statement(&mut self, new: ImportStatement) {
+        // The same file has the same id. If another import came between, the file counts as new.
+        if self.imports.last().is_some_and(|last| last.import != new.import) && new.overrules {
+            self.imports.retain(|old| old.import != new.import);
+        }
+        let mut own = self.imports.iter().rev().take_while(|old| old.import == new.import);
+        let is_known = own.any(|old| new.users.is_empty() || old.says_the_same(&new));
+        let replays = new.overrules && !new.users.is_empty();
+        if !replays {
+            let statements = std::mem::take(&mut self.imports);
+            let earlier = if self.is_by_name { &[] } else { in_effect(&statements) };
+            self.apply_import_row(new.row(earlier), new.at);
+            self.imports = statements;
+        }
+        if !is_known {
+            let now = new.at;
+            self.store_statement(new);
+            if replays {
+                self.replay_imports(now);
+                self.closed_keys.retain(|closed| !closed.by_import);
+            }
+        }
+        self.begin_after_other_owners();
+    }
+
+    /// Forgets what `import` has said. The caller must then [recompute the closed keys](Self::recompute_closed_keys).
+    pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
+        let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty());
+        self.imports.retain(|old| old.import != import);
+        if had_users {
+            self.replay_imports(now);
+            self.begin_after_other_owners();
+        }
+    }
+
+    /// The assignments that the statements alone make. `look` sees them after each statement.
+    pub(super) fn replayed(&self, mut look: impl FnMut(&MachineAccess)) -> MachineAccess {
+        let mut replayed =
+            MachineAccess { new_volume_at: self.new_volume_at, ..MachineAccess::none(self.machine.clone()) };
+        let statements = in_effect(&self.imports);
+        for (place, own) in statements.iter().enumerate() {
+            let earlier = if self.is_by_name { &[] } else { &statements[..place] };
+            replayed.apply_import_row(own.row(earlier), own.at);
+            look(&replayed);
+        }
+        replayed
+    }
+
+    /// Rebuilds the imported assignments from the statements. An assignment that ended for another cause stays ended.
+    fn replay_imports(&mut self, now: Timestamp) {
+        let mut replayed = self.replayed(|_| ());
+        for new in replayed.assignments.iter_mut().filter(|new| new.end.is_none()) {
+            new.end = self.inherited_end(new);
+        }
+        let is_replayed = |old: &Assignment| replayed.assignments.iter().any(|new| new.user == old.user);
+        self.assignments.retain(|old| !old.source.is_import() || !is_replayed(old));
+        for old in self
+            .assignments
+            .iter_mut()
+            .filter(|old| old.source.is_import() && old.ended_by_officer().is_none())
+        {
+            old.end = Some((old.end.map_or(now, |(at, _)| at), EndCause::Undone));
+            (old.source, old.is_still_named) =
+                (AssignedBy::Import { run: UNRECORDED, is_dated: false }, false);
+        }
+        self.assignments.extend(replayed.assignments);
+    }
 }
 
 impl MachineAccess {
@@ -105,29 +178,6 @@ impl MachineAccess {
         let earlier: Vec<_> = users.chain([none.clone()]).take(STATEMENTS_MAX / 2).collect();
         self.imports.extend(earlier);
         self.bound_statements();
-    }
-
-    /// Applies a row of an import to the assignments, and stores it for later replays.
-    pub(crate) fn apply_statement(&mut self, new: ImportStatement) {
-        // The same file has the same id. If another import came between, the file counts as new.
-        if self.imports.last().is_some_and(|last| last.import != new.import) && new.overrules {
-            self.imports.retain(|old| old.import != new.import);
-        }
-        let mut own = self.imports.iter().rev().take_while(|old| old.import == new.import);
-        let is_known = own.any(|old| new.users.is_empty() || old.says_the_same(&new));
-        let replays = new.overrules && !new.users.is_empty();
-        if !replays {
-            self.apply_import_row(new.row(), new.at);
-        }
-        if !is_known {
-            let now = new.at;
-            self.store_statement(new);
-            if replays {
-                self.replay_imports(now);
-                self.closed_keys.retain(|closed| !closed.by_import);
-            }
-        }
-        self.begin_after_other_owners();
     }
 
     fn store_statement(&mut self, new: ImportStatement) {
@@ -174,46 +224,6 @@ impl MachineAccess {
             let back = between.and_then(|between| times(true).filter(|at| *at > between).min());
             own.first = back.unwrap_or(own.first);
         }
-    }
-
-    /// Forgets what `import` has said. The caller must then [recompute the closed keys](Self::recompute_closed_keys).
-    pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
-        let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty());
-        self.imports.retain(|old| old.import != import);
-        if had_users {
-            self.replay_imports(now);
-            self.begin_after_other_owners();
-        }
-    }
-
-    /// The assignments that the statements alone make. `look` sees them after each statement.
-    pub(super) fn replayed(&self, mut look: impl FnMut(&Self)) -> Self {
-        let mut replayed = Self { new_volume_at: self.new_volume_at, ..Self::none(self.machine.clone()) };
-        for own in in_effect(&self.imports) {
-            replayed.apply_import_row(own.row(), own.at);
-            look(&replayed);
-        }
-        replayed
-    }
-
-    /// Rebuilds the imported assignments from the statements. An assignment that ended for another cause stays ended.
-    fn replay_imports(&mut self, now: Timestamp) {
-        let mut replayed = self.replayed(|_| ());
-        for new in replayed.assignments.iter_mut().filter(|new| new.end.is_none()) {
-            new.end = self.inherited_end(new);
-        }
-        let is_replayed = |old: &Assignment| replayed.assignments.iter().any(|new| new.user == old.user);
-        self.assignments.retain(|old| !old.source.is_import() || !is_replayed(old));
-        for old in self
-            .assignments
-            .iter_mut()
-            .filter(|old| old.source.is_import() && old.ended_by_officer().is_none())
-        {
-            old.end = Some((old.end.map_or(now, |(at, _)| at), EndCause::Undone));
-            (old.source, old.is_still_named) =
-                (AssignedBy::Import { run: UNRECORDED, is_dated: false }, false);
-        }
-        self.assignments.extend(replayed.assignments);
     }
 
     /// The end that a replayed assignment inherits from those of its user.

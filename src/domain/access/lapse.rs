@@ -130,11 +130,8 @@ impl Rights {
         if of_user().filter(is_seen).any(|seen| seen.end.is_none()) {
             return None;
         }
-        // The end of a device, or of the machine's use, says nothing about the user.
-        let is_about_user = |(_, cause): &End| {
-            matches!(cause, EndCause::Lapsed | EndCause::NewVolume | EndCause::Removed | EndCause::Released)
-        };
-        let of_device = of_user().filter(is_seen).filter_map(|seen| seen.end).filter(is_about_user);
+        let of_device = of_user().filter(is_seen).filter_map(|seen| seen.end);
+        let of_device = of_device.filter(|(_, cause)| cause.is_about_user());
         let of_import = of_user().filter(|old| old.source.is_import()).filter_map(|old| old.end);
         let of_import = of_import.filter(|(_, cause)| *cause == EndCause::Lapsed);
         if let Some((at, cause)) = of_device.chain(of_import).max_by_key(|(at, _)| *at) {

@@ -198,6 +198,9 @@ impl Rights {
         if is_archived(rows, key)? && made_at(rows, key)? < own.held_since() {
             return Ok(Some(Reason::BeforeTheirTime));
         }
+        if self.is_of_earlier_owner(rows, own, key)? {
+            return Ok(Some(Reason::BeforeTheirTime));
+        }
         // Asked of the person, because a report or a replay of imports may give them another assignment.
         let had_it_then = |at| {
             let mut theirs = self.assignments.iter().filter(|other| other.user == own.user);

@@ -280,3 +280,27 @@ fn the_users_of_an_older_release_become_assignments_with_their_times() {
 fn stranger_before_proofs(device: &Caller) -> Caller {
     named(device.machine())
 }
+
+#[test]
+fn the_dates_of_keys_tell_their_owners_apart_although_a_list_without_dates_came_first() {
+    for (listed, is_newest_first) in [(ADA, false), (ADA, true), (BEN, false), (BEN, true)] {
+        let mut fleet = Fleet::new();
+        fleet.import_users("PC-1", &[listed]);
+        let mut rows = [(1, Some(BEN), Some(fleet.days_ago(90))), (2, Some(ADA), Some(fleet.days_ago(9)))];
+        rows.rotate_left(is_newest_first.into());
+        fleet.import("PC-1", &rows);
+        assert_eq!((fleet.gets(BEN), fleet.gets(ADA)), (vec![], vec![2]), "{listed} {is_newest_first}");
+    }
+}
+
+#[test]
+fn a_source_that_puts_the_user_of_today_on_every_key_may_change_that_user_back() {
+    let mut fleet = Fleet::new();
+    let dates = [fleet.days_ago(90), fleet.days_ago(9)];
+    for (owner, other) in [(BEN, ADA), (ADA, BEN), (BEN, ADA)] {
+        fleet.wait(1);
+        fleet.import("PC-1", &[(1, Some(owner), Some(dates[0])), (2, Some(owner), Some(dates[1]))]);
+        fleet.import_users("PC-1", &[owner]);
+        assert_eq!((fleet.gets(owner), fleet.gets(other)), (vec![1, 2], vec![]));
+    }
+}
