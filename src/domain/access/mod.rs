@@ -37,6 +37,7 @@
 //! | `proofs` | what a key proves about the device that sends it |
 //! | `drives`, [`disks`] | locked drives, and the keys of earlier disks |
 //! | [`imports`] | what each import has said about the users |
+//! | `spelling` | imports that have different names for one person |
 //! | `listings` | which of Entra's devices of one name a user or a key belongs to |
 //! | [`labels`] | the serial number, the unit, and every name that the machine has had |
 //! | [`life`] | retirement and loss |
@@ -81,6 +82,7 @@ pub(crate) mod rights;
 pub mod scope;
 pub(crate) mod sign_ins;
 pub(crate) mod sources;
+mod spelling;
 mod targets;
 pub(crate) mod usage;
 

@@ -136,7 +136,9 @@ impl Rights {
         for own in self.current() {
             let is_enabled =
                 Disabled::of_names(rows, [&own.user].into_iter().chain(self.sid_of(own)))?.is_none();
-            holders.extend((is_enabled && self.obstacle(rows, own, key)?.is_none()).then_some(own));
+            let gets_it = self.obstacle(rows, own, key)?.is_none()
+                || self.obstacle(rows, &self.with_earlier_names_of_user(rows, own)?, key)?.is_none();
+            holders.extend((is_enabled && gets_it).then_some(own));
         }
         Ok(holders)
     }
@@ -155,15 +157,16 @@ impl Rights {
             {
                 return Ok(Reason::Disabled);
             }
-            Ok(match (self.objection_to(names, own), &own.source) {
-                (Some(objection), _) => objection,
-                (None, source) => self.obstacle(rows, own, key)?.unwrap_or_else(|| match source {
-                    AssignedBy::Officer(_) => Reason::Assigned,
-                    AssignedBy::Import { .. } => Reason::Imported,
-                    AssignedBy::Device(_) if self.is_main_user(own) => Reason::MainUser,
-                    AssignedBy::Device(_) => Reason::SignedIn,
-                }),
-            })
+            if let Some(objection) = self.objection_to(names, own) {
+                return Ok(objection);
+            }
+            let obstacle = self.obstacle(rows, &self.with_earlier_names(names, own), key)?;
+            Ok(obstacle.unwrap_or_else(|| match own.source {
+                AssignedBy::Officer(_) => Reason::Assigned,
+                AssignedBy::Import { .. } => Reason::Imported,
+                AssignedBy::Device(_) if self.is_main_user(own) => Reason::MainUser,
+                AssignedBy::Device(_) => Reason::SignedIn,
+            }))
         };
         self.assignments.iter().filter(|own| names.have(own)).map(|own| Ok((own, reason_of(own)?))).collect()
     }

@@ -18,6 +18,7 @@ mod requirements;
 mod salvage;
 mod scopes;
 mod search;
+mod spelling;
 mod stories;
 
 use std::sync::Arc;

@@ -33,7 +33,7 @@ const POLICY: &str = r#"{"domains": {"corp.example": "CORP"}}"#;
 #[derive(Debug, Clone)]
 enum MachineRequest {
     Escrow { key: u8, pending: bool },
-    Import { key: u8 },
+    Import { key: u8, made_at: Option<Timestamp> },
     Report { keys: Vec<u8> },
     Confirm { key: u8 },
     Reveal { key: u8 },
@@ -43,10 +43,19 @@ fn request() -> impl Strategy<Value = MachineRequest> {
     let key = || 0..6_u8;
     prop_oneof![
         4 => (key(), any::<bool>()).prop_map(|(key, pending)| MachineRequest::Escrow { key, pending }),
-        3 => key().prop_map(|key| MachineRequest::Import { key }),
+        3 => key().prop_map(|key| MachineRequest::Import { key, made_at: None }),
         3 => vec(key(), 0..3).prop_map(|keys| MachineRequest::Report { keys }),
         3 => key().prop_map(|key| MachineRequest::Confirm { key }),
         2 => key().prop_map(|key| MachineRequest::Reveal { key }),
+    ]
+}
+
+/// There are no reports among these. A report passes over a key that the dates under two names have closed.
+fn dated_request() -> impl Strategy<Value = MachineRequest> {
+    let date = (0..25_u64).prop_map(|second| Some(Timestamp(1_000 * second + 500)));
+    prop_oneof![
+        (0..6_u8, date).prop_map(|(key, made_at)| MachineRequest::Import { key, made_at }),
+        (0..6_u8).prop_map(|key| MachineRequest::Reveal { key }),
     ]
 }
 
@@ -102,14 +111,14 @@ impl TestReplica {
                 let escrow = escrow(key(*number), machine);
                 if *pending { Action::EscrowPending(escrow) } else { Action::Escrow(escrow) }
             }),
-            MachineRequest::Import { key: number } => self.escrow_as(&name, |machine| {
+            MachineRequest::Import { key: number, made_at } => self.escrow_as(&name, |machine| {
                 let request = RequestId(Uuid::from_u128(u128::from(*number) << 64));
                 let escrow = escrow(key(*number), machine);
                 Action::ImportKeys(vec![ImportedKey {
                     request,
                     escrow,
                     domain: String::new(),
-                    made_at: None,
+                    made_at: *made_at,
                 }])
             }),
             MachineRequest::Report { keys } => {
@@ -181,19 +190,43 @@ impl TestReplica {
     }
 }
 
+/// Each request comes with its machine, its volume, and which of their names it uses.
+fn compare(requests: &[(MachineRequest, usize, usize, usize)]) -> Result<(), TestCaseError> {
+    let (mut one, mut any) = (cluster(), cluster());
+    for (request, of, volume, names) in requests {
+        one.request(request, *of, *volume, 0);
+        any.request(request, *of, *volume, *names);
+        // Sealing again takes additional entries, and the times follow from the entries.
+        let index = one.index.max(any.index);
+        (one.index, any.index) = (index, index);
+    }
+    prop_assert_eq!(one.answers(), any.answers());
+    Ok(())
+}
+
+#[test]
+fn a_report_that_spells_the_system_volume_differently_is_no_news() {
+    let report = || MachineRequest::Report { keys: vec![5] };
+    let requests = [
+        (MachineRequest::Import { key: 4, made_at: None }, 0),
+        (report(), 4),
+        (MachineRequest::Escrow { key: 4, pending: false }, 0),
+        (report(), 1),
+        (MachineRequest::Reveal { key: 4 }, 0),
+    ];
+    compare(&requests.map(|(request, names)| (request, 1, 0, names))).unwrap();
+}
+
 proptest! {
     #[test]
     fn requests_lead_to_the_same_result_under_any_names(
         requests in vec((request(), 0..2_usize, 0..2_usize, 0..20_usize), 0..25),
     ) {
-        let (mut one, mut any) = (cluster(), cluster());
-        for (request, of, volume, names) in &requests {
-            one.request(request, *of, *volume, 0);
-            any.request(request, *of, *volume, *names);
-            // Sealing again takes additional entries, and the times follow from the entries.
-            let index = one.index.max(any.index);
-            (one.index, any.index) = (index, index);
-        }
-        prop_assert_eq!(one.answers(), any.answers());
+        compare(&requests)?;
+    }
+
+    #[test]
+    fn so_do_imports_with_dates(requests in vec((dated_request(), 0..2_usize, 0..2_usize, 0..20_usize), 0..25)) {
+        compare(&requests)?;
     }
 }
