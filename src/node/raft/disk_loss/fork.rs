@@ -122,7 +122,8 @@ pub fn leads<C: RaftTypeConfig>(metrics: &RaftMetrics<C>, patience_ms: u64) -> b
 }
 
 /// Whether an entry in `named`, which a leader has, contradicts the log of this node: the log is committed up
-/// to `committed`, and has another entry at that index. `holds` says whether the log has an entry.
+/// to `committed`, and has another entry at that index, or a later term before it. `holds` says whether the log
+/// has an entry.
 ///
 /// # Errors
 /// As `holds`.
@@ -133,12 +134,13 @@ pub fn contradicts(
 ) -> io::Result<bool> {
     let Some(committed) = committed else { return Ok(false) };
     for position in named {
-        // The usual case: the entry follows the committed ones, or is the last of them.
-        if position.index > committed.index || position == committed {
-            continue;
-        }
-        // Terms never fall along a log. So a later term is a contradiction even where the log is purged.
-        if position.term > committed.term || !holds(position)? {
+        // Terms never fall along a log. So a term shows a contradiction even where the log is purged, or has ended.
+        let fits = if position.index > committed.index {
+            position.term >= committed.term
+        } else {
+            position == committed || (position.term <= committed.term && holds(position)?)
+        };
+        if !fits {
             return Ok(true);
         }
     }
@@ -181,6 +183,8 @@ mod tests {
         assert!(!contradicted(&[at(3, 6), at(3, 8), at(5, 9), at(6, 10)]), "entries of the same history");
         assert!(contradicted(&[at(5, 9), at(4, 8)]), "another entry at a committed index");
         assert!(contradicted(&[at(6, 7)]), "a purged entry cannot have a later term");
+        assert!(contradicted(&[at(4, 12)]), "a snapshot beyond the log cannot have an earlier term");
+        assert!(!contradicted(&[at(5, 12)]), "but it can have the same");
         assert!(!contradicts(None, [at(6, 7)], holds).unwrap(), "nothing is known to be committed");
     }
 
