@@ -159,7 +159,7 @@ pub(crate) fn forget<S: State>(
     name: &UserName,
     machines: &[MachineId],
 ) -> Result<Reply, ApplyError> {
-    let names = UserNames::of(context.state, &lookup::policy(context.state)?.domains, name)?;
+    let names = UserNames::in_force(context.state, name)?;
     let names: Vec<UserName> = names.iter().cloned().collect();
     let changed = forget_on(context, &names, machines)?;
     let person = Person::named(context.state, name)?.filter(|_| machines.is_empty());
