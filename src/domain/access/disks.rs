@@ -192,13 +192,11 @@ impl MachineAccess {
                 self.end_old_disk(&users, Timestamp(0)..began, now);
             }
         }
-        let is_exact = legacy::RIGHTS_BY_NAME.holds(rows)?;
-        let is_unchanged = |known: &SystemVolume| {
-            known.is_checked
-                && (known.volume == system.volume || (!is_exact && known.volume.is_same(&system.volume)))
-                && system.recovery_keys.as_ref().is_none_or(|keys| *keys == known.keys)
-        };
-        if self.system_volume.as_ref().is_some_and(is_unchanged) {
+        if let Some(known) = self.system_volume.as_ref().filter(|known| known.is_checked)
+            && system.recovery_keys.as_ref().is_none_or(|keys| *keys == known.keys)
+            && (known.volume == system.volume
+                || (known.volume.is_same(&system.volume) && !legacy::RIGHTS_BY_NAME.holds(rows)?))
+        {
             return Ok(());
         }
         let before = self.system_volume.take();
