@@ -77,6 +77,8 @@ pub mod names;
 pub mod people;
 mod proofs;
 pub(crate) mod reason;
+#[doc(hidden)]
+pub mod releases;
 pub mod revocation;
 pub(crate) mod rights;
 pub mod scope;

@@ -134,6 +134,10 @@ pub(crate) enum Subject<'a> {
     Account(&'a UserName),
     /// A step of the undo of this import was made.
     Undo(RequestId),
+    /// The name was released for its next holder.
+    Name(&'a UserName),
+    /// An import or a retirement has taken a machine from the user.
+    FormerUser(&'a UserName),
 }
 
 impl HandedOver {
@@ -207,6 +211,8 @@ impl<'a> Subject<'a> {
             Self::Person(user) => start(9).text(&user.folded()),
             Self::Account(user) => start(10).text(&user.folded()),
             Self::Undo(import) => start(11).uuid(import.0),
+            Self::Name(user) => start(12).text(&user.folded()),
+            Self::FormerUser(user) => start(13).text(&user.folded()),
         };
         canonical.sha256()
     }

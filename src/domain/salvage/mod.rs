@@ -115,7 +115,7 @@ pub enum Change {
     /// An assignment ended.
     AssignmentEnded { machine: MachineId, assignment: Box<Assignment> },
     /// An officer freed the names of an account.
-    PersonReleased { name: UserName, names: Vec<UserName> },
+    PersonReleased { name: UserName, names: Vec<UserName>, keeps_machines: bool },
     /// An officer erased a person.
     PersonForgotten { name: UserName },
     /// An officer marked a machine as lost.

@@ -8,6 +8,7 @@ use crate::access::control::{self, Deed};
 use crate::access::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::{MachineName, reported_names};
 use crate::access::people::{Person, UserNames};
+use crate::access::releases;
 use crate::apply::access::{AccessEdit, edit, enrolment, indexed_users, people};
 use crate::apply::control::consent::{self, Wish};
 use crate::apply::control::endings;
@@ -169,6 +170,7 @@ pub(crate) fn forget<S: State>(
     // Also if nothing was left to erase: this finishes an erasure that `salvage` has brought back.
     if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
         Subject::Person(name).decide(context.state, context.at);
+        releases::forget(context.state, &names);
     }
     for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
         if approval.user.as_ref().is_some_and(|user| names.contains(user)) {
