@@ -50,13 +50,9 @@ fn request() -> impl Strategy<Value = MachineRequest> {
     ]
 }
 
-/// There are no reports among these. A report passes over a key that the dates under two names have closed.
 fn dated_request() -> impl Strategy<Value = MachineRequest> {
     let date = (0..25_u64).prop_map(|second| Some(Timestamp(1_000 * second + 500)));
-    prop_oneof![
-        (0..6_u8, date).prop_map(|(key, made_at)| MachineRequest::Import { key, made_at }),
-        (0..6_u8).prop_map(|key| MachineRequest::Reveal { key }),
-    ]
+    prop_oneof![(0..6_u8, date).prop_map(|(key, made_at)| MachineRequest::Import { key, made_at }), request(),]
 }
 
 fn id(key: u8) -> KeyId {
@@ -226,7 +222,9 @@ proptest! {
     }
 
     #[test]
-    fn so_do_imports_with_dates(requests in vec((dated_request(), 0..2_usize, 0..2_usize, 0..20_usize), 0..25)) {
+    fn so_do_imports_with_dates(mut requests in vec((dated_request(), 0..2_usize, 0..2_usize, 0..20_usize), 0..25)) {
+        // After a report of a new disk, another name opens no key of the old one.
+        requests.retain(|(request, ..)| !matches!(request, MachineRequest::Report { .. }));
         compare(&requests)?;
     }
 }
