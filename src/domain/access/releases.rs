@@ -132,7 +132,8 @@ impl Rights {
             if is_of_successor {
                 return Ok(false);
             }
-            has_leaver |= old.rights_from <= at;
+            // A replay may give the leaver's assignment a later start.
+            has_leaver |= old.rights_from <= at || old.ended_by_officer().is_some();
         }
         Ok(has_leaver)
     }

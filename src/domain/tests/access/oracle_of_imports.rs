@@ -124,7 +124,13 @@ impl Oracle {
                 let is_whole = self.fleet.access("PC-1").imports.len() > self.said.len();
                 let mut lists =
                     (0..self.said.len()).filter(|place| is_whole && self.said[*place].key.is_none());
-                if let Some(place) = lists.nth_back(which) {
+                // Without the first import that names a leaver, the cluster would never have heard of her.
+                let is_needed = |place: usize| {
+                    let person = self.said[place].person;
+                    self.leavers.contains(&person)
+                        && self.said[..place].iter().all(|said| said.person != person)
+                };
+                if let Some(place) = lists.nth_back(which).filter(|place| !is_needed(*place)) {
                     self.fleet.undo(self.said.remove(place).import);
                 }
             }

@@ -144,3 +144,17 @@ fn an_erased_user_has_no_name_to_release_and_her_key_stays_closed() {
     fleet.import_key_of(2, BEN);
     assert_eq!(fleet.gets(BEN), [2]);
 }
+
+#[test]
+fn a_leaver_who_was_turned_away_once_stays_out_under_both_names_after_an_undo() {
+    let mut fleet = Fleet::new();
+    assert!(fleet.signs_in("leaver", &[UPN, ADA]));
+    fleet.import_users("PC-1", &[ADA]);
+    let first = fleet.access("PC-1").imports.last().unwrap().import;
+    fleet.import_users("PC-1", &[BEN]);
+    fleet.ada_leaves();
+    fleet.import_key_of(1, ADA);
+    fleet.undo(first);
+    fleet.import_key_of(1, UPN);
+    assert_eq!(fleet.gets(UPN), NOTHING);
+}
