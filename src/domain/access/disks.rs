@@ -431,7 +431,7 @@ impl Rights {
         self.closed_keys.retain(|closed| !closed.by_import);
         // A later row may have moved or hidden a change of owner. That change still keeps keys closed, but it closes no
         // key that a report has reopened.
-        self.replayed(|so_far| shown.extend(so_far.changes_in_assignments()));
+        self.replayed(|so_far| shown.extend(so_far.all_changes_of_owner()));
         self.close_keys_at(rows, &Vec::from_iter(shown))?;
         self.closed_keys.retain(|closed| was_closed.contains(&closed.key_id));
         let changes = self.changes_of_owner();

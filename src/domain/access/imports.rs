@@ -121,7 +121,8 @@ impl Rights {
         }
     }
 
-    /// The assignments that the statements alone make. `look` sees them after each statement.
+    /// The assignments that the statements alone make. `look` sees them after each statement, and from level 13 on the
+    /// statements so far.
     pub(super) fn replayed(&self, mut look: impl FnMut(&MachineAccess)) -> MachineAccess {
         let mut replayed =
             MachineAccess { new_volume_at: self.new_volume_at, ..MachineAccess::none(self.machine.clone()) };
@@ -129,6 +130,7 @@ impl Rights {
         for (place, own) in statements.iter().enumerate() {
             let earlier = (!self.is_by_name).then(|| &statements[..place]);
             replayed.apply_import_row(own.row(earlier), own.at);
+            replayed.imports.extend(earlier.map(|_| own.clone()));
             look(&replayed);
         }
         replayed

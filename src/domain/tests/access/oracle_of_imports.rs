@@ -194,7 +194,8 @@ fn no_undo_brings_back_a_removed_user_or_a_leaver_and_no_joined_file_opens_an_ol
     let removed = [Key(0), List(0), Remove(0), Undo(0)];
     let left = [Key(0), List(1), Leave(0, false), List(2), Undo(1), Undo(0)];
     let joined = [Key(0), Key(1), Key(2), Joined(1), Joined(0), Joined(1)];
-    for steps in [&removed[..], &left, &joined] {
+    let replayed = [List(0), Key(1), Key(0), Joined(1), Undo(0)];
+    for steps in [&removed[..], &left, &joined, &replayed] {
         Oracle::new([0, 1, 2, 0]).follow(steps.iter().copied().zip([1, 0].into_iter().cycle()));
     }
 }
