@@ -136,7 +136,10 @@ impl Rights {
 
     /// The assignments that give `key` to their users.
     pub fn holders<R: Rows>(&self, rows: &R, key: &MachineKeyState) -> Result<Vec<&Assignment>, StateError> {
-        let has_imported = self.current().any(|own| own.source.is_import());
+        let is_imported = |own: &Assignment| {
+            own.source.is_import() || self.account_of(own).is_some_and(|own| own.is_from_importer)
+        };
+        let has_imported = self.current().any(is_imported);
         let domains = has_imported.then(|| policy(rows)).transpose()?.map(|policy| policy.domains);
         let mut holders = Vec::new();
         for own in self.current() {
@@ -144,7 +147,7 @@ impl Rights {
                 Disabled::of_names(rows, [&own.user].into_iter().chain(self.sid_of(own)))?.is_none();
             let names = domains
                 .as_ref()
-                .filter(|_| own.source.is_import())
+                .filter(|_| is_imported(own))
                 .map(|domains| UserNames::of(rows, domains, &own.user));
             let names = names.transpose()?.filter(|names| names.have(own)).unwrap_or_default();
             let gets_it = self.obstacle_for(rows, (&names, own), key)?.is_none();

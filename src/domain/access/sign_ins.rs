@@ -238,17 +238,6 @@ impl Rights {
         others
     }
 
-    /// Ends the users whom an importer has named with single keys before the time `at`, unless an import names them.
-    pub(crate) fn replace_users_of_single_keys(&mut self, users: &[UserName], at: Timestamp, now: Timestamp) {
-        let accounts = self.usage.of(None).map_or(&[][..], |own| &own.accounts);
-        let replaced =
-            accounts.iter().filter(|own| own.is_from_importer && own.last < at && !own.is_called(users));
-        let names = Vec::from_iter(replaced.filter(|_| !users.is_empty()).flat_map(|own| own.names.clone()));
-        self.end(now, EndCause::NewerImport, |own| {
-            own.source == AssignedBy::Device(None) && names.contains(&own.user)
-        });
-    }
-
     /// The new name of a renamed computer, if `typed` is its old one and an unproved device calls under that. The officer may
     /// mean either.
     pub(crate) fn rival_name(&self, typed: &MachineId) -> Option<&str> {

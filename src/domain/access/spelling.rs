@@ -1,14 +1,58 @@
 //! Sources spell one person differently: MBAM has `CORP\ada`, and Entra has `ada@corp.example`. The rules for imports compare
-//! names, so they take that for a change of owner. This keeps her from coming back that way after a lapse or a removal.
-//! [`tenure`](super::tenure) leaves her the older keys.
+//! names, so they take that for a change of owner. This keeps her from replacing herself, and from coming back after a lapse or a
+//! removal. [`tenure`](super::tenure) leaves her the older keys.
 
 use super::assignments::{AssignedBy, Assignment, EndCause};
+use super::imports::in_effect;
 use super::people::UserNames;
 use super::rights::Rights;
 use crate::state::{Rows, StateError};
-use crate::values::ids::UserName;
+use crate::values::ids::{Timestamp, UserName};
 
 impl Rights {
+    /// Ends the users whom an importer has named with single keys before the time `at`, unless an import has one of their names.
+    pub(crate) fn replace_users_of_single_keys<R: Rows>(
+        &mut self,
+        rows: &R,
+        users: &[UserName],
+        at: Timestamp,
+        now: Timestamp,
+    ) -> Result<(), StateError> {
+        let mut replaced = Vec::new();
+        for own in
+            self.current().filter(|own| self.is_single_key_replaced(own, &UserNames::default(), (users, at)))
+        {
+            let names = UserNames::in_force(rows, &own.user)?;
+            if !names.have(own) || self.is_single_key_replaced(own, &names, (users, at)) {
+                replaced.push(own.clone());
+            }
+        }
+        self.end(now, EndCause::NewerImport, |own| replaced.contains(own));
+        Ok(())
+    }
+
+    /// When an import would have ended `own`, had it not been for a link that these `names` no longer have.
+    pub(super) fn end_without_link(&self, names: &UserNames, own: &Assignment) -> Option<Timestamp> {
+        let mut all = in_effect(&self.imports).iter();
+        all.find(|row| self.is_single_key_replaced(own, names, (&row.users, row.made_at.unwrap_or(row.at))))
+            .map(|row| row.at)
+    }
+
+    /// Whether `own` rests on an importer's single keys from before the time `at`, and `users` are other people.
+    fn is_single_key_replaced(
+        &self,
+        own: &Assignment,
+        names: &UserNames,
+        (users, at): (&[UserName], Timestamp),
+    ) -> bool {
+        !users.is_empty()
+            && own.source == AssignedBy::Device(None)
+            && self
+                .account_of(own)
+                .is_some_and(|own| own.is_from_importer && own.last < at && !own.is_called(users))
+            && !names.current().any(|name| users.contains(name))
+    }
+
     /// The `users` of an imported row. One who is barred under another name gets that name, and so no new assignment.
     pub(crate) fn under_barred_names<R: Rows>(
         &self,

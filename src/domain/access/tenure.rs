@@ -24,6 +24,9 @@ impl Rights {
         (names, own): (&UserNames, &Assignment),
         known: &MachineKeyState,
     ) -> Result<Option<Reason>, StateError> {
+        if let Some(at) = self.end_without_link(names, own) {
+            return Ok(Some(Reason::Ended(EndCause::NewerImport, at)));
+        }
         if self.is_by_name || !own.source.is_import() {
             return self.obstacle(rows, own, known);
         }

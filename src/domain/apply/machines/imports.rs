@@ -89,7 +89,7 @@ pub(crate) fn state_users<S: State>(
         edit.access.note_state_before_imports(machine.first_seen);
     }
     life::note_source(context, edit, notes.is_retired)?;
-    edit.access.replace_users_of_single_keys(users, made_at.unwrap_or(at), at);
+    edit.access.replace_users_of_single_keys(context.state, users, made_at.unwrap_or(at), at)?;
     let (users, overrules) = (edit.access.under_barred_names(context.state, users)?, notes.overrules);
     edit.access.apply_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
     let stands = edit.settle_users(context)?;

@@ -213,6 +213,17 @@ fn a_report_that_spells_the_system_volume_differently_is_no_news() {
     compare(&requests.map(|(request, names)| (request, 1, 0, names))).unwrap();
 }
 
+#[test]
+fn the_user_of_a_single_key_is_not_replaced_by_herself() {
+    let requests = [
+        (MachineRequest::Escrow { key: 0, pending: false }, 1),
+        (MachineRequest::Import { key: 3, made_at: None }, 0),
+        (MachineRequest::Report { keys: Vec::new() }, 0),
+        (MachineRequest::Reveal { key: 3 }, 0),
+    ];
+    compare(&requests.map(|(request, names)| (request, 0, 0, names))).unwrap();
+}
+
 proptest! {
     #[test]
     fn requests_lead_to_the_same_result_under_any_names(
