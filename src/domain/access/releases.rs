@@ -8,16 +8,24 @@ use std::collections::BTreeMap;
 use super::assignments::{Assignment, EndCause};
 use super::people::{Person, UserNames};
 use super::rights::Rights;
-use crate::salvage::{Decision, Subject};
+use crate::state::decision::Decision;
 use crate::state::features::FeatureLevelRecord;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{Timestamp, UserName};
 
+/// The kinds of [`Decision`] about a name.
+const RELEASED: u64 = 12;
+const FORMER_USER: u64 = 13;
+
+fn row_key(kind: u64, name: &UserName) -> [u8; 32] {
+    Decision::key_of_kind(kind).text(&name.folded()).sha256()
+}
+
 /// The last release of `name`. Names that were released together have the same time.
 pub(crate) fn released_at<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Timestamp>, StateError> {
-    Subject::Name(name).decided_at(rows)
+    Ok(Decision::read(rows, &row_key(RELEASED, name))?.map(|own| own.at))
 }
 
 /// A time since which every release is known to be stored.
@@ -30,7 +38,7 @@ pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -
     let mut is_news = false;
     for name in names {
         if released_at(state, name)? < Some(at) {
-            Subject::Name(name).decide(state, at);
+            Decision { at }.put(state, &row_key(RELEASED, name));
             is_news = true;
         }
     }
@@ -46,7 +54,7 @@ pub fn may_return<'a, R: Rows>(
     names: impl IntoIterator<Item = &'a UserName>,
 ) -> Result<bool, StateError> {
     for name in names {
-        if Subject::FormerUser(name).decided_at(rows)? > released_at(rows, name)? {
+        if Decision::read(rows, &row_key(FORMER_USER, name))?.map(|own| own.at) > released_at(rows, name)? {
             return Ok(true);
         }
     }
@@ -55,7 +63,7 @@ pub fn may_return<'a, R: Rows>(
 
 /// Forgets that `names` have had machines.
 pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName]) {
-    names.iter().for_each(|name| Decision::delete(state, &Subject::FormerUser(name).row_key()));
+    names.iter().for_each(|name| Decision::delete(state, &row_key(FORMER_USER, name)));
 }
 
 impl Rights {
@@ -65,7 +73,7 @@ impl Rights {
         let mut ends = self.assignments.iter().filter(|old| old.user == *user).filter_map(|old| old.end);
         let reversible = [EndCause::NewerImport, EndCause::Retired, EndCause::Undone];
         if !self.is_by_name && ends.any(|(at, cause)| at == now && reversible.contains(&cause)) {
-            Subject::FormerUser(user).decide(state, now);
+            Decision { at: now }.put(state, &row_key(FORMER_USER, user));
         }
     }
 
