@@ -32,7 +32,8 @@ pub struct Assignment {
     pub rights_from: Timestamp,
     /// When and why it ended.
     pub end: Option<(Timestamp, EndCause)>,
-    /// The source still names the user: no later report or import has left the user out.
+    /// The source still names the user: no later report or import has left the user out. From feature level 13 on, no import
+    /// clears this after a removal.
     pub is_still_named: bool,
 }
 
@@ -95,21 +96,30 @@ pub(super) struct ImportedUsers<'a> {
     pub made_at: Option<Timestamp>,
     /// The row has a key that was not stored before, so it is no repetition.
     pub has_new_key: bool,
-    /// The rows that came before it. None up to feature level 12.
-    pub earlier: &'a [ImportStatement],
+    /// The rows that came before it. `None` up to feature level 12.
+    pub earlier: Option<&'a [ImportStatement]>,
 }
 
 impl ImportedUsers<'_> {
-    /// The date of `old` with which this row competes. Only the earlier rows have it if a list without dates has made the
-    /// assignment, or an officer has ended it.
-    fn date_of(&self, old: &Assignment) -> Option<Timestamp> {
-        let is_rival =
-            !self.users.contains(&old.user) && (old.source.is_import() || old.ended_by_officer().is_some());
-        // A list names the users of today, so the dates before it no longer count.
-        let since_list =
-            self.earlier.iter().rev().take_while(|row| row.made_at.is_some() || row.users.is_empty());
-        let theirs = since_list.filter(|row| is_rival && row.users.contains(&old.user));
-        old.is_dated().then_some(old.last).or_else(|| theirs.filter_map(|row| row.made_at).max())
+    /// The earlier rows that name users, the last one first.
+    fn earlier(&self) -> impl Iterator<Item = &ImportStatement> {
+        self.earlier.unwrap_or_default().iter().rev().filter(|row| !row.users.is_empty())
+    }
+
+    /// Whether `old` rests on an older key than this row. A list names the users of today, whatever keys came before it.
+    fn is_newer_than(&self, old: &Assignment) -> bool {
+        let since_list = self.earlier().take_while(|row| row.made_at.is_some());
+        let theirs = since_list.filter(|row| row.users.contains(&old.user)).filter_map(|row| row.made_at);
+        old.is_dated()
+            .then_some(old.last)
+            .or_else(|| theirs.max())
+            .is_some_and(|date| self.made_at > Some(date))
+    }
+
+    /// The dates that the earlier rows of this import have for `user`.
+    fn earlier_dates_of(&self, user: &UserName) -> impl Iterator<Item = Timestamp> {
+        let own = self.earlier().take_while(|row| row.import == self.run);
+        own.filter(move |row| row.users.contains(user)).filter_map(|row| row.made_at)
     }
 }
 
@@ -177,6 +187,11 @@ impl Assignment {
         self.is_blocked_by_officer() && (is_against_all || self.source.is_import() == source.is_import())
     }
 
+    /// Whether an officer has removed its user, and has not assigned them again.
+    pub(super) fn is_removed(&self) -> bool {
+        self.is_still_named && matches!(self.end, Some((_, EndCause::Removed)))
+    }
+
     pub(super) fn is_undone(&self) -> bool {
         matches!(self.end, Some((_, EndCause::Undone)))
     }
@@ -212,11 +227,13 @@ impl MachineAccess {
     /// newer key counts, in whatever order they are imported.
     pub(super) fn apply_import_row(&mut self, row: ImportedUsers<'_>, now: Timestamp) {
         let ImportedUsers { users, run, made_at, .. } = row;
-        let named = || self.assignments.iter().filter(|old| old.is_still_named);
-        let is_outdated = made_at.is_some() && named().any(|old| row.date_of(old) > made_at);
-        for old in self.assignments.iter_mut().filter(|old| old.is_still_named && !users.contains(&old.user))
-        {
-            let is_older = row.date_of(old).is_some_and(|date| made_at > Some(date));
+        // From level 13 on, a removal outlasts a row without that user, because another source may still name them.
+        let competes = |old: &Assignment| old.is_still_named && (row.earlier.is_none() || !old.is_removed());
+        let dated = self.assignments.iter().filter(|old| competes(old) && old.is_dated());
+        let newest = dated.map(|old| old.last).chain(row.earlier().filter_map(|row| row.made_at)).max();
+        let is_outdated = made_at.is_some() && newest > made_at;
+        for old in self.assignments.iter_mut().filter(|old| competes(old) && !users.contains(&old.user)) {
+            let is_older = row.is_newer_than(old);
             if let AssignedBy::Import { run: old_run, .. } = &mut old.source
                 && (*old_run != run || is_older)
                 && !(users.is_empty() || is_outdated || Mutation::KeepOlderImports.is_active())
@@ -249,7 +266,9 @@ impl MachineAccess {
             .rfind(|own| own.user == *user && own.source.is_import() && !own.is_undone())
         {
             if is_outdated {
-                own.first = own.first.min(seen);
+                if own.is_dated() || row.earlier.is_none() {
+                    own.first = own.first.min(seen);
+                }
                 return;
             }
             if own.ended_by_officer().is_some_and(|at| seen <= at) {
@@ -276,7 +295,9 @@ impl MachineAccess {
             false => is_outdated.then_some((now, EndCause::NewerImport)),
         };
         let new = Assignment::new(user.clone(), source, seen, now);
-        self.assignments.push(Assignment { end, is_still_named: !is_outdated, ..new });
+        let first =
+            row.earlier_dates_of(user).filter(|at| *at >= self.new_volume_at).fold(seen, Timestamp::min);
+        self.assignments.push(Assignment { first, end, is_still_named: !is_outdated, ..new });
     }
 
     /// Ends the assignments that `ends` selects, and returns their users.

@@ -192,13 +192,11 @@ impl MachineAccess {
                 self.end_old_disk(&users, Timestamp(0)..began, now);
             }
         }
-        let is_exact = legacy::RIGHTS_BY_NAME.holds(rows)?;
-        let is_unchanged = |known: &SystemVolume| {
-            known.is_checked
-                && (known.volume == system.volume || (!is_exact && known.volume.is_same(&system.volume)))
-                && system.recovery_keys.as_ref().is_none_or(|keys| *keys == known.keys)
-        };
-        if self.system_volume.as_ref().is_some_and(is_unchanged) {
+        if let Some(known) = self.system_volume.as_ref().filter(|known| known.is_checked)
+            && system.recovery_keys.as_ref().is_none_or(|keys| *keys == known.keys)
+            && (known.volume == system.volume
+                || (known.volume.is_same(&system.volume) && !legacy::RIGHTS_BY_NAME.holds(rows)?))
+        {
             return Ok(());
         }
         let before = self.system_volume.take();
@@ -349,7 +347,7 @@ impl MachineAccess {
 
     /// The periods in which the machine went to a user whom an import has dated. Each runs from the first time at which
     /// anybody else was seen to the first time at which that user was seen.
-    pub(crate) fn changes_of_owner(&self) -> Vec<OwnerChange> {
+    fn changes_in_assignments(&self) -> Vec<OwnerChange> {
         let period = |new: &Assignment| {
             let others =
                 self.assignments.iter().filter(|other| other.first < new.first && !other.is_undone());
@@ -359,6 +357,28 @@ impl MachineAccess {
             Some((others.chain(earlier.map(|(at, _)| at).filter(|at| *at < new.first)).min()?, new.first))
         };
         self.assignments.iter().filter(|own| own.starts_at_key_date()).filter_map(period).collect()
+    }
+
+    /// The further periods that only the statements show, because a list without dates has assigned the new user.
+    pub(super) fn changes_only_in_statements(&self) -> Vec<OwnerChange> {
+        let mut dated = Vec::from_iter(dated_users(&self.imports));
+        dated.sort_by_key(|(at, _)| *at);
+        let (dates, mut changes) = (dated.chunk_by(|one, other| one.0 == other.0), Vec::new());
+        for (before, after) in dates.clone().zip(dates.skip(1)) {
+            let at = after[0].0;
+            let is_new = |user: &UserName| before.iter().all(|(_, users)| !users.contains(user));
+            if after.iter().flat_map(|(_, users)| *users).any(is_new)
+                && !self.assignments.iter().any(|own| own.first == at && own.starts_at_key_date())
+            {
+                changes.push((dated[0].0, at));
+            }
+        }
+        changes
+    }
+
+    /// The periods of both kinds.
+    pub(crate) fn all_changes_of_owner(&self) -> Vec<OwnerChange> {
+        [self.changes_in_assignments(), self.changes_only_in_statements()].concat()
     }
 
     /// Ends the assignments of the users who were last seen while the `old` disk was in use.
@@ -400,29 +420,9 @@ impl MachineAccess {
 }
 
 impl Rights {
-    /// Whether dated rows give `key` to an earlier owner, and its successor to the user of `own`. Such a key is not closed if a
-    /// list without dates has made that assignment, because it then starts at no date.
-    pub(super) fn is_of_earlier_owner<R: Rows>(
-        &self,
-        rows: &R,
-        own: &Assignment,
-        key: &KeyRecord,
-    ) -> Result<bool, StateError> {
-        if self.is_by_name
-            || !own.source.is_import()
-            || own.starts_at_key_date()
-            || self.senders(key.id).next().is_some()
-        {
-            return Ok(false);
-        }
-        let made = made_at(rows, key)?;
-        let dates = || dated_users(&self.imports).map(|(at, users)| (at, users.contains(&own.user)));
-        let then = dates().filter(|(at, _)| *at <= made).max();
-        let next = dates().filter(|(at, is_theirs)| *is_theirs && *at > made).min();
-        let (Some((_, false)), Some((came_at, _))) = (then, next) else { return Ok(false) };
-        let mut trial = self.released.clone();
-        trial.close_keys_at(rows, &[(made, came_at)])?;
-        Ok(trial.closed_at(key.id).is_some())
+    /// The periods in which imports show that the machine went to another user.
+    pub(crate) fn changes_of_owner(&self) -> Vec<OwnerChange> {
+        if self.is_by_name { self.changes_in_assignments() } else { self.all_changes_of_owner() }
     }
 
     /// Recomputes which keys the imports close, after a correction.
@@ -431,7 +431,7 @@ impl Rights {
         self.closed_keys.retain(|closed| !closed.by_import);
         // A later row may have moved or hidden a change of owner. That change still keeps keys closed, but it closes no
         // key that a report has reopened.
-        self.replayed(|so_far| shown.extend(so_far.changes_of_owner()));
+        self.replayed(|so_far| shown.extend(so_far.all_changes_of_owner()));
         self.close_keys_at(rows, &Vec::from_iter(shown))?;
         self.closed_keys.retain(|closed| was_closed.contains(&closed.key_id));
         let changes = self.changes_of_owner();

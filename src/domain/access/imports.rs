@@ -44,7 +44,7 @@ impl ImportStatement {
         self.import == FORGOTTEN
     }
 
-    fn row<'a>(&'a self, earlier: &'a [Self]) -> ImportedUsers<'a> {
+    fn row<'a>(&'a self, earlier: Option<&'a [Self]>) -> ImportedUsers<'a> {
         let Self { import: run, made_at, has_new_key, .. } = *self;
         ImportedUsers { users: &self.users, run, made_at, has_new_key, earlier }
     }
@@ -71,7 +71,7 @@ impl ImportStatement {
 }
 
 /// The statements since the last import that overrules.
-fn in_effect(all: &[ImportStatement]) -> &[ImportStatement] {
+pub(super) fn in_effect(all: &[ImportStatement]) -> &[ImportStatement] {
     let overruling = all.iter().rfind(|own| own.overrules && !own.users.is_empty());
     let first = overruling.and_then(|last| all.iter().position(|own| own.import == last.import));
     &all[first.unwrap_or(0)..]
@@ -96,7 +96,7 @@ impl Rights {
         let replays = new.overrules && !new.users.is_empty();
         if !replays {
             let statements = std::mem::take(&mut self.imports);
-            let earlier = if self.is_by_name { &[] } else { in_effect(&statements) };
+            let earlier = (!self.is_by_name).then(|| in_effect(&statements));
             self.apply_import_row(new.row(earlier), new.at);
             self.imports = statements;
         }
@@ -121,14 +121,16 @@ impl Rights {
         }
     }
 
-    /// The assignments that the statements alone make. `look` sees them after each statement.
+    /// The assignments that the statements alone make. `look` sees them after each statement, and from level 13 on the
+    /// statements so far.
     pub(super) fn replayed(&self, mut look: impl FnMut(&MachineAccess)) -> MachineAccess {
         let mut replayed =
             MachineAccess { new_volume_at: self.new_volume_at, ..MachineAccess::none(self.machine.clone()) };
         let statements = in_effect(&self.imports);
         for (place, own) in statements.iter().enumerate() {
-            let earlier = if self.is_by_name { &[] } else { &statements[..place] };
+            let earlier = (!self.is_by_name).then(|| &statements[..place]);
             replayed.apply_import_row(own.row(earlier), own.at);
+            replayed.imports.extend(earlier.map(|_| own.clone()));
             look(&replayed);
         }
         replayed
@@ -139,6 +141,12 @@ impl Rights {
         let mut replayed = self.replayed(|_| ());
         for new in replayed.assignments.iter_mut().filter(|new| new.end.is_none()) {
             new.end = self.inherited_end(new);
+        }
+        let removed = self.assignments.iter().filter(|old| old.source.is_import() && old.is_removed());
+        for old in removed.filter(|_| !self.is_by_name) {
+            if let Some(new) = replayed.assignments.iter_mut().rfind(|new| new.user == old.user) {
+                (new.end, new.is_still_named) = (old.end, true);
+            }
         }
         let is_replayed = |old: &Assignment| replayed.assignments.iter().any(|new| new.user == old.user);
         self.assignments.retain(|old| !old.source.is_import() || !is_replayed(old));

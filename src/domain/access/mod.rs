@@ -37,7 +37,8 @@
 //! | `proofs` | what a key proves about the device that sends it |
 //! | `drives`, [`disks`] | locked drives, and the keys of earlier disks |
 //! | [`imports`] | what each import has said about the users |
-//! | `spelling` | imports that have different names for one person |
+//! | `tenure`, `spelling` | since when an imported user has had the machine, and imports with different names for one person |
+//! | `releases` | leavers whose assignments had ended before their names were released |
 //! | `listings` | which of Entra's devices of one name a user or a key belongs to |
 //! | [`labels`] | the serial number, the unit, and every name that the machine has had |
 //! | [`life`] | retirement and loss |
@@ -77,6 +78,8 @@ pub mod names;
 pub mod people;
 mod proofs;
 pub(crate) mod reason;
+#[doc(hidden)]
+pub mod releases;
 pub mod revocation;
 pub(crate) mod rights;
 pub mod scope;
@@ -84,6 +87,7 @@ pub(crate) mod sign_ins;
 pub(crate) mod sources;
 mod spelling;
 mod targets;
+mod tenure;
 pub(crate) mod usage;
 
 use serde::{Deserialize, Serialize};

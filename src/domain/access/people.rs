@@ -116,6 +116,12 @@ impl UserNames {
         Ok(Self(names))
     }
 
+    /// As [`UserNames::of`], with the domains of the stored policy.
+    #[doc(hidden)]
+    pub fn in_force<R: Rows>(rows: &R, user: &UserName) -> Result<Self, StateError> {
+        Self::of(rows, &crate::policy::lookup::policy(rows)?.domains, user)
+    }
+
     /// The names, former ones included.
     pub fn iter(&self) -> impl Iterator<Item = &UserName> {
         self.0.iter().map(|(name, _)| name)

@@ -21,6 +21,7 @@ use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::mutation::Mutation;
 use crate::policy::document::UserRules;
+use crate::policy::lookup::policy;
 use crate::policy::patterns::PatternSet;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
@@ -82,7 +83,10 @@ impl Rights {
         (rights.is_by_name, rights.lapse_days, rights.never) = (false, rules.lapse_days(), rules.never());
         match usage {
             Some(usage) => rights.usage = usage,
-            None => rights.infer_usage(rows)?,
+            None => {
+                rights.infer_usage(rows)?;
+                rights.infer_closed_keys(rows)?;
+            }
         }
         Ok(rights)
     }
@@ -132,12 +136,21 @@ impl Rights {
 
     /// The assignments that give `key` to their users.
     pub fn holders<R: Rows>(&self, rows: &R, key: &MachineKeyState) -> Result<Vec<&Assignment>, StateError> {
+        let is_imported = |own: &Assignment| {
+            own.source.is_import() || self.account_of(own).is_some_and(|own| own.is_from_importer)
+        };
+        let has_imported = self.current().any(is_imported);
+        let domains = has_imported.then(|| policy(rows)).transpose()?.map(|policy| policy.domains);
         let mut holders = Vec::new();
         for own in self.current() {
             let is_enabled =
                 Disabled::of_names(rows, [&own.user].into_iter().chain(self.sid_of(own)))?.is_none();
-            let gets_it = self.obstacle(rows, own, key)?.is_none()
-                || self.obstacle(rows, &self.with_earlier_names_of_user(rows, own)?, key)?.is_none();
+            let names = domains
+                .as_ref()
+                .filter(|_| is_imported(own))
+                .map(|domains| UserNames::of(rows, domains, &own.user));
+            let names = names.transpose()?.filter(|names| names.have(own)).unwrap_or_default();
+            let gets_it = self.obstacle_for(rows, (&names, own), key)?.is_none();
             holders.extend((is_enabled && gets_it).then_some(own));
         }
         Ok(holders)
@@ -160,7 +173,7 @@ impl Rights {
             if let Some(objection) = self.objection_to(names, own) {
                 return Ok(objection);
             }
-            let obstacle = self.obstacle(rows, &self.with_earlier_names(names, own), key)?;
+            let obstacle = self.obstacle_for(rows, (names, own), key)?;
             Ok(obstacle.unwrap_or_else(|| match own.source {
                 AssignedBy::Officer(_) => Reason::Assigned,
                 AssignedBy::Import { .. } => Reason::Imported,
@@ -184,7 +197,7 @@ impl Rights {
     }
 
     /// What keeps `known` from the user of the current assignment `own`.
-    fn obstacle<R: Rows>(
+    pub(super) fn obstacle<R: Rows>(
         &self,
         rows: &R,
         own: &Assignment,
@@ -199,9 +212,6 @@ impl Rights {
         }
         // A change of owner closes no archived key. It goes only to those who had the machine when it was made.
         if is_archived(rows, key)? && made_at(rows, key)? < own.held_since() {
-            return Ok(Some(Reason::BeforeTheirTime));
-        }
-        if self.is_of_earlier_owner(rows, own, key)? {
             return Ok(Some(Reason::BeforeTheirTime));
         }
         // Asked of the person, because a report or a replay of imports may give them another assignment.
@@ -274,7 +284,7 @@ impl Rights {
     }
 
     /// What keeps `key` from everybody whom the source of `own` names.
-    fn obstacle_of_source(&self, own: &Assignment, key: &KeyRecord) -> Option<Reason> {
+    pub(super) fn obstacle_of_source(&self, own: &Assignment, key: &KeyRecord) -> Option<Reason> {
         let device = own.source.device();
         let is_withheld = self.withheld.contains(&key.id) && !Mutation::GiveWithheldKeys.is_active();
         let is_ordered = own.source.is_officer() && {
@@ -367,12 +377,14 @@ impl Rights {
         senders.map(|sender| sender.began_at.unwrap_or_default()).min().unwrap_or_default()
     }
 
-    /// When anything but a stranger's device or an undone import first named `user` for this machine.
+    /// The assignments, ended or not, except those of a stranger's device or an undone import.
+    pub(super) fn believed(&self) -> impl Iterator<Item = &Assignment> {
+        self.assignments.iter().filter(|own| !own.is_undone() && self.is_authoritative(own.source.device()))
+    }
+
+    /// When a [believed](Self::believed) assignment first named `user` for this machine.
     pub(super) fn known_since(&self, user: &UserName) -> Timestamp {
-        let counts = |own: &&Assignment| {
-            own.user == *user && !own.is_undone() && self.is_authoritative(own.source.device())
-        };
-        self.assignments.iter().filter(counts).map(|own| own.rights_from).min().unwrap_or_default()
+        self.believed().filter(|own| own.user == *user).map(|own| own.rights_from).min().unwrap_or_default()
     }
 
     /// The account behind an assignment of a device.

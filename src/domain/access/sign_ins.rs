@@ -3,11 +3,9 @@
 use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::lapse::{DAYS_OF_USE, SETTLED_DAYS};
 use super::rights::Rights;
-use super::spelling::linked_names;
 use super::usage::{Account, Installation, Order};
 use crate::machines::reported::record::in_order;
 use crate::mutation::Mutation;
-use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, MachineId, Timestamp, UserName, VolumeId};
 use crate::values::tally::DAY_MS;
 use crate::values::typed::lower;
@@ -238,32 +236,6 @@ impl Rights {
             others.extend(self.assignments.iter().filter(is_beside).cloned());
         }
         others
-    }
-
-    /// Ends the users whom an importer has named with single keys before the time `at`, unless an import names them.
-    pub(crate) fn replace_users_of_single_keys<R: Rows>(
-        &mut self,
-        rows: &R,
-        users: &[UserName],
-        at: Timestamp,
-        now: Timestamp,
-    ) -> Result<(), StateError> {
-        let accounts = self.usage.of(None).map_or(&[][..], |own| &own.accounts);
-        let mut replaced = Vec::from_iter(
-            accounts.iter().filter(|own| own.is_from_importer && own.last < at && !own.is_called(users)),
-        );
-        if replaced.is_empty() || users.is_empty() {
-            return Ok(());
-        }
-        for user in users {
-            let linked = linked_names(rows, user)?;
-            replaced.retain(|own| !own.is_called(&linked));
-        }
-        let names = Vec::from_iter(replaced.into_iter().flat_map(|own| own.names.clone()));
-        self.end(now, EndCause::NewerImport, |own| {
-            own.source == AssignedBy::Device(None) && names.contains(&own.user)
-        });
-        Ok(())
     }
 
     /// The new name of a renamed computer, if `typed` is its old one and an unproved device calls under that. The officer may

@@ -1,114 +1,102 @@
 //! Sources spell one person differently: MBAM has `CORP\ada`, and Entra has `ada@corp.example`. The rules for imports compare
-//! names, so they take that for a change of owner. This corrects both results: she keeps her older keys, and she does not come
-//! back after a lapse or a removal.
-//!
-//! A link between two names may come late, or be wrong. So what it gives is decided at each reveal, and never stored.
+//! names, so they take that for a change of owner. This keeps her from replacing herself, and from coming back after a lapse or a
+//! removal. [`tenure`](super::tenure) leaves her the older keys.
 
 use super::assignments::{AssignedBy, Assignment, EndCause};
-use super::imports::dated_users;
+use super::imports::in_effect;
 use super::people::UserNames;
 use super::rights::Rights;
-use crate::policy;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Timestamp, UserName};
 
-fn names_of<R: Rows>(rows: &R, user: &UserName) -> Result<UserNames, StateError> {
-    UserNames::of(rows, &policy::lookup::policy(rows)?.domains, user)
-}
-
-/// The names that the person who is called `user` has now. A former name has none, because it may mean a successor.
-pub(super) fn linked_names<R: Rows>(rows: &R, user: &UserName) -> Result<Vec<UserName>, StateError> {
-    let current = Vec::from_iter(names_of(rows, user)?.current().cloned());
-    Ok(if current.contains(user) { current } else { Vec::new() })
-}
-
 impl Rights {
-    /// The current assignment `own`, with the time in which imports had other `names` for its user.
-    pub(super) fn with_earlier_names(&self, names: &UserNames, own: &Assignment) -> Assignment {
-        let mut whole = own.clone();
-        if self.is_by_name || !own.source.is_import() {
-            return whole;
-        }
-        let imported = self.assignments.iter().filter(|old| old.source.is_import() && !old.is_undone());
-        let (theirs, breaks): (Vec<_>, Vec<_>) = imported.partition(|old| {
-            names.have(old)
-                && old.end.is_none_or(|(_, cause)| cause == EndCause::NewerImport)
-                && !self.sid_of(old).is_some_and(|sid| names.lack_sid(sid))
-        });
-        if theirs.iter().all(|old| old.user == own.user) {
-            return whole;
-        }
-        let without_them =
-            dated_users(&self.imports).filter(|(_, users)| !users.iter().any(|user| names.contains(user)));
-        let unimported = self.assignments.iter().filter(|other| {
-            let account = self.account_of(other).map_or(&[][..], |account| &account.names);
-            let is_theirs = names.have(other) || account.iter().any(|name| names.contains(name));
-            !is_theirs
-                && !other.source.is_import()
-                && other.first <= own.first
-                && self.is_authoritative(other.source.device())
-        });
-        let others = unimported.chain(breaks.iter().copied()).map(|other| other.last);
-        let seen_with_others = without_them.map(|(at, _)| at).chain(others).max();
-        if seen_with_others.is_none() {
-            // A row does not move the start of an assignment that a list without dates has made.
-            let dates = dated_users(&self.imports).map(|(at, _)| at).filter(|at| *at >= self.new_volume_at);
-            whole.first = dates.fold(whole.first, Timestamp::min);
-        }
-        for old in theirs.into_iter().filter(|old| seen_with_others < Some(old.first)) {
-            // The row of an earlier owner ends as it is imported.
-            let is_earlier = |other: &&Assignment| {
-                other.end.is_some_and(|(at, _)| at <= old.rights_from.max(other.rights_from))
-            };
-            if breaks.iter().all(is_earlier) {
-                whole.first = whole.first.min(old.first);
-                whole.rights_from = whole.rights_from.min(old.rights_from);
+    /// Ends the users whom an importer has named with single keys before the time `at`, unless an import has one of their names.
+    pub(crate) fn replace_users_of_single_keys<R: Rows>(
+        &mut self,
+        rows: &R,
+        users: &[UserName],
+        at: Timestamp,
+        now: Timestamp,
+    ) -> Result<(), StateError> {
+        let mut replaced = Vec::new();
+        for own in
+            self.current().filter(|own| self.is_single_key_replaced(own, &UserNames::default(), (users, at)))
+        {
+            let names = UserNames::in_force(rows, &own.user)?;
+            if !names.have(own) || self.is_single_key_replaced(own, &names, (users, at)) {
+                replaced.push(own.clone());
             }
         }
-        whole
+        self.end(now, EndCause::NewerImport, |own| replaced.contains(own));
+        Ok(())
     }
 
-    /// As [`Rights::with_earlier_names`], for whoever has the name in `own`.
-    pub(super) fn with_earlier_names_of_user<R: Rows>(
+    /// When an import would have ended `own`, had it not been for a link that these `names` no longer have.
+    pub(super) fn end_without_link(&self, names: &UserNames, own: &Assignment) -> Option<Timestamp> {
+        let mut all = in_effect(&self.imports).iter();
+        all.find(|row| self.is_single_key_replaced(own, names, (&row.users, row.made_at.unwrap_or(row.at))))
+            .map(|row| row.at)
+    }
+
+    /// Whether `own` rests on an importer's single keys from before the time `at`, and `users` are other people.
+    fn is_single_key_replaced(
         &self,
-        rows: &R,
         own: &Assignment,
-    ) -> Result<Assignment, StateError> {
-        let names = if own.source.is_import() { names_of(rows, &own.user)? } else { UserNames::default() };
-        Ok(if names.have(own) { self.with_earlier_names(&names, own) } else { own.clone() })
+        names: &UserNames,
+        (users, at): (&[UserName], Timestamp),
+    ) -> bool {
+        !users.is_empty()
+            && own.source == AssignedBy::Device(None)
+            && self
+                .account_of(own)
+                .is_some_and(|own| own.is_from_importer && own.last < at && !own.is_called(users))
+            && !names.current().any(|name| users.contains(name))
     }
 
-    /// The `users` of an imported row. One who is barred under another name gets that name.
+    /// The `users` of an imported row. One who is barred under another name gets that name, and so no new assignment.
     pub(crate) fn under_barred_names<R: Rows>(
         &self,
         rows: &R,
         users: &[UserName],
     ) -> Result<Vec<UserName>, StateError> {
-        users.iter().map(|user| Ok(self.barred_name(rows, user)?.unwrap_or(user).clone())).collect()
+        if self.is_by_name || !self.believed().any(is_bar) {
+            return Ok(users.to_vec());
+        }
+        let respelt = |user: &UserName| {
+            if self.believed().any(|own| own.user == *user && own.end.is_none()) {
+                return Ok(user.clone());
+            }
+            let bar = self.bar_under_other_name(&UserNames::in_force(rows, user)?, user);
+            Ok(bar.map_or(user, |bar| &bar.user).clone())
+        };
+        users.iter().map(respelt).collect()
     }
 
-    /// Another name of `user`, under which no import can make that person a user again.
-    fn barred_name<R: Rows>(&self, rows: &R, user: &UserName) -> Result<Option<&UserName>, StateError> {
-        let believed = || self.assignments.iter().filter(|own| self.is_authoritative(own.source.device()));
-        let is_bar = |own: &Assignment| match (&own.source, own.end) {
-            (_, None) => false,
-            (AssignedBy::Device(_), Some((_, cause))) => cause.is_about_user(),
-            (source, Some((_, cause))) => {
-                own.is_blocked_by_officer() || (source.is_import() && cause == EndCause::Lapsed)
-            }
-        };
-        let is_settled = believed().any(|own| own.user == *user && (own.end.is_none() || is_bar(own)));
-        if self.is_by_name || is_settled || !believed().any(is_bar) {
-            return Ok(None);
+    /// The ended assignment under another of these `names` that keeps imports from making `user` a user again.
+    pub(super) fn bar_under_other_name(&self, names: &UserNames, user: &UserName) -> Option<&Assignment> {
+        // A former name may mean a successor.
+        let is_linked = |user: &UserName| names.current().any(|name| name == user);
+        let theirs = || self.believed().filter(|own| is_linked(&own.user));
+        if !is_linked(user) || theirs().any(|own| own.user == *user && is_bar(own)) {
+            return None;
         }
-        let names = linked_names(rows, user)?;
-        let has_other_sid = |own: &Assignment| {
-            self.sid_of(own).is_some_and(|sid| names.iter().any(UserName::is_sid) && !names.contains(sid))
-        };
-        let theirs = || believed().filter(|own| names.contains(&own.user));
-        if theirs().any(|own| own.end.is_none()) {
-            return Ok(None);
+        let bars = theirs().filter(|own| is_bar(own) && self.is_of(names, own));
+        let (at, bar) = bars.filter_map(|own| Some((own.end?.0, own))).max_by_key(|(at, _)| *at)?;
+        // One name may lapse while another goes on. A removal is of the person.
+        let has_outlasted = |own: &Assignment| own.rights_from < at && bar.ended_by_officer().is_none();
+        let is_user =
+            theirs().any(|own| own.end.is_none() && (!own.source.is_import() || has_outlasted(own)));
+        (!is_user).then_some(bar)
+    }
+}
+
+/// Whether no import brings the user of `own` back under that name.
+fn is_bar(own: &Assignment) -> bool {
+    match (&own.source, own.end) {
+        (_, None) => false,
+        (AssignedBy::Device(_), Some((_, cause))) => cause.is_about_user(),
+        (source, Some((_, cause))) => {
+            own.is_blocked_by_officer() || (source.is_import() && cause == EndCause::Lapsed)
         }
-        Ok(theirs().rfind(|own| is_bar(own) && !has_other_sid(own)).map(|own| &own.user))
     }
 }

@@ -9,10 +9,10 @@ use crate::audit::latest::AddedEvent;
 use crate::audit::latest::Event;
 use crate::cluster::ClusterRecord;
 use crate::keys::KeyState;
+use crate::state::decision::Decision;
 use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{LogPosition, Rows, State, StateError};
-use crate::values::digest::Canonical;
 use crate::values::ids::{ClusterId, DeviceId, KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 use crate::values::tally::{DAY_MS, HOUR_MS};
 use crate::values::typed::lower;
@@ -20,18 +20,6 @@ use crate::values::typed::lower;
 /// The most that old nodes hand over to one cluster, all together. An old node may be a stolen one. The rest needs
 /// `salvage`, and so the offline identity.
 pub const HANDED_OVER_MAX: Quota = Quota { records: 100_000, endings: 1_000, people: 8 };
-
-/// When the cluster last decided about a subject. The row key is a digest, so the row outlasts an erasure and holds no name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Decision {
-    /// The time.
-    pub at: Timestamp,
-}
-
-impl AddedRow for Decision {
-    const TABLE: u8 = 140;
-}
 
 /// What old nodes have handed over: one row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,7 +180,7 @@ impl<'a> Subject<'a> {
     }
 
     pub(crate) fn row_key(self) -> [u8; 32] {
-        let start = |number| Canonical::new("strongroom decision v1").number(number);
+        let start = Decision::key_of_kind;
         let of = |number, machine: &MachineId| start(number).text(&lower(machine.as_str()));
         let canonical = match self {
             Self::Change(change) => start(1).bytes(&change.to_bytes()),

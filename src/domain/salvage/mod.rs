@@ -26,7 +26,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::decisions::{Cost, Subject};
-pub use self::decisions::{Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
+pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
 pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
@@ -39,6 +39,7 @@ use crate::access::life::{Loss, RetiredBy};
 use crate::access::revocation::ListHeading;
 use crate::audit::ChainHead;
 use crate::audit::journal::JournalEntry;
+pub use crate::state::decision::Decision;
 use crate::values::ids::{
     ClusterId, DeviceId, EnrolmentKeyId, Identity, Invalid, KeyId, MachineId, NodeId, RequestId, Timestamp,
     UserName,
@@ -115,7 +116,7 @@ pub enum Change {
     /// An assignment ended.
     AssignmentEnded { machine: MachineId, assignment: Box<Assignment> },
     /// An officer freed the names of an account.
-    PersonReleased { name: UserName, names: Vec<UserName> },
+    PersonReleased { name: UserName, names: Vec<UserName>, keeps_machines: bool },
     /// An officer erased a person.
     PersonForgotten { name: UserName },
     /// An officer marked a machine as lost.

@@ -17,6 +17,7 @@ use crate::access::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant}
 use crate::access::leavers::Disabled;
 use crate::access::names::resolve;
 use crate::access::people::Person;
+use crate::access::releases::released_at;
 use crate::access::revocation::{DELTA_MARK, ListRecord};
 use crate::access::{self, MachineAccess};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
@@ -275,10 +276,15 @@ fn of_event<R: Rows>(
         NodeRemoved { node: id } => Some(Change::NodeRemoved { id }),
         RecipientRemoved { recipient, .. } => (!OfflineRecipients::in_use(rows)?.contains(&recipient))
             .then_some(Change::RecipientRemoved { recipient }),
-        PersonReleased { name, names, .. } => {
+        PersonReleased { name, names, machines } => {
+            let keeps_machines = machines == 0 && released_at(rows, &name)? != Some(at);
             // The first steps of a release leave the person as they are.
             let binding = Person::named(rows, &name)?.and_then(|person| person.binding);
-            binding.is_none_or(|binding| binding.at >= at).then_some(Change::PersonReleased { name, names })
+            binding.is_none_or(|binding| binding.at >= at).then_some(Change::PersonReleased {
+                name,
+                names,
+                keeps_machines,
+            })
         }
         PersonForgotten { name, .. } => Some(Change::PersonForgotten { name }),
         MachineLost { machine, .. } => access(&machine)?

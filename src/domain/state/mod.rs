@@ -7,9 +7,11 @@
 //! |---|---|
 //! | [`rows`] | the macro that declares a row, and helpers for row keys |
 //! | [`features`] | the feature level: which commands every member can apply |
+//! | `decision` | when the cluster last decided about a subject |
 //! | `growth` | how a stored type gains fields and variants |
 //! | [`memory`] | a state in memory, for tests |
 
+pub(crate) mod decision;
 pub mod features;
 #[doc(hidden)]
 pub mod growth;

@@ -51,6 +51,20 @@ impl Rights {
         Ok(())
     }
 
+    /// Closes the keys of earlier owners that level 12 has missed, because a list without dates came before them.
+    pub(in crate::access) fn infer_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        let changes = self.changes_only_in_statements();
+        let Some(last) = self.imports.last().filter(|_| !changes.is_empty()) else { return Ok(()) };
+        if last.at <= rows.required::<FeatureLevelRecord>(ONLY_ROW)?.raised_at {
+            let known = self.closed_keys.len();
+            self.close_keys_at(rows, &changes)?;
+            let mut new = self.closed_keys.split_off(known);
+            new.retain(|closed| self.senders(closed.key_id).next().is_none());
+            self.closed_keys.extend(new);
+        }
+        Ok(())
+    }
+
     /// The users of a trusted device had the keys that it lists, whoever had sent them. A drive that it has found locked stays
     /// with those who had the machine before it.
     fn infer_listed_keys<R: Rows>(

@@ -89,7 +89,7 @@ fn add_user<S: State>(
     let has_other_devices = !access.is_by_name && access.note_order(user, typed);
     if let Some(place) = access.assignments.iter().position(|own| is_added(own) && own.user == *user) {
         // The name may mean a successor by now.
-        let names = UserNames::of(context.state, &lookup::policy(context.state)?.domains, user)?;
+        let names = UserNames::in_force(context.state, user)?;
         if has_other_devices
             || access.sid_of(&access.assignments[place]).is_some_and(|sid| names.lack_sid(sid))
         {
@@ -124,8 +124,7 @@ fn remove_user<S: State>(
     machine: &MachineRecord,
     user: &UserName,
 ) -> Result<(), ApplyError> {
-    let (names, at) =
-        (UserNames::of(context.state, &lookup::policy(context.state)?.domains, user)?, context.at);
+    let (names, at) = (UserNames::in_force(context.state, user)?, context.at);
     let access = MachineAccess::read(context.state, machine, at)?;
     if !access.current().any(|own| names.contains(&own.user)) {
         let why =

@@ -98,7 +98,10 @@ impl AccessEdit {
     }
 
     /// Audits what an importer has done to the users, or takes it back for want of a second person. Returns whether it stands.
+    /// Leavers who have come back end first, whoever the caller is.
     pub fn settle_users<S: State>(&mut self, context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
+        let before = self.stored.0.as_ref().map_or(&[][..], |stored| &stored.assignments);
+        self.access.end_returned_leavers(context.state, before, context.at)?;
         self.users_before.take().map_or(Ok(true), |before| before.settle(context, &mut self.access))
     }
 
@@ -306,6 +309,7 @@ fn copy_users<S: State>(context: &mut ApplyContext<'_, S>, access: &Rights) -> R
     let names = BTreeMap::from_iter(access.users().into_iter().map(|(user, _)| (user.folded(), user)));
     for (_, gone) in before.iter().filter(|(name, _)| !names.contains_key(*name)) {
         context.state.delete::<UserMachine>(&UserMachine::row_key(gone, &machine.id));
+        access.note_former_user(context.state, gone, context.at);
     }
     for (_, user) in names.into_iter().filter(|(name, _)| !before.contains_key(name)) {
         context.state.put_new(&UserMachine { user, machine: machine.id.clone() });

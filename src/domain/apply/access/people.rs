@@ -9,11 +9,13 @@ use crate::access::control::LINK_WAITS;
 use crate::access::credential::SessionGeneration;
 use crate::access::leavers::Disabled;
 use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
+use crate::access::releases;
 use crate::access::rights::Rights;
 use crate::apply::control::{endings, names, need};
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
+use crate::legacy;
 use crate::machines::{MachineRecord, UserMachine};
 use crate::mutation::Mutation;
 use crate::policy::Operation;
@@ -113,7 +115,9 @@ pub(crate) fn release<S: State>(
         person.as_ref().map(|own| held_at(context, own, &names)).transpose()?.flatten().zip(Some(&all));
     let machines =
         if keeps_machines { 0 } else { end_assignments(context, &names, holder, remaining.is_none())? };
-    if machines > 0 || person.is_some() || had_links {
+    let is_known =
+        machines > 0 || had_links || (!keeps_machines && releases::may_return(context.state, &names)?);
+    if is_known || person.is_some() {
         context.audit(AuditEvent::PersonReleased {
             name: name.clone(),
             names: names.clone(),
@@ -128,13 +132,19 @@ pub(crate) fn release<S: State>(
     // Staff are known by the part after the domain.
     let had_consents = remaining.is_none() && endings::end_consents_of(context, &name.name().to_lowercase())?;
     match person {
-        None if machines == 0 && !had_profile && !had_links && !had_consents => {
+        None if !is_known && !had_profile && !had_consents => {
             return Err(
                 Refusal::NotFound(format!("nobody holds the name {name}, and it has no machine")).into()
             );
         }
         None => {}
         Some(person) => remove_names(context, person, &names, remaining)?,
+    }
+    if !keeps_machines
+        && !legacy::RIGHTS_BY_NAME.holds(context.state)?
+        && !Mutation::KeepLeaversMachines.is_active()
+    {
+        releases::note(context.state, &names, context.at)?;
     }
     requests::remember(context, Reply::AccessChanged)
 }

@@ -60,7 +60,7 @@ pub(crate) fn apply<S: State>(
         LevelFields { proofs_since: raised_at }.put(context.state, ONLY_ROW);
     }
     if before < FeatureLevel::VERSION_0_3 && level >= FeatureLevel::VERSION_0_3 {
-        upgrade::queue_earlier_requests(context)?;
+        upgrade::adopt_earlier_records(context)?;
     }
     context.state.put(&FeatureLevelRecord { level, raised_at: context.at });
     context.audit(AuditEvent::FeatureLevelRaised { level });

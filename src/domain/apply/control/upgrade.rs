@@ -1,11 +1,12 @@
 //! Puts the requests of level 12 into the queue, once. That level kept a purge only in the row of its machine, and let it
-//! outlast the revocation of its officer. The audit trail finds both.
+//! outlast the revocation of its officer. The audit trail finds both, and the releases of names, which it did not store.
 
 use super::consent::store;
 use super::endings;
 use crate::access::control::request::{REQUESTS_MAX, UserChange};
 use crate::access::control::{Deed, Listed, Request};
 use crate::access::invitations::is_meant;
+use crate::access::releases;
 use crate::apply::ApplyContext;
 use crate::audit::AuditEvent;
 use crate::audit::lookup::AUDIT_PAGE_MAX;
@@ -27,12 +28,12 @@ struct Asked {
     at: Timestamp,
 }
 
-/// Queues the purges and recipients that still wait for a second officer.
-pub(in crate::apply) fn queue_earlier_requests<S: State>(
+/// Queues the purges and recipients that still wait for a second officer, and stores the releases.
+pub(in crate::apply) fn adopt_earlier_records<S: State>(
     context: &mut ApplyContext<'_, S>,
 ) -> Result<(), StateError> {
     let mut requests: Vec<Request> = Vec::new();
-    for asked in standing(context)? {
+    for asked in read_trail(context)? {
         let is_same = |own: &Request| own.deed == asked.deed && own.asked_by == asked.by;
         let known = requests.iter().position(is_same);
         if !still_waits(context, &asked)? || (known.is_none() && requests.len() == REQUESTS_MAX) {
@@ -62,8 +63,8 @@ pub(in crate::apply) fn queue_earlier_requests<S: State>(
     Ok(())
 }
 
-/// The requests in the newest records that no later record ends.
-fn standing<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<Asked>, StateError> {
+/// The requests in the newest records that no later record ends. This also stores the releases among those records.
+fn read_trail<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Vec<Asked>, StateError> {
     let (mut after, mut all) = (context.heads.audit.sequence.saturating_sub(READ_RECORDS_MAX), Vec::new());
     while let page = AuditRecord::after(context.state, after, AUDIT_PAGE_MAX)?
         && let Some(last) = page.last()
@@ -80,7 +81,11 @@ fn standing<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<Asked>, State
                 Some(AuditEvent::AccessRevoked { name, .. }) => {
                     all.retain(|own| !is_meant(&own.by.name, &name))
                 }
-                Some(AuditEvent::PersonReleased { name, .. }) => {
+                Some(AuditEvent::PersonReleased { name, names, machines }) => {
+                    // Without machines, it may be the same person with a new account.
+                    if machines > 0 {
+                        releases::note(context.state, &names, at)?;
+                    }
                     all.retain(|own| own.by.person() != name.name().to_lowercase());
                 }
                 Some(AuditEvent::ClusterRestored { .. } | AuditEvent::ClusterRecovered { .. }) => all.clear(),

@@ -204,8 +204,8 @@ fn newly_closed<S: State>(
     access: &MachineAccess,
     before: &MachineAccess,
 ) -> Result<Vec<KeyRecord>, StateError> {
-    let changes = access.changes_of_owner();
-    if changes == before.changes_of_owner() {
+    let changes = access.all_changes_of_owner();
+    if changes == before.all_changes_of_owner() {
         return Ok(Vec::new());
     }
     let mut trial = access.clone();

@@ -8,6 +8,7 @@ use crate::access::control::{self, Deed};
 use crate::access::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::{MachineName, reported_names};
 use crate::access::people::{Person, UserNames};
+use crate::access::releases;
 use crate::apply::access::{AccessEdit, edit, enrolment, indexed_users, people};
 use crate::apply::control::consent::{self, Wish};
 use crate::apply::control::endings;
@@ -159,7 +160,7 @@ pub(crate) fn forget<S: State>(
     name: &UserName,
     machines: &[MachineId],
 ) -> Result<Reply, ApplyError> {
-    let names = UserNames::of(context.state, &lookup::policy(context.state)?.domains, name)?;
+    let names = UserNames::in_force(context.state, name)?;
     let names: Vec<UserName> = names.iter().cloned().collect();
     let changed = forget_on(context, &names, machines)?;
     let person = Person::named(context.state, name)?.filter(|_| machines.is_empty());
@@ -169,6 +170,7 @@ pub(crate) fn forget<S: State>(
     // Also if nothing was left to erase: this finishes an erasure that `salvage` has brought back.
     if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
         Subject::Person(name).decide(context.state, context.at);
+        releases::forget(context.state, &names);
     }
     for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
         if approval.user.as_ref().is_some_and(|user| names.contains(user)) {

@@ -157,8 +157,13 @@ pub(crate) fn join_rest<S: State>(
     if shows_use && theirs.life.retirement().is_none() {
         super::life::bring_back(context, &mut edit, false);
     }
+    let are_both_imported = !theirs.imports.is_empty() && !edit.access.imports.is_empty();
     edit.access.absorb(theirs);
     if !edit.access.is_by_name {
+        if are_both_imported {
+            let changes = edit.access.changes_of_owner();
+            edit.access.close_keys_at(context.state, &changes)?;
+        }
         let all = edit.access.assignments.clone();
         edit.access.end_lapsed(context.state, context.at)?;
         edit.access.bound_assignments();

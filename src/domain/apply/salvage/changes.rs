@@ -3,6 +3,7 @@
 use super::{devices, machines, people, policy};
 use crate::access::assignments::EndCause;
 use crate::access::control::Control;
+use crate::access::releases;
 use crate::access::revocation::ListRecord;
 use crate::apply::access::{approval, leavers};
 use crate::apply::audit::reconcile;
@@ -195,7 +196,10 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         Change::AssignmentEnded { machine, assignment } => {
             return Ok(machines::end_assignment(context, machine, assignment)?);
         }
-        Change::PersonReleased { name, names } => people::release(context, name, names, at)?,
+        Change::PersonReleased { name, names, keeps_machines } => {
+            people::release(context, name, names, at)?;
+            return Ok(!keeps_machines && releases::note(context.state, names, at)?);
+        }
         Change::PersonForgotten { name } => people::forget(context, name, at)?,
         Change::AccountDisabled { name, mark } => leavers::disable(context, name, mark)?,
         Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,

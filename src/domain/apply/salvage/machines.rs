@@ -1,7 +1,7 @@
 //! Lost changes of machines, their users and their keys. A machine that the cluster does not know has no right to end.
 
 use crate::access::MachineAccess;
-use crate::access::assignments::{AssignedBy, Assignment};
+use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::control::need::{Demands, KeyPast};
 use crate::access::life::{Loss, RetiredBy};
 use crate::access::names::resolve;
@@ -45,7 +45,14 @@ pub(super) fn end_assignment<S: State>(
     let is_added_since = |own: &Assignment| {
         own.user == ended.user && matches!(own.source, AssignedBy::Officer(_)) && own.rights_from > at
     };
-    if access.assignments.iter().any(|own| is_added_since(own) || (is_same(own) && own.end.is_some())) {
+    // Another import or a retirement may have ended it first. Unlike the word of an officer, those can be reversed.
+    let may_return = |own: &Assignment| {
+        is_same(own)
+            && ended.ended_by_officer().is_some()
+            && matches!(own.end, Some((_, EndCause::NewerImport | EndCause::Retired)))
+    };
+    let has_ended = |own: &Assignment| is_same(own) && own.end.is_some() && !may_return(own);
+    if access.assignments.iter().any(|own| is_added_since(own) || has_ended(own)) {
         return Ok(false);
     }
     // A source that repeats itself does not undo the word of an officer. It does undo a lapse.
@@ -55,10 +62,13 @@ pub(super) fn end_assignment<S: State>(
     };
     let is_blocked_by_officer =
         |own: &Assignment| own.user == ended.user && own.blocks_reassignment(&ended.source);
-    if access.current().any(ends) {
+    if access.current().any(ends) || access.assignments.iter().any(may_return) {
         // The source chooses the time, and must not choose which keys need an approval.
         let (mut edit, policy) =
             (AccessEdit::without_caller(context, &machine)?, lookup::policy(context.state)?);
+        for own in edit.access.assignments.iter_mut().filter(|own| may_return(own)) {
+            (own.end, own.is_still_named) = (None, ended.is_still_named);
+        }
         edit.access.end(at, cause, ends);
         need::keep_user(
             context,

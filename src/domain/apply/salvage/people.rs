@@ -201,7 +201,7 @@ pub(super) fn cost_of_erasure<S: State>(
 }
 
 fn names_of<S: State>(context: &ApplyContext<'_, S>, name: &UserName) -> Result<Vec<UserName>, StateError> {
-    Ok(UserNames::of(context.state, &lookup::policy(context.state)?.domains, name)?.iter().cloned().collect())
+    Ok(UserNames::in_force(context.state, name)?.iter().cloned().collect())
 }
 
 /// The first machines under `names`. The officer who finishes the erasure finds the others.

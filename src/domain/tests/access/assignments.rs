@@ -3,6 +3,7 @@
 use super::*;
 use crate::access::sign_ins::PEOPLE_MAX;
 use crate::command::Contact;
+use crate::command::filing::Correction;
 
 /// `PC-1` with key 1, which Ada uses.
 fn adas_laptop() -> (Fleet, Caller) {
@@ -303,4 +304,56 @@ fn a_source_that_puts_the_user_of_today_on_every_key_may_change_that_user_back()
         fleet.import_users("PC-1", &[owner]);
         assert_eq!((fleet.gets(owner), fleet.gets(other)), (vec![1, 2], vec![]));
     }
+}
+
+#[test]
+fn the_row_of_an_older_key_replaces_no_user_of_a_list() {
+    for listed in [ADA, r"CORP\cy"] {
+        let mut fleet = Fleet::new();
+        fleet.import_key_of(2, ADA);
+        fleet.import_users("PC-1", &[listed]);
+        fleet.import_key_of(1, BEN);
+        assert_eq!((fleet.gets(BEN), fleet.gets(listed)), (vec![], vec![2]));
+    }
+}
+
+#[test]
+fn a_removal_holds_while_two_sources_take_turns() {
+    let mut fleet = Fleet::new();
+    fleet.import_key_of(1, ADA);
+    fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
+    for name in [BEN, ADA, BEN, ADA] {
+        fleet.import_users("PC-1", &[name]);
+        assert_eq!(fleet.gets(ADA), NOTHING);
+    }
+    fleet.report(&named("PC-1"), &[ADA], &[1]);
+    assert_eq!(fleet.gets(ADA), [1], "the laptop has really come back to her");
+}
+
+#[test]
+fn the_undone_row_of_a_removed_user_outdates_nobody() {
+    let mut fleet = Fleet::new();
+    fleet.import_key_of(1, ADA);
+    fleet.import_key_of(3, THIEF);
+    fleet.change("PC-1", MachineChange::RemoveUser(user(THIEF)));
+    fleet.undo(fleet.access("PC-1").imports.last().unwrap().import);
+    fleet.import_key_of(2, BEN);
+    assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![2]));
+}
+
+#[test]
+fn the_user_of_a_list_gets_no_key_of_an_earlier_owner_after_an_upgrade_or_a_merge() {
+    let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_2);
+    let rows = [(1, Some(BEN), Some(fleet.days_ago(90))), (2, Some(ADA), Some(fleet.days_ago(9)))];
+    fleet.import_users("PC-1", &[ADA]);
+    fleet.import("PC-1", &rows);
+    fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
+    assert_eq!(fleet.gets(ADA), [2]);
+
+    let mut fleet = Fleet::new();
+    fleet.import("PC-2", &rows[..1]);
+    fleet.import_users("PC-1", &[ADA]);
+    fleet.import("PC-1", &rows[1..]);
+    fleet.correct(Correction::Merge { machine: id("PC-2"), into: id("PC-1") });
+    assert_eq!(fleet.gets(ADA), [2]);
 }

@@ -15,7 +15,7 @@ fn linked() -> [Fleet; 2] {
 
 impl Fleet {
     /// Imports a file with one key. A higher number has a later date.
-    fn import_key_of(&mut self, number: u8, owner: &str) {
+    pub(super) fn import_key_of(&mut self, number: u8, owner: &str) {
         let made_at = self.days_ago(100 - u64::from(number));
         self.import("PC-1", &[(number.into(), Some(owner), Some(made_at))]);
     }
@@ -100,12 +100,40 @@ fn the_successor_to_both_names_inherits_nothing() {
 }
 
 #[test]
-fn the_user_of_a_single_key_is_not_replaced_by_herself() {
-    for mut fleet in linked() {
-        let key = fleet.key("PC-1", "", 1, Some(UPN));
-        fleet.run(&caller(Role::Importer, "import"), Action::Escrow(key));
-        fleet.import("PC-1", &[(2, Some(ADA), None)]);
-        assert_eq!(fleet.access("PC-1").current().count(), 2, "{:?}", fleet.assignments("PC-1"));
+fn the_user_of_a_single_key_keeps_it_under_another_name_only_while_the_link_holds() {
+    let [mut fleet, _] = linked();
+    let key = fleet.key("PC-1", "", 1, Some(UPN));
+    fleet.run(&caller(Role::Importer, "import"), Action::Escrow(key));
+    fleet.wait(2);
+    fleet.import("PC-1", &[(2, Some(ADA), Some(fleet.days_ago(1)))]);
+    assert_eq!(fleet.gets(UPN), [1, 2]);
+    fleet.set_policy("{}");
+    assert_eq!((fleet.gets(UPN), fleet.gets(ADA)), (vec![], vec![2]));
+}
+
+#[test]
+fn a_late_link_stops_a_removed_user_who_came_back_under_another_name() {
+    let mut fleet = Fleet::new();
+    fleet.import_key_of(1, ADA);
+    fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
+    fleet.import_users("PC-1", &[UPN]);
+    assert!(fleet.signs_in("ada", &[UPN, ADA]));
+    assert_eq!(fleet.gets(UPN), NOTHING);
+    fleet.change("PC-1", MachineChange::AddUser(user(UPN)));
+    assert_eq!(fleet.gets(UPN), [1]);
+}
+
+#[test]
+fn another_name_gives_a_former_user_no_key_of_a_later_installation() {
+    for name in [ADA, UPN] {
+        let ([mut fleet, _], old, new) = (linked(), self_named("PC-1", 1), self_named("PC-1", 2));
+        fleet.escrow(&old, 1, None);
+        fleet.import_users("PC-1", &[ADA]);
+        fleet.wait(1);
+        fleet.escrow(&new, 2, Some(BEN));
+        fleet.change("PC-1", MachineChange::AcceptDevice(new.1.device().unwrap()));
+        fleet.import_users("PC-1", &[name]);
+        assert_eq!((fleet.keys_for(ADA, [2]), fleet.gets(BEN)), (vec![], vec![2]), "{name}");
     }
 }
 

@@ -50,13 +50,9 @@ fn request() -> impl Strategy<Value = MachineRequest> {
     ]
 }
 
-/// There are no reports among these. A report passes over a key that the dates under two names have closed.
 fn dated_request() -> impl Strategy<Value = MachineRequest> {
     let date = (0..25_u64).prop_map(|second| Some(Timestamp(1_000 * second + 500)));
-    prop_oneof![
-        (0..6_u8, date).prop_map(|(key, made_at)| MachineRequest::Import { key, made_at }),
-        (0..6_u8).prop_map(|key| MachineRequest::Reveal { key }),
-    ]
+    prop_oneof![(0..6_u8, date).prop_map(|(key, made_at)| MachineRequest::Import { key, made_at }), request(),]
 }
 
 fn id(key: u8) -> KeyId {
@@ -217,6 +213,17 @@ fn a_report_that_spells_the_system_volume_differently_is_no_news() {
     compare(&requests.map(|(request, names)| (request, 1, 0, names))).unwrap();
 }
 
+#[test]
+fn the_user_of_a_single_key_is_not_replaced_by_herself() {
+    let requests = [
+        (MachineRequest::Escrow { key: 0, pending: false }, 1),
+        (MachineRequest::Import { key: 3, made_at: None }, 0),
+        (MachineRequest::Report { keys: Vec::new() }, 0),
+        (MachineRequest::Reveal { key: 3 }, 0),
+    ];
+    compare(&requests.map(|(request, names)| (request, 0, 0, names))).unwrap();
+}
+
 proptest! {
     #[test]
     fn requests_lead_to_the_same_result_under_any_names(
@@ -226,7 +233,9 @@ proptest! {
     }
 
     #[test]
-    fn so_do_imports_with_dates(requests in vec((dated_request(), 0..2_usize, 0..2_usize, 0..20_usize), 0..25)) {
+    fn so_do_imports_with_dates(mut requests in vec((dated_request(), 0..2_usize, 0..2_usize, 0..20_usize), 0..25)) {
+        // After a report of a new disk, another name opens no key of the old one.
+        requests.retain(|(request, ..)| !matches!(request, MachineRequest::Report { .. }));
         compare(&requests)?;
     }
 }

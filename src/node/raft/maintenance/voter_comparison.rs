@@ -203,7 +203,9 @@ mod tests {
                 another_serves: false,
             };
             answer.into_iter().for_each(|answer| comparison.add(2, answer));
-            comparison.skew(known, &mut unfit_answers).unwrap_or(known)
+            let skew = comparison.skew(known, &mut unfit_answers);
+            assert_eq!(skew.is_some(), !comparison.clock_offsets.is_empty());
+            skew.unwrap_or(known)
         })
     }
 

@@ -154,8 +154,7 @@ fn devices<R: Rows>(rows: &R, access: &MachineAccess) -> Result<Vec<DeviceFacts>
 }
 
 pub(super) fn person<R: Rows>(rows: &R, name: &UserName, at: Timestamp) -> Result<PersonFacts, StateError> {
-    let (person, names) =
-        (Person::named(rows, name)?, UserNames::of(rows, &lookup::policy(rows)?.domains, name)?);
+    let (person, names) = (Person::named(rows, name)?, UserNames::in_force(rows, name)?);
     let mut machines = BTreeSet::new();
     for name in names.iter() {
         let found: Vec<UserMachine> = rows.rows(&UserMachine::prefix(name), None, LISTED_MAX + 1)?;

@@ -8,7 +8,8 @@ mod reasons;
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::devices::TrustLevel;
 use strongroom_domain::access::names::find_by_name;
-use strongroom_domain::access::people::Person;
+use strongroom_domain::access::people::{Person, UserNames};
+use strongroom_domain::access::releases::may_return;
 use strongroom_domain::access::scope::Members;
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::{Correction, Filing};
@@ -136,9 +137,14 @@ impl Service {
             let facts = self.person_facts(members, meant.map_err(|_| unknown())?).await?;
             return if facts.assignments.is_empty() { Err(unknown()) } else { Ok(facts) };
         }
-        let facts = self.person_facts(members, meant?).await?;
+        let name = meant?;
+        let facts = self.person_facts(members, name.clone()).await?;
+        // The portal releases a name on this page.
         if facts.assignments.is_empty()
             && facts.names.iter().all(|name| ["", "policy"].contains(&name.source.as_str()))
+            && !self
+                .read_state(move |view| Ok(may_return(view, UserNames::in_force(view, &name)?.iter())?))
+                .await?
         {
             return Err(ServiceError::not_found(format!(
                 "nobody holds the name {}, and it has no machine",

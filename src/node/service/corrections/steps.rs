@@ -96,7 +96,7 @@ impl Service {
         let name = self.meant_person(&name)?;
         let meant = name.clone();
         let read = self.read_state(move |view| {
-            let names = UserNames::of(view, &lookup::policy(view)?.domains, &meant)?;
+            let names = UserNames::in_force(view, &meant)?;
             let all: Vec<_> = names.iter().cloned().collect();
             let is_named = |machine: &MachineRecord| {
                 let report = view.row::<ComplianceRecord>(&machine.key())?.map(|record| record.report.users);

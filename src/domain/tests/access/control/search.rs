@@ -218,7 +218,11 @@ impl Search {
             Change::PolicySet { policy: "{}".to_owned() },
             Change::CompliancePolicySet { policy: "{}".to_owned() },
             Change::PersonForgotten { name: name.clone() },
-            Change::PersonReleased { name: name.clone(), names: vec![second_name.clone()] },
+            Change::PersonReleased {
+                name: name.clone(),
+                names: vec![second_name.clone()],
+                keeps_machines: false,
+            },
             Change::KeyWithdrawn { key_id, fingerprint: key.fingerprint, reason: String::new() },
             Change::MachinePurged { machine: machine.clone() },
             Change::AssignmentEnded { machine: machine.clone(), assignment },

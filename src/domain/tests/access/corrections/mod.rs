@@ -113,7 +113,7 @@ impl Fleet {
     }
 
     /// Undoes an import as a node does, with one key or machine in each step.
-    fn undo(&mut self, import: RequestId) {
+    pub(super) fn undo(&mut self, import: RequestId) {
         for KeySources { key_id, .. } in self.replica.state.all().unwrap() {
             if KeySources::read(&self.replica.state, key_id).unwrap().concerns(import) {
                 self.correct(Correction::UndoImport { import, keys: vec![key_id], machines: Vec::new() });
@@ -128,7 +128,7 @@ impl Fleet {
         self.correct(Correction::WithdrawKey { key_id, reason: String::new() });
     }
 
-    fn retire(&mut self, machine: &str) {
+    pub(super) fn retire(&mut self, machine: &str) {
         self.correct(Correction::Retire { machine: id(machine), reason: "sold".to_owned() });
     }
 

@@ -1,0 +1,173 @@
+//! When an officer has released a name for its next holder.
+//!
+//! A release finds only the current assignments of the name. An ended one may come back: by an undo, with a retired machine, or from
+//! a stale source. So the time is stored, and each machine applies it when that happens.
+
+use std::collections::BTreeMap;
+
+use super::assignments::{Assignment, EndCause};
+use super::people::{Person, UserNames};
+use super::rights::Rights;
+use crate::state::decision::Decision;
+use crate::state::features::FeatureLevelRecord;
+use crate::state::growth::AddedRow as _;
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows, State, StateError};
+use crate::values::ids::{Timestamp, UserName};
+
+/// The kinds of [`Decision`] about a name.
+const RELEASED: u64 = 12;
+const FORMER_USER: u64 = 13;
+
+fn row_key(kind: u64, name: &UserName) -> [u8; 32] {
+    Decision::key_of_kind(kind).text(&name.folded()).sha256()
+}
+
+/// The last release of `name`. Names that were released together have the same time.
+pub(crate) fn released_at<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Timestamp>, StateError> {
+    Ok(Decision::read(rows, &row_key(RELEASED, name))?.map(|own| own.at))
+}
+
+/// A time since which every release is known to be stored.
+pub(super) fn recorded_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
+    Ok(rows.row::<FeatureLevelRecord>(ONLY_ROW)?.map(|level| level.raised_at).unwrap_or_default())
+}
+
+/// Stores that `names` were released at the time `at`. Returns whether that is news.
+pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -> Result<bool, StateError> {
+    let mut is_news = false;
+    for name in names {
+        if released_at(state, name)? < Some(at) {
+            Decision { at }.put(state, &row_key(RELEASED, name));
+            is_news = true;
+        }
+    }
+    Ok(is_news)
+}
+
+/// Whether one of `names` has lost a machine in a way that can be reversed, and was not released since.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn may_return<'a, R: Rows>(
+    rows: &R,
+    names: impl IntoIterator<Item = &'a UserName>,
+) -> Result<bool, StateError> {
+    for name in names {
+        if Decision::read(rows, &row_key(FORMER_USER, name))?.map(|own| own.at) > released_at(rows, name)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Forgets that `names` have had machines.
+pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName]) {
+    names.iter().for_each(|name| Decision::delete(state, &row_key(FORMER_USER, name)));
+}
+
+impl Rights {
+    /// Notes that `user` is no longer a user, if they [may return](may_return). No index has such a name, so an officer could
+    /// not release it otherwise.
+    pub(crate) fn note_former_user<S: State>(&self, state: &mut S, user: &UserName, now: Timestamp) {
+        let mut ends = self.assignments.iter().filter(|old| old.user == *user).filter_map(|old| old.end);
+        let reversible = [EndCause::NewerImport, EndCause::Retired, EndCause::Undone];
+        if !self.is_by_name && ends.any(|(at, cause)| at == now && reversible.contains(&cause)) {
+            Decision { at: now }.put(state, &row_key(FORMER_USER, user));
+        }
+    }
+
+    /// Ends the assignments of leavers that have come back since the assignments were as `before`.
+    pub(crate) fn end_returned_leavers<R: Rows>(
+        &mut self,
+        rows: &R,
+        before: &[Assignment],
+        now: Timestamp,
+    ) -> Result<(), StateError> {
+        if self.is_by_name || before.iter().all(|old| old.end.is_none()) {
+            return Ok(());
+        }
+        let mut suspects = Vec::new();
+        for (place, own) in self.assignments.iter().enumerate().filter(|(_, own)| own.end.is_none()) {
+            let was_current = before.get(place).is_some_and(|old| {
+                old.end.is_none() && (old.rights_from, &old.user) == (own.rights_from, &own.user)
+            });
+            if !was_current && let Some(at) = released_at(rows, &own.user)? {
+                suspects.push((own.clone(), at));
+            }
+        }
+        let mut by_release: BTreeMap<Option<Timestamp>, Vec<&Assignment>> = BTreeMap::new();
+        for old in before.iter().filter(|_| !suspects.is_empty()) {
+            by_release.entry(released_at(rows, &old.user)?).or_default().push(old);
+        }
+        for (own, at) in suspects {
+            let earlier = by_release.get(&Some(at)).into_iter().flatten().copied();
+            if own.rights_from < at {
+                if self.are_of_leaver(rows, earlier.filter(|old| old.rights_from < at), at)? {
+                    self.end_account(rows, &own, now)?;
+                }
+            } else if own.source.is_import() {
+                let believed = earlier.filter(|old| self.is_authoritative(old.source.device()));
+                // The import may be stale, or mean the successor. After a removal, her sign-in still counts.
+                if self.are_of_leaver(rows, believed, at)? && !self.had_other_name(rows, &own.user, before)? {
+                    self.end(now, EndCause::Removed, |other| *other == own);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the `earlier` assignments of names that were released at the time `at` show the leaver, and no successor.
+    fn are_of_leaver<'a, R: Rows>(
+        &self,
+        rows: &R,
+        earlier: impl Iterator<Item = &'a Assignment>,
+        at: Timestamp,
+    ) -> Result<bool, StateError> {
+        let mut has_leaver = false;
+        for old in earlier {
+            let is_of_successor = match (old.end, self.sid_of(old)) {
+                (None, _) => true,
+                (Some((end, _)), _) if end <= at || old.ended_by_officer().is_some() => false,
+                // An outdated row or a replay also ends an import late, so only a retirement shows that it was current.
+                (Some((_, cause)), _) if old.source.is_import() => {
+                    old.rights_from > at && cause == EndCause::Retired
+                }
+                // A late release has spared it.
+                (_, Some(sid)) => released_at(rows, sid)? != Some(at),
+                (_, None) => old.rights_from > at,
+            };
+            if is_of_successor {
+                return Ok(false);
+            }
+            // A replay may give the leaver's assignment a later start.
+            has_leaver |= old.rights_from <= at || old.ended_by_officer().is_some();
+        }
+        Ok(has_leaver)
+    }
+
+    /// Whether the present holder of `name` was a user `before`, under another name.
+    fn had_other_name<R: Rows>(
+        &self,
+        rows: &R,
+        name: &UserName,
+        before: &[Assignment],
+    ) -> Result<bool, StateError> {
+        let names = UserNames::in_force(rows, name)?;
+        Ok(before
+            .iter()
+            .any(|old| old.end.is_none() && names.have(old) && self.is_authoritative(old.source.device())))
+    }
+
+    /// Ends `own` as its release would have: with the other names of its account, unless the person has kept one.
+    fn end_account<R: Rows>(&mut self, rows: &R, own: &Assignment, now: Timestamp) -> Result<(), StateError> {
+        let others = self.other_names_where(|other| other == own);
+        let mut keeps_name = false;
+        for Assignment { user, rights_from, .. } in &others {
+            keeps_name |=
+                released_at(rows, user)? <= Some(*rights_from) && Person::named(rows, user)?.is_some();
+        }
+        self.end(now, EndCause::Released, |other| other == own || (!keeps_name && others.contains(other)));
+        Ok(())
+    }
+}

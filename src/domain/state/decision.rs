@@ -1,0 +1,26 @@
+//! The row that says when the cluster last decided about something. Each topic names its own subjects.
+
+use serde::{Deserialize, Serialize};
+
+use super::growth::AddedRow;
+use crate::values::digest::Canonical;
+use crate::values::ids::Timestamp;
+
+/// When the cluster last decided about a subject. The row key is a digest, so the row outlasts an erasure and holds no name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Decision {
+    /// The time.
+    pub at: Timestamp,
+}
+
+impl AddedRow for Decision {
+    const TABLE: u8 = 140;
+}
+
+impl Decision {
+    /// The start of the digest for a `kind` of subject. Salvage has the kinds 1 to 11, and releases have 12 and 13.
+    pub(crate) fn key_of_kind(kind: u64) -> Canonical {
+        Canonical::new("strongroom decision v1").number(kind)
+    }
+}
