@@ -233,9 +233,12 @@ proptest! {
     }
 
     #[test]
-    fn so_do_imports_with_dates(mut requests in vec((dated_request(), 0..2_usize, 0..2_usize, 0..20_usize), 0..25)) {
-        // After a report of a new disk, another name opens no key of the old one.
-        requests.retain(|(request, ..)| !matches!(request, MachineRequest::Report { .. }));
-        compare(&requests)?;
+    fn so_do_imports_with_dates(requests in vec((dated_request(), 0..2_usize, 0..2_usize, 0..20_usize), 0..25)) {
+        // After a report of a new disk, another name opens no key of the old one. So reports and reveals take turns.
+        let (mut with_reveals, mut with_reports) = (requests.clone(), requests);
+        with_reveals.retain(|(request, ..)| !matches!(request, MachineRequest::Report { .. }));
+        with_reports.retain(|(request, ..)| !matches!(request, MachineRequest::Reveal { .. }));
+        compare(&with_reveals)?;
+        compare(&with_reports)?;
     }
 }
