@@ -172,6 +172,12 @@ impl Assignment {
             .map(|(at, _)| at)
     }
 
+    /// When it ended, if an import, an undo or a reactivation may bring it back.
+    pub(crate) fn reversible_end(&self) -> Option<Timestamp> {
+        let (at, cause) = self.end?;
+        matches!(cause, EndCause::NewerImport | EndCause::Retired | EndCause::Undone).then_some(at)
+    }
+
     /// Whether an officer ended it, and its source still names the user.
     pub(super) fn is_blocked_by_officer(&self) -> bool {
         self.is_still_named && self.ended_by_officer().is_some()
@@ -242,7 +248,8 @@ impl MachineAccess {
                 old.end.get_or_insert((now, EndCause::NewerImport));
             }
         }
-        for user in users {
+        let forgotten = row.earlier.map(|_| UserName::forgotten());
+        for user in users.iter().filter(|user| Some(*user) != forgotten.as_ref()) {
             self.import_user(user, row, is_outdated, now);
         }
     }

@@ -16,7 +16,7 @@ const REPETITIONS_MAX: usize = 3;
 pub(super) const UNRECORDED: RequestId = RequestId(uuid::Uuid::nil());
 /// The id for a statement about a forgotten person. It names nobody, and only keeps a time at which that person had the
 /// machine.
-const FORGOTTEN: RequestId = RequestId(uuid::Uuid::max());
+pub(super) const FORGOTTEN: RequestId = RequestId(uuid::Uuid::max());
 
 /// What one row of an import said about the users of a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub struct ImportStatement {
 }
 
 impl ImportStatement {
-    fn without_users(import: RequestId, at: Timestamp, made_at: Option<Timestamp>) -> Self {
+    pub(super) fn without_users(import: RequestId, at: Timestamp, made_at: Option<Timestamp>) -> Self {
         Self { import, at, users: Vec::new(), made_at, has_new_key: false, overrules: false }
     }
 
@@ -254,7 +254,7 @@ impl MachineAccess {
 
     /// Removes every trace of the person with these `names`. Only the times at which they had the machine stay, without
     /// a name.
-    pub(crate) fn forget(&mut self, names: &[UserName]) {
+    pub(super) fn forget(&mut self, names: &[UserName], is_by_name: bool) {
         let own = self.assignments.iter().filter(|own| names.contains(&own.user) && !own.is_undone());
         let dated =
             dated_users(&self.imports).filter(|(_, users)| users.iter().any(|user| names.contains(user)));
@@ -262,7 +262,7 @@ impl MachineAccess {
         // undone.
         let times: Vec<_> = own.map(|own| own.first).chain(dated.map(|(at, _)| at)).collect();
         self.assignments.retain(|own| !names.contains(&own.user));
-        self.forget_statements(names);
+        self.forget_statements(names, is_by_name);
         for at in times.iter().min().into_iter().chain(times.iter().max()) {
             let sign = ImportStatement::without_users(FORGOTTEN, Timestamp(0), Some(*at));
             if !self.imports.contains(&sign) {
@@ -272,19 +272,27 @@ impl MachineAccess {
         self.bound_statements();
     }
 
-    fn forget_statements(&mut self, names: &[UserName]) {
+    fn forget_statements(&mut self, names: &[UserName], is_by_name: bool) {
         let last = self.imports.iter().rfind(|own| own.users.iter().any(|user| names.contains(user)));
         let Some(last) = last.map(|last| last.import) else { return };
-        // The statements that closed these keys will be gone.
+        // The statements will no longer show the change of owner that closed these keys.
         for closed in &mut self.closed_keys {
             (closed.at, closed.by_import) = (Timestamp(0), false);
         }
-        // A replay must not bring back those whom the person had replaced.
+        // Neither a replay nor the row of an older key may bring back those whom the person had replaced.
+        if !is_by_name {
+            let users = self.imports.iter_mut().flat_map(|own| &mut own.users);
+            return users.filter(|user| names.contains(user)).for_each(|user| *user = UserName::forgotten());
+        }
         let mut is_earlier = true;
         for statement in &mut self.imports {
             is_earlier &= statement.import != last;
             statement.users.retain(|user| !is_earlier && !names.contains(user));
         }
+    }
+
+    pub(crate) fn has_forgotten_person(&self) -> bool {
+        self.imports.iter().any(ImportStatement::is_of_forgotten_person)
     }
 
     /// Whether an assignment or a statement has one of `names`.

@@ -457,7 +457,7 @@ impl Rights {
     pub(crate) fn forget(&mut self, names: &[UserName]) {
         let others = self.other_names_where(|own| names.contains(&own.user));
         self.released.assignments.retain(|own| !others.contains(own) || names.contains(&own.user));
-        self.released.forget(names);
+        self.released.forget(names, self.is_by_name);
         self.usage.forget(names);
     }
 

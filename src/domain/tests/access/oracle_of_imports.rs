@@ -26,6 +26,8 @@ enum Step {
     /// A list is undone, counted from the last one.
     Undo(usize),
     Remove(usize),
+    /// The person is erased, here and in the sources.
+    Forget(usize),
     /// The person's names are released, perhaps while the machine is retired.
     Leave(usize, bool),
     /// Whoever has the person's names signs in, which links them.
@@ -36,14 +38,15 @@ enum Step {
 fn steps() -> impl Strategy<Value = Vec<(Step, usize)>> {
     let person = || 0..PEOPLE.len();
     let step = prop_oneof![
-           8 => (0..KEYS).prop_map(Step::Key),
-           5 => person().prop_map(Step::List),
-           1 => person().prop_map(Step::Joined),
-    2 => (0..2_usize).prop_map(Step::Undo),
-           1 => person().prop_map(Step::Remove),
-           1 => (person(), any::<bool>()).prop_map(|(person, is_retired)| Step::Leave(person, is_retired)),
-           1 => person().prop_map(Step::SignIn),
-       ];
+        8 => (0..KEYS).prop_map(Step::Key),
+        5 => person().prop_map(Step::List),
+        1 => person().prop_map(Step::Joined),
+        2 => (0..2_usize).prop_map(Step::Undo),
+        1 => person().prop_map(Step::Remove),
+        1 => (person(), any::<bool>()).prop_map(|(person, is_retired)| Step::Leave(person, is_retired)),
+        1 => person().prop_map(Step::SignIn),
+        1 => person().prop_map(Step::Forget),
+    ];
     prop::collection::vec((step, 0..2_usize), 1..14)
 }
 
@@ -64,6 +67,7 @@ struct Oracle {
     /// Those who were removed, or have left after an import had named them.
     barred: BTreeSet<usize>,
     leavers: BTreeSet<usize>,
+    forgotten: BTreeSet<usize>,
     /// The keys that were stored before the first joined file. Only their owners are beyond doubt.
     undisputed: Option<Vec<usize>>,
 }
@@ -79,6 +83,7 @@ impl Oracle {
             said: Vec::new(),
             barred: BTreeSet::new(),
             leavers: BTreeSet::new(),
+            forgotten: BTreeSet::new(),
             undisputed: None,
         }
     }
@@ -100,6 +105,16 @@ impl Oracle {
     fn take(&mut self, step: Step, name: usize) {
         let is_named = |person| self.said.iter().any(|said| said.person == person);
         match step {
+            Step::Key(key) if self.forgotten.contains(&self.owners[key]) => {}
+            Step::List(person) | Step::Joined(person) | Step::Leave(person, _)
+                if self.forgotten.contains(&person) => {}
+            Step::Forget(person) => {
+                for name in PEOPLE[person] {
+                    self.fleet.correct(Correction::Forget { name: user(name), machines: vec![id("PC-1")] });
+                }
+                self.forgotten.insert(person);
+                self.barred.insert(person);
+            }
             Step::Key(key) => {
                 let (person, made_at) = (self.owners[key], made_at(key));
                 self.fleet.import("PC-1", &[(key as u128 + 1, Some(PEOPLE[person][name]), Some(made_at))]);
@@ -121,7 +136,7 @@ impl Oracle {
             }
             Step::Undo(which) => {
                 // A machine keeps only three repetitions of a statement.
-                let is_whole = self.fleet.access("PC-1").imports.len() > self.said.len();
+                let is_whole = self.fleet.access("PC-1").named_by().count() > self.said.len();
                 let mut lists =
                     (0..self.said.len()).filter(|place| is_whole && self.said[*place].key.is_none());
                 // Without the first import that names a leaver, the cluster would never have heard of her.
@@ -170,6 +185,7 @@ impl Oracle {
 
     fn check(&self) {
         let stored = self.stored();
+        assert!(self.fleet.access("PC-1").assignments.iter().all(|own| own.user != UserName::forgotten()));
         let known = self.undisputed.as_ref().unwrap_or(&stored);
         for (person, name) in (0..PEOPLE.len()).flat_map(|person| PEOPLE[person].map(|name| (person, name))) {
             let gets = self.fleet.keys_for(name, stored.iter().map(|key| *key as u128 + 1));
@@ -180,7 +196,9 @@ impl Oracle {
                 if gets.contains(&(*key as u128 + 1)) {
                     assert!(is_user && (owner == person || !is_left_behind), "{name} gets key {key}");
                 } else {
-                    let is_own = owner == person && !is_left_behind && self.undisputed.is_none();
+                    // An erasure closes for good what a change of spelling had closed.
+                    let is_sure = self.undisputed.is_none() && self.forgotten.is_empty();
+                    let is_own = owner == person && !is_left_behind && is_sure;
                     assert!(!(is_user && (is_own || Some(key) == stored.last())), "{name} lacks key {key}");
                 }
             }

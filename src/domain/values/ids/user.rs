@@ -55,6 +55,11 @@ impl Ord for UserName {
 }
 
 impl UserName {
+    /// What stands for a forgotten person in the stored rows of imports. The domain is reserved (RFC 2606).
+    pub(crate) fn forgotten() -> Self {
+        Self { domain: "forgotten.invalid".to_owned(), name: "somebody".to_owned() }
+    }
+
     /// The domain.
     pub fn domain(&self) -> &str {
         &self.domain
