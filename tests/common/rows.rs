@@ -11,6 +11,7 @@ use strongroom::domain::access::invitations::{
 use strongroom::domain::access::leavers::Disabled;
 use strongroom::domain::access::names::MachineName;
 use strongroom::domain::access::people::{Person, PersonIndex};
+use strongroom::domain::access::releases::ReleaseProgress;
 use strongroom::domain::access::revocation::{ListPart, ListRecord};
 use strongroom::domain::audit::Heads;
 use strongroom::domain::audit::expiry::AuditExpiry;
@@ -90,7 +91,7 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
     compare_added!(latest::Usage, latest::Namesakes, Disabled);
     compare_added!(control::Control, control::UserChanges, control::Request, control::Listed);
     compare_added!(control::need::KeyPast, control::need::FormerLinks, Overruled);
-    compare_added!(control::many::wave::Wave);
+    compare_added!(control::many::wave::Wave, ReleaseProgress);
     compare_added!(salvage::Decision, salvage::HandedOver, salvage::LastEnding, salvage::LastErasure);
     // Its table also has the added rows.
     let (has, should) = (found.row::<ReviewRecord>(ONLY_ROW).unwrap(), expected.row(ONLY_ROW).unwrap());

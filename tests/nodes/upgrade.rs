@@ -84,6 +84,32 @@ async fn the_feature_level_rises_when_the_last_node_is_upgraded() {
     assert!(error.contains("exit status: 1"), "{error}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_finds_the_former_users_of_level_12_in_more_machines_than_one_entry_reads() {
+    let hold = "[upgrade]\nhold_feature_level = 12\n";
+    let mut test = three_nodes_with(hold).await;
+    let importer = test.client("importer", &ALL);
+    for n in 1..=130 {
+        importer.escrow(&deposit(n)).await.expect("kept");
+    }
+    assert!(test.strongroom("officer", &ALL, &["machine", "retire", "PC-00130"]).status.success());
+    assert!(test.client("officer", &ALL).show_person(r"CORP\user130").await.is_err());
+    for node in ALL {
+        test.cluster.stop(node).await.expect("stopped");
+        reconfigure(&test, node, hold, "");
+        test.cluster.start(node).await.expect("comes back");
+    }
+    let officer = test.client("officer", &ALL);
+    let found = async {
+        while officer.show_person(r"CORP\user130").await.is_err() {
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(SOON, found).await.expect("a former user");
+    officer.release_person(r"CORP\user130", false).await.expect("released");
+    test.cluster.wait_settled(&ALL).await.expect("equal digests");
+}
+
 /// A cluster of one node that is stopped and holds a few keys, of which some are in a snapshot.
 struct Stopped {
     test: TestCluster,

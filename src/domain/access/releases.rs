@@ -4,20 +4,47 @@
 //! a stale source. So the time is stored, and each machine applies it when that happens.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
 
 use super::assignments::{Assignment, EndCause};
+use super::lookup;
 use super::people::{Person, UserNames};
 use super::rights::Rights;
+use crate::legacy;
+use crate::machines::UserMachine;
 use crate::state::decision::Decision;
 use crate::state::features::FeatureLevelRecord;
-use crate::state::growth::AddedRow as _;
+use crate::state::growth::AddedRow;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{Timestamp, UserName};
+use crate::values::ids::{MachineId, Timestamp, UserName};
 
 /// The kinds of [`Decision`] about a name.
 const RELEASED: u64 = 12;
 const FORMER_USER: u64 = 13;
+/// Most machines of a name that are read to see whether it has kept one.
+const KEPT_MACHINES_READ_MAX: usize = 256;
+
+/// How far the releases and former users of level 12 are stored: one row, absent once all are.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub enum ReleaseProgress {
+    /// At the audit trail.
+    Trail {
+        /// The last record that is done.
+        after: u64,
+        /// The last record of level 12.
+        last: u64,
+    },
+    /// At the machines, after this one.
+    Machines(Option<MachineId>),
+}
+
+impl AddedRow for ReleaseProgress {
+    const TABLE: u8 = 173;
+}
 
 fn row_key(kind: u64, name: &UserName) -> [u8; 32] {
     Decision::key_of_kind(kind).text(&name.folded()).sha256()
@@ -29,20 +56,34 @@ pub(crate) fn released_at<R: Rows>(rows: &R, name: &UserName) -> Result<Option<T
 }
 
 /// A time since which every release is known to be stored.
-pub(super) fn recorded_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
+pub(crate) fn recorded_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
     Ok(rows.row::<FeatureLevelRecord>(ONLY_ROW)?.map(|level| level.raised_at).unwrap_or_default())
+}
+
+/// Whether a release in the audit record `sequence` would be stored by now.
+pub(crate) fn is_stored<R: Rows>(rows: &R, sequence: u64) -> Result<bool, StateError> {
+    Ok(match ReleaseProgress::read(rows, ONLY_ROW)? {
+        Some(ReleaseProgress::Trail { after, last }) => sequence <= after || last < sequence,
+        _ => !legacy::RIGHTS_BY_NAME.holds(rows)?,
+    })
 }
 
 /// Stores that `names` were released at the time `at`. Returns whether that is news.
 pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -> Result<bool, StateError> {
     let mut is_news = false;
     for name in names {
-        if released_at(state, name)? < Some(at) {
-            Decision { at }.put(state, &row_key(RELEASED, name));
-            is_news = true;
-        }
+        is_news |= advance(state, &row_key(RELEASED, name), at)?;
     }
     Ok(is_news)
+}
+
+/// Stores the time `at` under `key` if it is later than the stored one, and returns whether it was.
+fn advance<S: State>(state: &mut S, key: &[u8], at: Timestamp) -> Result<bool, StateError> {
+    let is_later = Decision::read(state, key)?.is_none_or(|own| own.at < at);
+    if is_later {
+        Decision { at }.put(state, key);
+    }
+    Ok(is_later)
 }
 
 /// Whether one of `names` has lost a machine in a way that can be reversed, and was not released since.
@@ -66,15 +107,74 @@ pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName]) {
     names.iter().for_each(|name| Decision::delete(state, &row_key(FORMER_USER, name)));
 }
 
-impl Rights {
-    /// Notes that `user` is no longer a user, if they [may return](may_return). No index has such a name, so an officer could
-    /// not release it otherwise.
-    pub(crate) fn note_former_user<S: State>(&self, state: &mut S, user: &UserName, now: Timestamp) {
-        let mut ends = self.assignments.iter().filter(|old| old.user == *user).filter_map(|old| old.end);
-        let reversible = [EndCause::NewerImport, EndCause::Retired, EndCause::Undone];
-        if !self.is_by_name && ends.any(|(at, cause)| at == now && reversible.contains(&cause)) {
-            Decision { at: now }.put(state, &row_key(FORMER_USER, user));
+/// Whether a release of level 12 at the time `at` was that of a leaver. Its audit record says only how many `machines` it ended.
+/// Zero may also mean `--keep-machines`, which is believed only if a present machine was theirs before and after.
+pub(crate) fn was_of_leaver<R: Rows>(
+    rows: &R,
+    names: &[UserName],
+    machines: u64,
+    at: Timestamp,
+) -> Result<bool, StateError> {
+    let spans = |own: &&Assignment| own.rights_from <= at && own.end.is_none_or(|(end, _)| end > at);
+    for name in names.iter().filter(|_| machines == 0) {
+        for row in rows.rows::<UserMachine>(&UserMachine::prefix(name), None, KEPT_MACHINES_READ_MAX)? {
+            // Without this row, its users have not changed since level 11.
+            let Some(access) = lookup::access(rows, &row.machine)? else { return Ok(false) };
+            // A reactivation or an undo makes an assignment look unbroken.
+            let (theirs, others): (Vec<_>, Vec<_>) =
+                access.assignments.iter().filter(spans).partition(|own| names.contains(&own.user));
+            let was_replaced = |own: &&Assignment| {
+                own.source.is_import()
+                    && others.iter().any(|new| new.is_undone() && new.rights_from > own.rights_from)
+            };
+            if !theirs.iter().all(was_replaced) && !access.life.was_retired(at) {
+                return Ok(false);
+            }
         }
+    }
+    Ok(true)
+}
+
+/// Notes the users who [may return](may_return), unless their assignments are as `before`. No index has such a name, so an
+/// officer could not release it otherwise.
+pub(crate) fn note_former_users<S: State>(
+    state: &mut S,
+    assignments: &[Assignment],
+    before: &[Assignment],
+) -> Result<(), StateError> {
+    for (place, own) in assignments.iter().enumerate() {
+        if let Some(at) = own.reversible_end()
+            && before.get(place).is_none_or(|old| (old.end, &old.user) != (own.end, &own.user))
+        {
+            advance(state, &row_key(FORMER_USER, &own.user), at)?;
+        }
+    }
+    Ok(())
+}
+
+impl Rights {
+    /// Ends the assignments of leavers that came back before the cluster knew of their release, if that was in `period`.
+    /// Returns whether any has ended.
+    pub(crate) fn end_overlooked_leavers<R: Rows>(
+        &mut self,
+        rows: &R,
+        period: RangeInclusive<Timestamp>,
+        now: Timestamp,
+    ) -> Result<bool, StateError> {
+        let (current, mut before_return) = (self.current().count(), Vec::new());
+        for own in &self.assignments {
+            let is_overruled = |at| own.source.is_officer() && own.last > at;
+            let release = released_at(rows, &own.user)?;
+            match release.filter(|at| own.end.is_none() && !is_overruled(*at) && period.contains(at)) {
+                Some(at) if own.rights_from < at => {
+                    before_return.push(Assignment { end: Some((at, EndCause::Released)), ..own.clone() });
+                }
+                Some(_) if own.source.is_import() => {}
+                _ => before_return.push(own.clone()),
+            }
+        }
+        self.end_returned_leavers(rows, &before_return, now)?;
+        Ok(self.current().count() < current)
     }
 
     /// Ends the assignments of leavers that have come back since the assignments were as `before`.
@@ -130,8 +230,9 @@ impl Rights {
                 (None, _) => true,
                 (Some((end, _)), _) if end <= at || old.ended_by_officer().is_some() => false,
                 // An outdated row or a replay also ends an import late, so only a retirement shows that it was current.
-                (Some((_, cause)), _) if old.source.is_import() => {
-                    old.rights_from > at && cause == EndCause::Retired
+                // At level 12, a leaver's import could also become current again.
+                (Some((end, cause)), _) if old.source.is_import() => {
+                    old.rights_from > at && cause == EndCause::Retired && end >= recorded_since(rows)?
                 }
                 // A late release has spared it.
                 (_, Some(sid)) => released_at(rows, sid)? != Some(at),

@@ -51,7 +51,7 @@ use self::audit::{audit_expiry, notify, reconcile};
 use self::cluster::{backup, feature_level, nodes, recipients};
 use self::compliance::{agents, exemption};
 use self::keys::escrow::{self, Offer};
-use self::keys::{batch, copies, escrow_many, reseal, rotation};
+use self::keys::{batch, escrow_many, reseal, rotation};
 use self::machines::{correction, inventory, labels, review};
 use crate::access::changes::AccessAction;
 use crate::access::control::second;
@@ -291,7 +291,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
                 inventory::apply(self, machines.iter().map(|(machine, notes)| (machine, *notes)))
             }
             Filing::Correct(correction) => correction::apply(self, correction),
-            Filing::IndexSecrets => copies::index_more(self),
+            Filing::IndexSecrets => feature_level::go_on(self),
         }
     }
 

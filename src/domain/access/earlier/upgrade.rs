@@ -1,18 +1,20 @@
 //! What a row of level 12 tells of the use of its machine. It is inferred whenever the machine is read, until its first change
-//! stores the result. So the upgrade needs no pass over the machines.
+//! stores the result. So no right waits for a pass over the machines.
 //!
 //! It gives nobody a key that level 12 refused: whoever had lapsed by the upgrade stays so, and a device that had to wait counts
 //! as a later installation. It takes no key from its user either: an imported user lapses no sooner than at level 12.
 
 use super::level_12::SAME_REPORT_MS;
-use crate::access::assignments::{AssignedBy, Assignment};
+use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::drives::is_locked;
 use crate::access::enrolment::devices_of;
+use crate::access::imports::{FORGOTTEN, ImportStatement};
 use crate::access::installations::host_of;
 use crate::access::lapse::{DAYS_OF_USE, SETTLED_DAYS, after};
 use crate::access::rights::Rights;
 use crate::access::sign_ins::accounts_in;
 use crate::access::usage::{Account, Installation, LockedKey};
+use crate::keys::rotation::keys_of;
 use crate::keys::{self, KeyState};
 use crate::machines::lookup;
 use crate::machines::reported::VolumeReport;
@@ -63,6 +65,35 @@ impl Rights {
             self.closed_keys.extend(new);
         }
         Ok(())
+    }
+
+    /// An erasure at level 12 took the users from the person's rows, and from all earlier ones. So the row of an older key could
+    /// bring its owner back. This stores the newest of those rows again, without a name, and ends such owners. Returns whether
+    /// it has stored a row.
+    pub(crate) fn infer_erased_row<R: Rows>(&mut self, rows: &R, now: Timestamp) -> Result<bool, StateError> {
+        let (signs, others): (Vec<_>, Vec<_>) = self.imports.iter().partition(|own| own.import == FORGOTTEN);
+        // The erasure has kept two times. Only the date of a key outdates a row, and not the time of a sign-in.
+        let mut of_keys = Vec::from_iter(others.iter().filter_map(|own| own.made_at));
+        let all = keys_of(rows, &rows.required(&self.machine.row_key())?)?;
+        for known in all.iter().filter(|known| known.key.state != KeyState::Withdrawn) {
+            of_keys.extend(keys::lookup::origin(rows, known.key.id)?.map(|origin| origin.made_at));
+        }
+        let of_erased = signs.iter().filter_map(|own| own.made_at).filter(|at| of_keys.contains(at));
+        let replaced = self.assignments.iter().filter(|own| own.is_dated() && !own.is_still_named);
+        let newest = of_erased.chain(replaced.map(|own| own.last)).max();
+        let named = others.iter().filter(|own| !own.users.is_empty()).filter_map(|own| own.made_at);
+        if signs.is_empty() || newest <= named.max() {
+            return Ok(false);
+        }
+        let row = ImportStatement::without_users(FORGOTTEN, Timestamp(0), newest);
+        self.imports.retain(|own| *own != row);
+        self.imports.insert(0, ImportStatement { users: vec![UserName::forgotten()], ..row });
+        self.bound_statements();
+        let replayed = self.replayed(|_| ());
+        self.end(now, EndCause::NewerImport, |own| {
+            own.is_dated() && Some(own.last) < newest && replayed.current().all(|new| new.user != own.user)
+        });
+        Ok(true)
     }
 
     /// The users of a trusted device had the keys that it lists, whoever had sent them. A drive that it has found locked stays

@@ -15,6 +15,7 @@ pub(super) mod reveal;
 pub(super) mod revocation;
 pub(super) mod sign_in;
 pub(super) mod sign_out;
+pub(super) mod upgrade;
 
 use std::collections::BTreeMap;
 
@@ -29,6 +30,7 @@ use crate::access::assignments::EndCause;
 use crate::access::drives::{History, locked_in};
 use crate::access::labels::NAMES_MAX;
 use crate::access::names::{MachineName, reported_names};
+use crate::access::releases;
 use crate::access::rights::Rights;
 use crate::access::sign_ins::{Call, Sighting};
 use crate::access::usage::Usage;
@@ -231,11 +233,11 @@ impl AccessEdit {
         access.bound_assignments();
         let listings = std::mem::take(&mut access.usage.listings);
         access.usage.listings = access.bounded(listings);
-        need::keep_with_machine(
-            context,
-            &mut access,
-            stored.as_ref().map_or(&[], |stored| &stored.assignments),
-        )?;
+        let before = stored.as_ref().map_or(&[][..], |stored| &stored.assignments);
+        need::keep_with_machine(context, &mut access, before)?;
+        if !access.is_by_name {
+            releases::note_former_users(context.state, &access.assignments, before)?;
+        }
         access.bound_closed_keys(context.state)?;
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
             let in_use = reported_names(context.state, &id)?;
@@ -309,7 +311,6 @@ fn copy_users<S: State>(context: &mut ApplyContext<'_, S>, access: &Rights) -> R
     let names = BTreeMap::from_iter(access.users().into_iter().map(|(user, _)| (user.folded(), user)));
     for (_, gone) in before.iter().filter(|(name, _)| !names.contains_key(*name)) {
         context.state.delete::<UserMachine>(&UserMachine::row_key(gone, &machine.id));
-        access.note_former_user(context.state, gone, context.at);
     }
     for (_, user) in names.into_iter().filter(|(name, _)| !before.contains_key(name)) {
         context.state.put_new(&UserMachine { user, machine: machine.id.clone() });

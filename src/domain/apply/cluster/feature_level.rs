@@ -2,7 +2,7 @@
 
 use crate::apply::control::upgrade;
 use crate::apply::keys::copies;
-use crate::apply::{ApplyContext, ApplyError};
+use crate::apply::{ApplyContext, ApplyError, access};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::latest::{Command, LevelFields};
@@ -60,9 +60,19 @@ pub(crate) fn apply<S: State>(
         LevelFields { proofs_since: raised_at }.put(context.state, ONLY_ROW);
     }
     if before < FeatureLevel::VERSION_0_3 && level >= FeatureLevel::VERSION_0_3 {
-        upgrade::adopt_earlier_records(context)?;
+        upgrade::queue_earlier_requests(context)?;
     }
     context.state.put(&FeatureLevelRecord { level, raised_at: context.at });
+    if before == FeatureLevel::VERSION_0_2 {
+        access::upgrade::begin(context)?;
+    }
     context.audit(AuditEvent::FeatureLevelRaised { level });
     Ok(Reply::FeatureLevel(level))
+}
+
+/// Takes the next step of the work that a rise has begun.
+pub(crate) fn go_on<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
+    context.check_role(Operation::Reseal, "does not index secrets")?;
+    let has_worked = copies::index_more(context)? || access::upgrade::go_on(context)?;
+    Ok(if has_worked { Reply::Unfinished } else { Reply::Reviewed })
 }

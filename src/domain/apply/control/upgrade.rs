@@ -1,12 +1,11 @@
 //! Puts the requests of level 12 into the queue, once. That level kept a purge only in the row of its machine, and let it
-//! outlast the revocation of its officer. The audit trail finds both, and the releases of names, which it did not store.
+//! outlast the revocation of its officer. The audit trail finds both.
 
 use super::consent::store;
 use super::endings;
 use crate::access::control::request::{REQUESTS_MAX, UserChange};
 use crate::access::control::{Deed, Listed, Request};
 use crate::access::invitations::is_meant;
-use crate::access::releases;
 use crate::apply::ApplyContext;
 use crate::audit::AuditEvent;
 use crate::audit::lookup::AUDIT_PAGE_MAX;
@@ -28,8 +27,8 @@ struct Asked {
     at: Timestamp,
 }
 
-/// Queues the purges and recipients that still wait for a second officer, and stores the releases.
-pub(in crate::apply) fn adopt_earlier_records<S: State>(
+/// Queues the purges and recipients that still wait for a second officer.
+pub(in crate::apply) fn queue_earlier_requests<S: State>(
     context: &mut ApplyContext<'_, S>,
 ) -> Result<(), StateError> {
     let mut requests: Vec<Request> = Vec::new();
@@ -63,8 +62,8 @@ pub(in crate::apply) fn adopt_earlier_records<S: State>(
     Ok(())
 }
 
-/// The requests in the newest records that no later record ends. This also stores the releases among those records.
-fn read_trail<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Vec<Asked>, StateError> {
+/// The requests in the newest records that no later record ends.
+fn read_trail<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<Asked>, StateError> {
     let (mut after, mut all) = (context.heads.audit.sequence.saturating_sub(READ_RECORDS_MAX), Vec::new());
     while let page = AuditRecord::after(context.state, after, AUDIT_PAGE_MAX)?
         && let Some(last) = page.last()
@@ -81,11 +80,7 @@ fn read_trail<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Vec<Asked>,
                 Some(AuditEvent::AccessRevoked { name, .. }) => {
                     all.retain(|own| !is_meant(&own.by.name, &name))
                 }
-                Some(AuditEvent::PersonReleased { name, names, machines }) => {
-                    // Without machines, it may be the same person with a new account.
-                    if machines > 0 {
-                        releases::note(context.state, &names, at)?;
-                    }
+                Some(AuditEvent::PersonReleased { name, .. }) => {
                     all.retain(|own| own.by.person() != name.name().to_lowercase());
                 }
                 Some(AuditEvent::ClusterRestored { .. } | AuditEvent::ClusterRecovered { .. }) => all.clear(),

@@ -4,14 +4,12 @@
 //! Call these functions while no [`AccessEdit`](crate::apply::access::AccessEdit) is open.
 
 use super::capacity;
+use crate::apply::ApplyContext;
 use crate::apply::access::{edit_id, reveal};
-use crate::apply::{ApplyContext, ApplyError};
-use crate::command::Reply;
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::sources::{COPIES_MAX, IndexProgress, SecretRecord};
 use crate::keys::{KeyRecord, KeyState, MachineKey};
 use crate::legacy;
-use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
@@ -169,10 +167,8 @@ pub(crate) fn index<S: State>(
     Ok(())
 }
 
-/// Continues the index, if it is not complete.
-pub(crate) fn index_more<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
-    context.check_role(Operation::Reseal, "does not index secrets")?;
-    let Some(IndexProgress { after }) = context.state.row(ONLY_ROW)? else { return Ok(Reply::Reviewed) };
-    index(context, Some(after))?;
-    Ok(Reply::Unfinished)
+/// Continues the index, and returns whether it was incomplete.
+pub(crate) fn index_more<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
+    let Some(IndexProgress { after }) = context.state.row(ONLY_ROW)? else { return Ok(false) };
+    index(context, Some(after)).map(|()| true)
 }

@@ -34,7 +34,7 @@ const GROWN_AT_13: [Table; 8] = [
     Table::Person,
     Table::Request,
 ];
-const NEW_AT_13: [u8; 15] = [140, 141, 142, 143, 150, 160, 161, 162, 163, 164, 165, 166, 170, 171, 172];
+const NEW_AT_13: [u8; 16] = [140, 141, 142, 143, 150, 160, 161, 162, 163, 164, 165, 166, 170, 171, 172, 173];
 
 /// What was not seen yet.
 pub struct Coverage {

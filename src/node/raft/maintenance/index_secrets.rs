@@ -1,12 +1,14 @@
-//! Adds the keys that older releases stored to the index of secrets. Apply has the position and does the work; the leader
-//! only asks for the next step.
+//! Adds the keys that older releases stored to the index of secrets, and stores their released names. Apply has the position
+//! and does the work; the leader only asks for the next step.
 
 use std::time::Duration;
 
+use strongroom_domain::access::releases::ReleaseProgress;
 use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::keys::sources::IndexProgress;
 use strongroom_domain::state::Rows as _;
+use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use tokio::time::sleep;
 
@@ -26,7 +28,13 @@ pub(super) async fn watch(consensus: Consensus) {
 /// Completes the index, if this node leads.
 async fn index_secrets(consensus: &Consensus) -> Result<(), NodeError> {
     let reader = consensus.clone();
-    let is_due = move || Ok::<_, NodeError>(reader.view()?.row::<IndexProgress>(ONLY_ROW)?.is_some());
+    let is_due = move || {
+        let view = reader.view()?;
+        Ok::<_, NodeError>(
+            view.row::<IndexProgress>(ONLY_ROW)?.is_some()
+                || ReleaseProgress::read(&view, ONLY_ROW)?.is_some(),
+        )
+    };
     if !consensus.leads() || consensus.quarantine().is_some() || !on_own_thread(is_due).await? {
         return Ok(());
     }

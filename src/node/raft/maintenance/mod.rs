@@ -9,7 +9,7 @@
 //! | [`disk_usage`] | measures the disk and memory that this node uses |
 //! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one, and fetches them |
 //! | `handover` | brings the keys and reveals of a replaced cluster to its successor |
-//! | `index_secrets` | adds the keys that older releases stored to the index of secrets |
+//! | `index_secrets` | indexes the secrets and the released names that older versions stored |
 //! | `join_machines` | joins machines that older releases stored under several names |
 //! | [`key_check`] | opens every stored key every few hours |
 //! | `log_trimming` | takes snapshots and purges the log, by its size and after an erasure |
