@@ -17,7 +17,7 @@ use crate::access::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant}
 use crate::access::leavers::Disabled;
 use crate::access::names::resolve;
 use crate::access::people::Person;
-use crate::access::releases::released_at;
+use crate::access::releases;
 use crate::access::revocation::{DELTA_MARK, ListRecord};
 use crate::access::{self, MachineAccess};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
@@ -28,7 +28,7 @@ use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{self, KeyState};
 use crate::state::growth::Grown;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp};
+use crate::values::ids::{MachineId, RequestId, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 use crate::{cluster, compliance, policy};
 
@@ -202,6 +202,10 @@ fn of_records<R: Rows>(rows: &R, records: Vec<AuditRecord>) -> Result<Vec<LostCh
             Some(AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. }) => {
                 journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
             }
+            Some(AuditEvent::PersonReleased { name, names, machines }) => {
+                changes.extend(of_release(rows, &record, (name, names), *machines)?);
+                continue;
+            }
             Some(event) => of_event(rows, &profiles, event, record.at)?,
             None => match &record.event {
                 Grown::Added(AddedEvent::ControlSwitched { is_on: true }) => {
@@ -226,6 +230,33 @@ fn of_records<R: Rows>(rows: &R, records: Vec<AuditRecord>) -> Result<Vec<LostCh
         changes.push(LostChange { origin, at, by: Some(record.by), change });
     }
     Ok(changes)
+}
+
+fn of_release<R: Rows>(
+    rows: &R,
+    record: &AuditRecord,
+    (name, names): (&UserName, &[UserName]),
+    machines: u64,
+) -> Result<Option<LostChange>, StateError> {
+    // If it was salvaged itself, the next record has the original time. A successor may have come since then.
+    let next = AuditRecord::after(rows, record.sequence, 1)?.pop();
+    let (at, by) = match next.filter(|next| next.position == record.position).map(|next| next.event) {
+        Some(Grown::Added(AddedEvent::ChangeSalvaged { made_at, made_by, .. })) => (made_at, made_by),
+        _ => (record.at, Some(record.by.clone())),
+    };
+    let mut is_leaver = machines > 0
+        || (!releases::is_stored(rows, record.sequence)?
+            && releases::was_of_leaver(rows, names, machines, at)?);
+    for name in names {
+        is_leaver |= releases::released_at(rows, name)? == Some(at);
+    }
+    // The first steps of a release leave the person as they are.
+    let binding = Person::named(rows, name)?.and_then(|person| person.binding);
+    let is_done =
+        binding.is_none_or(|binding| binding.at >= at) || releases::released_at(rows, name)? >= Some(at);
+    let change =
+        Change::PersonReleased { name: name.clone(), names: names.to_vec(), keeps_machines: !is_leaver };
+    Ok(is_done.then(|| LostChange { origin: Some(record.head()), at, by, change }))
 }
 
 fn of_event<R: Rows>(
@@ -276,16 +307,6 @@ fn of_event<R: Rows>(
         NodeRemoved { node: id } => Some(Change::NodeRemoved { id }),
         RecipientRemoved { recipient, .. } => (!OfflineRecipients::in_use(rows)?.contains(&recipient))
             .then_some(Change::RecipientRemoved { recipient }),
-        PersonReleased { name, names, machines } => {
-            let keeps_machines = machines == 0 && released_at(rows, &name)? != Some(at);
-            // The first steps of a release leave the person as they are.
-            let binding = Person::named(rows, &name)?.and_then(|person| person.binding);
-            binding.is_none_or(|binding| binding.at >= at).then_some(Change::PersonReleased {
-                name,
-                names,
-                keeps_machines,
-            })
-        }
         PersonForgotten { name, .. } => Some(Change::PersonForgotten { name }),
         MachineLost { machine, .. } => access(&machine)?
             .and_then(|access| access.life.loss)

@@ -3,7 +3,6 @@
 use super::{devices, machines, people, policy};
 use crate::access::assignments::EndCause;
 use crate::access::control::Control;
-use crate::access::releases;
 use crate::access::revocation::ListRecord;
 use crate::apply::access::{approval, leavers};
 use crate::apply::audit::reconcile;
@@ -140,6 +139,10 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
             vec![Subject::Retirement(id)]
         }
         (Change::AssignmentEnded { assignment, .. }, Some(id)) => {
+            // Whoever has given the machine back did not know that its user had left.
+            if machines::without_leaver(context, id, assignment)?.is_some() {
+                return Ok(false);
+            }
             let user = &assignment.user;
             // An officer who brings a retired machine back gives its users back too.
             let is_retired = matches!(assignment.end, Some((_, EndCause::Retired)));
@@ -197,8 +200,7 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
             return Ok(machines::end_assignment(context, machine, assignment)?);
         }
         Change::PersonReleased { name, names, keeps_machines } => {
-            people::release(context, name, names, at)?;
-            return Ok(!keeps_machines && releases::note(context.state, names, at)?);
+            people::release(context, (name, names), *keeps_machines, at)?;
         }
         Change::PersonForgotten { name } => people::forget(context, name, at)?,
         Change::AccountDisabled { name, mark } => leavers::disable(context, name, mark)?,

@@ -5,6 +5,7 @@ use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::control::need::{Demands, KeyPast};
 use crate::access::life::{Loss, RetiredBy};
 use crate::access::names::resolve;
+use crate::access::releases::released_at;
 use crate::apply::access::{AccessEdit, edit, edit_id};
 use crate::apply::control::need;
 use crate::apply::keys::copies;
@@ -30,12 +31,33 @@ pub(super) fn known<S: State>(
     lookup::machine(context.state, &resolve(context.state, name, "")?.id())
 }
 
+/// The edit that takes a leaver from the machine again, if she has it. In the lost history her assignment had `ended` before
+/// her release, so the release did not find it. Releases are salvaged first.
+pub(super) fn without_leaver<S: State>(
+    context: &ApplyContext<'_, S>,
+    name: &MachineId,
+    ended: &Assignment,
+) -> Result<Option<AccessEdit>, StateError> {
+    if let Some(end) = ended.reversible_end()
+        && let Some(release) = released_at(context.state, &ended.user)?.filter(|at| end <= *at)
+        && let Some(machine) = known(context, name)?
+    {
+        let mut edit = AccessEdit::without_caller(context, &machine)?;
+        let has_ended = edit.access.end_overlooked_leavers(context.state, release..=release, context.at)?;
+        return Ok(has_ended.then_some(edit));
+    }
+    Ok(None)
+}
+
 /// Ends the assignment that has `ended` in the lost history. Returns whether anything has changed.
 pub(super) fn end_assignment<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
     ended: &Assignment,
 ) -> Result<bool, StateError> {
+    if let Some(edit) = without_leaver(context, name, ended)? {
+        return edit.finish(context).map(|()| true);
+    }
     let (Some(machine), Some((at, cause))) = (known(context, name)?, ended.end) else { return Ok(false) };
     let (access, at) = (MachineAccess::read(context.state, &machine, context.at)?, at.min(context.at));
     let is_same = |own: &Assignment| {

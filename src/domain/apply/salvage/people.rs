@@ -7,6 +7,7 @@ use crate::access::invitations::{
     INVITATIONS_MAX, InvitationRecord, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord, is_meant,
 };
 use crate::access::people::{Person, UserNames};
+use crate::access::releases;
 use crate::access::scope::Scope;
 use crate::apply::access::invitations::{self, end_access, is_token_of};
 use crate::apply::access::{leavers, people};
@@ -153,15 +154,20 @@ pub(super) fn revoke_node<S: State>(
 /// Takes `names` from the account that had them at the time `at`. Its assignments and profiles end by changes of their own.
 pub(super) fn release<S: State>(
     context: &mut ApplyContext<'_, S>,
-    name: &UserName,
-    names: &[UserName],
+    (name, names): (&UserName, &[UserName]),
+    keeps_machines: bool,
     at: Timestamp,
 ) -> Result<(), StateError> {
+    let is_news = !keeps_machines && releases::note(context.state, names, at)?;
     let is_bound = |person: &Person| person.binding.as_ref().is_some_and(|binding| binding.at < at);
-    let Some(person) = Person::named(context.state, name)?.filter(is_bound) else { return Ok(()) };
-    let remaining = people::remaining_name(Some(&person), name);
-    leavers::end_stopped_certificates(context, &person, names)?;
-    people::remove_names(context, person, names, remaining)?;
+    if let Some(person) = Person::named(context.state, name)?.filter(is_bound) {
+        let remaining = people::remaining_name(Some(&person), name);
+        leavers::end_stopped_certificates(context, &person, names)?;
+        people::remove_names(context, person, names, remaining)?;
+    } else if !is_news {
+        return Ok(());
+    }
+    // Only this record has the names, if this salvage is lost in turn.
     context.audit(AuditEvent::PersonReleased { name: name.clone(), names: names.to_vec(), machines: 0 });
     Ok(())
 }
