@@ -1,7 +1,7 @@
 //! The next holder of a name, on a machine where the leaver's assignment had ended before the release.
 
 use super::*;
-use crate::command::filing::Correction;
+use crate::command::filing::{Correction, Filing};
 
 const UPN: &str = "ada@corp.example";
 const LEVELS: [FeatureLevel; 2] = [FeatureLevel::VERSION_0_2, FeatureLevel::SUPPORTED];
@@ -18,7 +18,28 @@ impl Fleet {
     /// Releases Ada's names, and upgrades the cluster if it is older.
     fn ada_leaves(&mut self) {
         assert_eq!(self.release(UPN, false), Reply::AccessChanged);
-        self.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
+        self.upgrade_in_steps();
+    }
+
+    /// Raises the level, and returns the number of further steps that the leader needs.
+    fn upgrade_in_steps(&mut self) -> usize {
+        let node = caller(Role::Node, "1");
+        self.run(&node, Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
+        let steps =
+            std::iter::repeat_with(|| self.run(&node, Action::Filing(Filing::IndexSecrets, Vec::new())));
+        steps.take_while(|reply| *reply == Reply::Unfinished).count()
+    }
+
+    fn reactivate_first(&mut self) {
+        self.correct(Correction::Reactivate { machine: id("PC-1") });
+    }
+
+    fn undo_last_import(&mut self) {
+        self.undo(self.access("PC-1").imports.last().unwrap().import);
+    }
+
+    fn forget_ada(&mut self) {
+        self.correct(Correction::Forget { name: user(ADA), machines: vec![id("PC-1")] });
     }
 }
 
@@ -49,10 +70,9 @@ fn a_retired_machine_comes_back_without_its_leaver() {
     for level in LEVELS {
         let mut fleet = with_leaver(level);
         fleet.report(&named("PC-1"), &[ADA, BEN], &[1]);
-        fleet.import_users("PC-2", &[ADA]);
         fleet.retire("PC-1");
         fleet.ada_leaves();
-        fleet.correct(Correction::Reactivate { machine: id("PC-1") });
+        fleet.reactivate_first();
         assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![1]));
     }
 }
@@ -79,10 +99,14 @@ fn a_successor_who_gets_the_machine_signs_in_and_gets_only_its_new_key() {
 fn the_same_person_with_a_new_account_comes_back_with_her_machine() {
     for level in LEVELS {
         let mut fleet = with_leaver(level);
+        // At level 12, nothing else tells her record from that of a leaver.
+        if level == FeatureLevel::VERSION_0_2 {
+            fleet.import_users("PC-2", &[ADA]);
+        }
         fleet.retire("PC-1");
         assert_eq!(fleet.release(UPN, true), Reply::AccessChanged);
-        fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
-        fleet.correct(Correction::Reactivate { machine: id("PC-1") });
+        fleet.upgrade_in_steps();
+        fleet.reactivate_first();
         assert_eq!(fleet.gets(ADA), [1]);
     }
 }
@@ -93,19 +117,22 @@ fn a_user_who_gives_up_one_name_comes_back_under_the_other() {
     fleet.report(&named("PC-1"), &["S-1-5-21-1-2-3-1001", UPN, ADA], &[1]);
     fleet.retire("PC-1");
     assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
-    fleet.correct(Correction::Reactivate { machine: id("PC-1") });
+    fleet.reactivate_first();
     assert_eq!((fleet.gets(UPN), fleet.gets(ADA)), (vec![1], vec![]));
 }
 
 #[test]
 fn the_name_of_a_former_user_can_be_released_once_although_she_has_never_signed_in() {
-    let mut fleet = Fleet::new();
-    fleet.import_key_of(1, ADA);
-    fleet.retire("PC-1");
-    assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
-    fleet.correct(Correction::Reactivate { machine: id("PC-1") });
-    assert_eq!(fleet.gets(ADA), NOTHING);
-    assert!([ADA, BEN].iter().all(|name| matches!(fleet.release(name, false), Reply::Refused(_))));
+    for level in LEVELS {
+        let mut fleet = Fleet::at_level(level);
+        fleet.import_key_of(1, ADA);
+        fleet.retire("PC-1");
+        fleet.upgrade_in_steps();
+        assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
+        fleet.reactivate_first();
+        assert_eq!(fleet.gets(ADA), NOTHING);
+        assert!([ADA, BEN].iter().all(|name| matches!(fleet.release(name, false), Reply::Refused(_))));
+    }
 }
 
 #[test]
@@ -139,7 +166,7 @@ fn an_erased_user_has_no_name_to_release_and_her_key_stays_closed() {
     let mut fleet = Fleet::new();
     fleet.import_key_of(1, ADA);
     fleet.import_users("PC-1", &[BEN]);
-    fleet.correct(Correction::Forget { name: user(ADA), machines: vec![id("PC-1")] });
+    fleet.forget_ada();
     assert!(matches!(fleet.release(ADA, false), Reply::Refused(_)));
     fleet.import_key_of(2, BEN);
     assert_eq!(fleet.gets(BEN), [2]);
@@ -157,4 +184,158 @@ fn a_leaver_who_was_turned_away_once_stays_out_under_both_names_after_an_undo() 
     fleet.undo(first);
     fleet.import_key_of(1, UPN);
     assert_eq!(fleet.gets(UPN), NOTHING);
+}
+
+#[test]
+fn a_former_owner_whose_row_came_late_can_be_released() {
+    let mut fleet = Fleet::new();
+    fleet.import_key_of(2, BEN);
+    fleet.import_key_of(1, ADA);
+    assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
+    fleet.import_users("PC-1", &[ADA]);
+    assert_eq!(fleet.gets(ADA), NOTHING);
+}
+
+/// How Ada loses the machine, and how it may come back to her name.
+const RETURNS: [[fn(&mut Fleet); 2]; 3] = [
+    [|fleet| fleet.import_users("PC-1", &[BEN]), Fleet::undo_last_import],
+    [|fleet| fleet.retire("PC-1"), Fleet::reactivate_first],
+    [|fleet| fleet.import_users("PC-1", &[BEN]), |fleet| fleet.import_users("PC-1", &[ADA])],
+];
+
+#[test]
+fn the_upgrade_ends_a_leaver_who_has_come_back_and_spares_the_machine_of_her_successor() {
+    for [go, come_back] in RETURNS {
+        let mut fleet = with_leaver(FeatureLevel::VERSION_0_2);
+        go(&mut fleet);
+        assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
+        come_back(&mut fleet);
+        fleet.import("PC-2", &[(2, Some(ADA), None)]);
+        assert_eq!(fleet.gets(ADA), [1, 2]);
+        assert_eq!((fleet.upgrade_in_steps(), fleet.gets(ADA)), (0, vec![2]));
+    }
+}
+
+#[test]
+fn the_upgrade_spares_a_new_account_and_a_user_whom_an_officer_has_assigned_again() {
+    for keeps_machines in [true, false] {
+        let mut fleet = with_leaver(FeatureLevel::VERSION_0_2);
+        assert_eq!(fleet.release(UPN, keeps_machines), Reply::AccessChanged);
+        if !keeps_machines {
+            fleet.change("PC-1", MachineChange::AddUser(user(UPN)));
+        }
+        fleet.import_users("PC-1", &[UPN]);
+        fleet.upgrade_in_steps();
+        assert_eq!(fleet.gets(UPN), [1]);
+    }
+}
+
+#[test]
+fn a_large_upgrade_takes_steps_and_ends_a_leaver_who_comes_back_between_them() {
+    let mut fleet = with_leaver(FeatureLevel::VERSION_0_2);
+    for number in 0..130 {
+        let name = format!(r"CORP\u{number}");
+        fleet.import_users(&format!("A-{number}"), &[&name]);
+        assert_eq!(fleet.release(&name, false), Reply::AccessChanged);
+    }
+    fleet.retire("PC-1");
+    assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
+    fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
+    fleet.reactivate_first();
+    assert_eq!((fleet.upgrade_in_steps(), fleet.gets(ADA)), (5, vec![]));
+}
+
+#[test]
+fn a_lost_release_holds_whenever_the_leaver_comes_back_and_also_if_its_salvage_is_lost() {
+    for (level, [go, come_back]) in LEVELS.into_iter().flat_map(|level| RETURNS.map(|way| (level, way))) {
+        for (is_lost_twice, comes_back_first) in [(false, false), (false, true), (true, false), (true, true)]
+        {
+            let mut fleet = with_leaver(level);
+            go(&mut fleet);
+            let mut lost = fleet.losing(|fleet| assert_eq!(fleet.release(UPN, false), Reply::AccessChanged));
+            fleet.upgrade_in_steps();
+            fleet.import("PC-2", &[(2, Some(ADA), None)]);
+            if is_lost_twice {
+                lost = fleet.losing(|fleet| drop(fleet.merge(&lost)));
+            }
+            if comes_back_first {
+                come_back(&mut fleet);
+            }
+            fleet.merge(&lost);
+            if !comes_back_first {
+                come_back(&mut fleet);
+            }
+            assert_eq!(fleet.gets(ADA), [2], "{level} {is_lost_twice} {comes_back_first}");
+        }
+    }
+}
+
+#[test]
+fn a_salvage_passes_on_the_release_of_a_name_that_has_never_signed_in() {
+    let mut fleet = Fleet::new();
+    fleet.import_key_of(1, ADA);
+    fleet.retire("PC-1");
+    let lost = fleet.losing(|fleet| assert_eq!(fleet.release(ADA, false), Reply::AccessChanged));
+    let lost = fleet.losing(|fleet| drop(fleet.merge(&lost)));
+    fleet.merge(&lost);
+    fleet.reactivate_first();
+    assert_eq!(fleet.gets(ADA), NOTHING);
+}
+
+#[test]
+fn a_lost_release_ends_what_a_stale_report_has_added_since_the_restore() {
+    let mut fleet = with_leaver(FeatureLevel::SUPPORTED);
+    let lost = fleet.losing(Fleet::ada_leaves);
+    fleet.report(&named("PC-1"), &[ADA], &[1]);
+    fleet.merge(&lost);
+    assert_eq!(fleet.gets(ADA), NOTHING);
+}
+
+#[test]
+fn a_leaver_who_came_back_at_level_12_stays_out_although_the_upgrade_finds_her_machine_retired() {
+    let mut fleet = with_leaver(FeatureLevel::VERSION_0_2);
+    fleet.import_users("PC-1", &[BEN]);
+    assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
+    fleet.import_users("PC-1", &[ADA]);
+    fleet.retire("PC-1");
+    fleet.upgrade_in_steps();
+    fleet.reactivate_first();
+    assert_eq!(fleet.gets(ADA), NOTHING);
+}
+
+#[test]
+fn an_erasure_lets_no_earlier_owner_back() {
+    for (level, owner) in LEVELS.into_iter().flat_map(|level| [ADA, r"CORP\cy"].map(|owner| (level, owner))) {
+        for comes_before_upgrade in [false, true] {
+            let mut fleet = Fleet::at_level(level);
+            fleet.import_users("PC-1", &[]);
+            fleet.import_key_of(2, owner);
+            fleet.import_users("PC-1", &[ADA]);
+            fleet.forget_ada();
+            (0..3).for_each(|_| fleet.import_users("PC-1", &[]));
+            if comes_before_upgrade {
+                fleet.import_key_of(1, BEN);
+            }
+            fleet.upgrade_in_steps();
+            assert_eq!(fleet.gets(BEN), NOTHING);
+            fleet.import_key_of(1, BEN);
+            assert_eq!((fleet.gets(BEN), fleet.access("PC-1").mentions(&[user(ADA)])), (vec![], false));
+            fleet.import_key_of(3, BEN);
+            assert_eq!(fleet.gets(BEN), [3], "{level} {owner} {comes_before_upgrade}");
+        }
+    }
+}
+
+#[test]
+fn the_erasure_of_an_earlier_owner_leaves_the_present_one_her_key() {
+    for level in LEVELS {
+        let mut fleet = Fleet::at_level(level);
+        fleet.import_key_of(2, BEN);
+        fleet.import_key_of(1, ADA);
+        fleet.forget_ada();
+        fleet.upgrade_in_steps();
+        assert_eq!(fleet.gets(BEN), [2]);
+        fleet.undo_last_import();
+        assert_eq!(fleet.gets(BEN), [2]);
+    }
 }
