@@ -4,7 +4,6 @@
 //! a stale source. So the time is stored, and each machine applies it when that happens.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +23,7 @@ use crate::values::ids::{MachineId, Timestamp, UserName};
 /// The kinds of [`Decision`] about a name.
 const RELEASED: u64 = 12;
 const FORMER_USER: u64 = 13;
+const SALVAGED: u64 = 14;
 /// Most machines of a name that are read to see whether it has kept one.
 const KEPT_MACHINES_READ_MAX: usize = 256;
 
@@ -75,6 +75,29 @@ pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -
         is_news |= advance(state, &row_key(RELEASED, name), at)?;
     }
     Ok(is_news)
+}
+
+/// As [`note`], for a release that a salvage brings back `now`.
+pub(crate) fn note_salvaged<S: State>(
+    state: &mut S,
+    names: &[UserName],
+    at: Timestamp,
+    now: Timestamp,
+) -> Result<bool, StateError> {
+    let is_news = note(state, names, at)?;
+    for name in names.iter().filter(|_| is_news) {
+        Decision { at: now }.put(state, &row_key(SALVAGED, name));
+    }
+    Ok(is_news)
+}
+
+/// The time from the last release of `name` to its salvage, if it had been lost.
+pub(crate) fn lost_during<R: Rows>(
+    rows: &R,
+    name: &UserName,
+) -> Result<Option<(Timestamp, Timestamp)>, StateError> {
+    let Some(salvage) = Decision::read(rows, &row_key(SALVAGED, name))? else { return Ok(None) };
+    Ok(released_at(rows, name)?.filter(|at| *at <= salvage.at).map(|at| (at, salvage.at)))
 }
 
 /// Stores the time `at` under `key` if it is later than the stored one, and returns whether it was.
@@ -153,23 +176,23 @@ pub(crate) fn note_former_users<S: State>(
 }
 
 impl Rights {
-    /// Ends the assignments of leavers that came back before the cluster knew of their release, if that was in `period`.
-    /// Returns whether any has ended.
+    /// Ends the assignments of leavers that came back before the cluster knew of their release. `is_meant` selects them, by the
+    /// time of that release too. Returns whether any has ended.
     pub(crate) fn end_overlooked_leavers<R: Rows>(
         &mut self,
         rows: &R,
-        period: RangeInclusive<Timestamp>,
+        is_meant: impl Fn(&Self, &Assignment, Timestamp) -> bool,
         now: Timestamp,
     ) -> Result<bool, StateError> {
         let (current, mut before_return) = (self.current().count(), Vec::new());
         for own in &self.assignments {
             let is_overruled = |at| own.source.is_officer() && own.last > at;
             let release = released_at(rows, &own.user)?;
-            match release.filter(|at| own.end.is_none() && !is_overruled(*at) && period.contains(at)) {
+            match release.filter(|at| own.end.is_none() && !is_overruled(*at) && is_meant(self, own, *at)) {
                 Some(at) if own.rights_from < at => {
                     before_return.push(Assignment { end: Some((at, EndCause::Released)), ..own.clone() });
                 }
-                Some(_) if own.source.is_import() => {}
+                Some(at) if own.source.is_import() && !self.has_replaced_own_name(rows, own, at)? => {}
                 _ => before_return.push(own.clone()),
             }
         }
@@ -258,6 +281,21 @@ impl Rights {
         Ok(before
             .iter()
             .any(|old| old.end.is_none() && names.have(old) && self.is_authoritative(old.source.device())))
+    }
+
+    /// Whether `own` has replaced another name of its present holder, which was not part of the release at the time `at`.
+    fn has_replaced_own_name<R: Rows>(
+        &self,
+        rows: &R,
+        own: &Assignment,
+        at: Timestamp,
+    ) -> Result<bool, StateError> {
+        let names = UserNames::in_force(rows, &own.user)?;
+        let end = Some((own.rights_from, EndCause::NewerImport));
+        let Some(old) = self.believed().find(|old| old.end == end && names.have(old)) else {
+            return Ok(false);
+        };
+        Ok(released_at(rows, &old.user)? != Some(at))
     }
 
     /// Ends `own` as its release would have: with the other names of its account, unless the person has kept one.

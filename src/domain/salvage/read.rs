@@ -4,6 +4,8 @@
 //! and found again gives no change. A refused command has left no such record. Assignments also end without a record, so they
 //! are read from the machines. So do sessions.
 
+use std::collections::BTreeSet;
+
 use data_encoding::HEXLOWER;
 use uuid::Uuid;
 
@@ -130,7 +132,33 @@ pub fn of_unapplied<R: Rows>(
         Change::AssignmentEnded { assignment, .. } => assignment.ended_by_officer() >= Some(since),
         _ => true,
     });
+    changes.extend(earlier_ends_of_leavers(rows, &changes, head)?);
     Ok(changes)
+}
+
+/// The assignments of the leavers in `changes` that had ended before their release, and may have come back. No index has them.
+fn earlier_ends_of_leavers<R: Rows>(
+    rows: &R,
+    changes: &[LostChange],
+    head: ChainHead,
+) -> Result<Vec<LostChange>, StateError> {
+    let leavers = BTreeSet::from_iter(changes.iter().flat_map(|lost| match &lost.change {
+        Change::PersonReleased { names, keeps_machines: false, .. } => &names[..],
+        _ => &[],
+    }));
+    let is_theirs = |lost: &LostChange| {
+        matches!(&lost.change, Change::AssignmentEnded { assignment, .. }
+            if assignment.reversible_end().is_some() && leavers.contains(&assignment.user))
+    };
+    let (mut ends, mut after) = (Vec::new(), None);
+    while !leavers.is_empty()
+        && let page = rows.rows::<MachineAccess>(&[], after.as_deref(), PAGE_ROWS)?
+        && let Some(last) = page.last()
+    {
+        after = Some(last.machine.row_key());
+        ends.extend(page.iter().flat_map(|access| of_machine(access, head)).filter(is_theirs));
+    }
+    Ok(ends)
 }
 
 fn of_sign_outs<R: Rows>(rows: &R, page: Vec<SessionGeneration>) -> Result<Vec<LostChange>, StateError> {

@@ -12,7 +12,7 @@ use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
-use crate::values::ids::{MachineId, Timestamp};
+use crate::values::ids::MachineId;
 
 /// Most releases, and most machines, of one step.
 const RELEASES_PER_ENTRY_MAX: usize = 32;
@@ -79,7 +79,7 @@ fn review<S: State>(context: &mut ApplyContext<'_, S>, access: &MachineAccess) -
         let (mut edit, since) =
             (AccessEdit::without_caller(context, &machine)?, releases::recorded_since(context.state)?);
         let has_erased_row = edit.access.infer_erased_row(context.state, context.at)?;
-        if edit.access.end_overlooked_leavers(context.state, Timestamp(0)..=since, context.at)?
+        if edit.access.end_overlooked_leavers(context.state, |_, _, at| at <= since, context.at)?
             || has_erased_row
         {
             edit.finish(context)?;

@@ -5,7 +5,8 @@ use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::control::need::{Demands, KeyPast};
 use crate::access::life::{Loss, RetiredBy};
 use crate::access::names::resolve;
-use crate::access::releases::released_at;
+use crate::access::releases::lost_during;
+use crate::access::rights::Rights;
 use crate::apply::access::{AccessEdit, edit, edit_id};
 use crate::apply::control::need;
 use crate::apply::keys::copies;
@@ -39,11 +40,18 @@ pub(super) fn without_leaver<S: State>(
     ended: &Assignment,
 ) -> Result<Option<AccessEdit>, StateError> {
     if let Some(end) = ended.reversible_end()
-        && let Some(release) = released_at(context.state, &ended.user)?.filter(|at| end <= *at)
+        && let Some((release, salvage)) = lost_during(context.state, &ended.user)?
+        && end <= release
         && let Some(machine) = known(context, name)?
     {
         let mut edit = AccessEdit::without_caller(context, &machine)?;
-        let has_ended = edit.access.end_overlooked_leavers(context.state, release..=release, context.at)?;
+        let is_meant = |rights: &Rights, own: &Assignment, at| {
+            // A late release spares a successor with another SID.
+            let is_spared = own.rights_from < at
+                && rights.sid_of(own).is_some_and(|sid| rights.sid_of(ended) != Some(sid));
+            at == release && own.rights_from <= salvage && !is_spared
+        };
+        let has_ended = edit.access.end_overlooked_leavers(context.state, is_meant, context.at)?;
         return Ok(has_ended.then_some(edit));
     }
     Ok(None)

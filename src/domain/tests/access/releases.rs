@@ -339,3 +339,35 @@ fn the_erasure_of_an_earlier_owner_leaves_the_present_one_her_key() {
         assert_eq!(fleet.gets(BEN), [2]);
     }
 }
+
+#[test]
+fn neither_the_upgrade_nor_a_salvage_ends_an_owner_who_has_taken_over_the_name_of_the_leaver() {
+    for level in LEVELS {
+        let (mut fleet, next) = (with_leaver(level), "next@corp.example");
+        fleet.import_key_of(2, next);
+        assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
+        let lost = fleet.losing(|fleet| fleet.change("PC-1", MachineChange::AddUser(user(BEN))));
+        assert!(fleet.signs_in("successor", &[next, ADA]));
+        fleet.import_users("PC-1", &[ADA]);
+        fleet.upgrade_in_steps();
+        fleet.merge(&lost);
+        assert_eq!(fleet.gets(next), [2]);
+    }
+}
+
+#[test]
+fn a_release_that_was_cut_off_the_log_ends_a_leaver_who_has_come_back_under_all_her_names() {
+    let (mut fleet, mut lost) = (with_leaver(FeatureLevel::SUPPORTED), Vec::new());
+    fleet.report(&named("PC-1"), &["S-1-5-21-1-2-3-1001", UPN, ADA], &[1]);
+    fleet.retire("PC-1");
+    let heads = lookup::heads(&fleet.replica.state).unwrap();
+    fleet.losing(|fleet| {
+        fleet.ada_leaves();
+        let cut = (heads.audit.sequence, heads.last_stamp);
+        lost = crate::salvage::of_unapplied(&fleet.replica.state, cut, &[], Vec::new()).unwrap();
+    });
+    fleet.reactivate_first();
+    assert_eq!(fleet.gets(ADA), [1]);
+    fleet.merge(&lost);
+    assert_eq!([fleet.gets(ADA), fleet.gets(UPN)], [NOTHING; 2]);
+}
