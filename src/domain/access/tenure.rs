@@ -7,14 +7,16 @@
 use std::ops::Range;
 
 use super::assignments::{Assignment, EndCause};
+use super::disks::made_at;
 use super::imports::{dated_users, in_effect};
 use super::people::UserNames;
 use super::reason::Reason;
 use super::releases::{recorded_since, released_at};
 use super::rights::Rights;
+use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{KeyId, Timestamp};
+use crate::values::ids::Timestamp;
 
 impl Rights {
     /// What keeps `known` from the person who has these `names`, and the current assignment `own`.
@@ -34,7 +36,7 @@ impl Rights {
             return Ok(Some(Reason::Ended(cause, at)));
         }
         let obstacle =
-            self.obstacle(rows, &self.with_whole_tenure(rows, (names, own), known.key.id)?, known)?;
+            self.obstacle(rows, &self.with_whole_tenure(rows, (names, own), &known.key)?, known)?;
         // Another name for a former user does not make her a user of a later installation.
         let earliest = self.believed().filter(|old| self.is_of(names, old)).min_by_key(|old| old.rights_from);
         Ok(obstacle.or_else(|| {
@@ -48,13 +50,13 @@ impl Rights {
         &self,
         rows: &R,
         (names, own): (&UserNames, &Assignment),
-        key: KeyId,
+        key: &KeyRecord,
     ) -> Result<Assignment, StateError> {
         let mut whole = own.clone();
         if let Some(at) = released_at(rows, &own.user)?.filter(|at| *at < own.rights_from) {
             whole.first = whole.first.max(at);
         }
-        let guessed = self.closed_keys.iter().find(|closed| closed.key_id == key && closed.by_import);
+        let guessed = self.closed_keys.iter().find(|closed| closed.key_id == key.id && closed.by_import);
         let has_other_name = self.believed().any(|old| old.user != own.user && names.have(old));
         if guessed.is_none() && !has_other_name {
             return Ok(whole);
@@ -74,7 +76,10 @@ impl Rights {
             let dates = dated_users(&self.imports).map(|(at, _)| at);
             let theirs = dates.filter(|at| since < Some(*at) && *at >= self.new_volume_at);
             whole.first = theirs.fold(whole.first, Timestamp::min);
-            if self.has_other_owner_in(names, whole.first..closed.at) {
+            // If their first key came late, the change of owner was earlier than the closing says.
+            let starts_with_key = dated_users(&self.imports).any(|(at, _)| at == whole.first);
+            let from = if starts_with_key { whole.first.min(made_at(rows, key)?) } else { whole.first };
+            if self.has_other_owner_in(names, from..closed.at) {
                 whole.first = closed.at;
             }
         }

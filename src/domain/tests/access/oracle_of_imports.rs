@@ -218,6 +218,12 @@ fn no_undo_brings_back_a_removed_user_or_a_leaver_and_no_joined_file_opens_an_ol
     }
 }
 
+#[test]
+fn an_owners_first_key_that_comes_after_a_joined_file_opens_no_older_one() {
+    use Step::*;
+    Oracle::new([0, 0, 2, 2]).follow([List(2), Key(3), Key(0), Joined(2), Key(2)].map(|step| (step, 0)));
+}
+
 proptest! {
     #[test]
     fn imports_give_a_key_to_its_user_and_to_nobody_else(
