@@ -149,7 +149,7 @@ impl AssignedBy {
         matches!(self, Self::Officer(_))
     }
 
-    pub(super) fn is_import(&self) -> bool {
+    pub(crate) fn is_import(&self) -> bool {
         matches!(self, Self::Import { .. })
     }
 }
@@ -196,6 +196,11 @@ impl Assignment {
     /// Whether an officer has removed its user, and has not assigned them again.
     pub(super) fn is_removed(&self) -> bool {
         self.is_still_named && matches!(self.end, Some((_, EndCause::Removed)))
+    }
+
+    /// Whether it is of an import, and later imports no longer continue it.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.source.is_import() && !self.is_still_named
     }
 
     pub(super) fn is_undone(&self) -> bool {

@@ -10,7 +10,8 @@ use crate::values::ids::{RequestId, Timestamp, UserName};
 
 /// Most statements about a machine. Redundant ones are dropped first, and then the oldest.
 const STATEMENTS_MAX: usize = 32;
-/// Most imports that are remembered for the same statement: the first, and the newest ones.
+/// Most imports that are remembered for the same statement: the first, and the newest ones. From level 13 on, the one
+/// that last gave the machine back to its users is kept besides.
 const REPETITIONS_MAX: usize = 3;
 /// The id for imports that were not recorded. They cannot be undone.
 pub(super) const UNRECORDED: RequestId = RequestId(uuid::Uuid::nil());
@@ -102,7 +103,7 @@ impl Rights {
         }
         if !is_known {
             let now = new.at;
-            self.store_statement(new);
+            self.released.store_statement(new, self.is_by_name);
             if replays {
                 self.replay_imports(now);
                 self.closed_keys.retain(|closed| !closed.by_import);
@@ -119,6 +120,32 @@ impl Rights {
             self.replay_imports(now);
             self.begin_after_other_owners();
         }
+    }
+
+    /// Ends the assignments that imports have replaced during a retirement.
+    pub(super) fn end_replaced_users(&mut self, now: Timestamp) {
+        let replaced = Vec::from_iter(self.current().filter(|old| old.is_replaced()).cloned());
+        // A newer key of the same user has made a second assignment. It gets the start of the first, if nobody came between.
+        for old in &replaced {
+            let came_between = |other: &Assignment| {
+                other.source.is_import()
+                    && other.user != old.user
+                    && other.end.is_none_or(|(at, _)| at > old.rights_from.max(other.rights_from))
+            };
+            let is_second = |new: &&mut Assignment| {
+                new.user == old.user && new.source.is_import() && new.is_still_named && new.end.is_none()
+            };
+            if !self.has_forgotten_person()
+                && !self.assignments.iter().any(came_between)
+                && let Some(new) = self.assignments.iter_mut().find(is_second)
+            {
+                (new.first, new.rights_from) =
+                    (new.first.min(old.first), new.rights_from.min(old.rights_from));
+                self.assignments.retain(|own| own != old);
+                self.begin_after_other_owners();
+            }
+        }
+        self.end(now, EndCause::NewerImport, Assignment::is_replaced);
     }
 
     /// The assignments that the statements alone make. `look` sees them after each statement, and from level 13 on the
@@ -188,14 +215,30 @@ impl MachineAccess {
         self.bound_statements();
     }
 
-    fn store_statement(&mut self, new: ImportStatement) {
+    fn store_statement(&mut self, new: ImportStatement, is_by_name: bool) {
         let same: Vec<usize> =
             (0..self.imports.len()).filter(|place| self.imports[*place].says_the_same(&new)).collect();
-        if same.len() >= REPETITIONS_MAX {
-            self.imports.remove(same[1]);
+        let back = self.last_return(&new).filter(|_| !is_by_name);
+        let mut spare = same.iter().skip(1).take((same.len() + 1).saturating_sub(REPETITIONS_MAX));
+        if let Some(place) = spare.find(|place| Some(**place) != back) {
+            self.imports.remove(*place);
         }
         self.imports.push(new);
         self.bound_statements();
+    }
+
+    /// The place of the first statement like `new` since an import had other users. Without it, an undo of the newest ones would
+    /// bring those users back.
+    fn last_return(&self, new: &ImportStatement) -> Option<usize> {
+        let (all, newest_key) = (&self.imports, dated_users(&self.imports).map(|(at, _)| at).max());
+        let has_them =
+            |import| all.iter().chain([new]).any(|own| own.import == import && own.says_the_same(new));
+        let is_of_others = |old: &ImportStatement| {
+            let is_outdated = old.made_at.is_some() && old.made_at < newest_key;
+            !(old.users.is_empty() || old.users == new.users || is_outdated || has_them(old.import))
+        };
+        let others = all.iter().rposition(is_of_others).filter(|_| !new.users.is_empty())?;
+        (others..all.len()).find(|place| all[*place].says_the_same(new))
     }
 
     pub(super) fn bound_statements(&mut self) {

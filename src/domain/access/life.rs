@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
-use super::assignments::EndCause;
+use super::assignments::{Assignment, EndCause};
+use super::rights::Rights;
 use crate::values::ids::{Identity, Timestamp};
 use crate::values::named::named;
 use crate::values::tally::DAY_MS;
@@ -116,5 +117,25 @@ impl MachineAccess {
         for assignment in self.assignments.iter_mut().filter(|_| was_mistake) {
             assignment.end.take_if(|(at, cause)| *cause == EndCause::Retired && *at >= last.since);
         }
+    }
+}
+
+impl Rights {
+    /// Ends the assignments that have come back from a retirement, although an import or a revocation would have ended them
+    /// meanwhile. Returns whether there were any.
+    pub(crate) fn catch_up_on_retirement(&mut self, now: Timestamp) -> bool {
+        if self.is_by_name {
+            return false;
+        }
+        let since = self.life.retirements.last().map(|last| last.since);
+        let is_revoked = |own: &&Assignment| {
+            let device = own.source.device().and_then(|id| self.usage.of(Some(id)));
+            Some(own.rights_from) <= since && device.is_some_and(|device| device.is_revoked)
+        };
+        let (revoked, before) =
+            (Vec::from_iter(self.current().filter(is_revoked).cloned()), self.current().count());
+        self.end(now, EndCause::DeviceGone, |own| revoked.contains(own));
+        self.end_replaced_users(now);
+        self.current().count() < before
     }
 }

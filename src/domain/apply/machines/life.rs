@@ -47,6 +47,7 @@ pub(crate) fn bring_back<S: State>(
 ) {
     if edit.access.life.retirement().is_some() && !edit.access.is_rejected(edit.device) {
         edit.access.end_retirement(was_mistake, context.at);
+        edit.access.catch_up_on_retirement(context.at);
         context.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
     }
 }
