@@ -11,9 +11,9 @@ use strongroom::domain::access::invitations::{
 use strongroom::domain::access::leavers::Disabled;
 use strongroom::domain::access::names::MachineName;
 use strongroom::domain::access::people::{Person, PersonIndex};
-use strongroom::domain::access::releases::ReleaseProgress;
 use strongroom::domain::access::revocation::{ListPart, ListRecord};
 use strongroom::domain::audit::Heads;
+use strongroom::domain::audit::earlier_releases::ReleaseProgress;
 use strongroom::domain::audit::expiry::AuditExpiry;
 use strongroom::domain::audit::journal::ReconciledEntry;
 use strongroom::domain::audit::notify::ReceiverRecord;

@@ -5,45 +5,25 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
 use super::assignments::{Assignment, EndCause};
-use super::lookup;
 use super::people::{Person, UserNames};
 use super::rights::Rights;
-use crate::legacy;
-use crate::machines::UserMachine;
 use crate::state::decision::Decision;
 use crate::state::features::FeatureLevelRecord;
-use crate::state::growth::AddedRow;
+use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{MachineId, Timestamp, UserName};
+use crate::values::ids::{Timestamp, UserName};
 
 /// The kinds of [`Decision`] about a name.
 const RELEASED: u64 = 12;
 const FORMER_USER: u64 = 13;
-const SALVAGED: u64 = 14;
-/// Most machines of a name that are read to see whether it has kept one.
-const KEPT_MACHINES_READ_MAX: usize = 256;
 
-/// How far the releases and former users of level 12 are stored: one row, absent once all are.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub enum ReleaseProgress {
-    /// At the audit trail.
-    Trail {
-        /// The last record that is done.
-        after: u64,
-        /// The last record of level 12.
-        last: u64,
-    },
-    /// At the machines, after this one.
-    Machines(Option<MachineId>),
-}
-
-impl AddedRow for ReleaseProgress {
-    const TABLE: u8 = 173;
+/// What has found a release that the cluster had not stored. Each is a further kind of [`Decision`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum FoundBy {
+    Salvage = 14,
+    Upgrade = 15,
 }
 
 fn row_key(kind: u64, name: &UserName) -> [u8; 32] {
@@ -60,14 +40,6 @@ pub(crate) fn recorded_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError>
     Ok(rows.row::<FeatureLevelRecord>(ONLY_ROW)?.map(|level| level.raised_at).unwrap_or_default())
 }
 
-/// Whether a release in the audit record `sequence` would be stored by now.
-pub(crate) fn is_stored<R: Rows>(rows: &R, sequence: u64) -> Result<bool, StateError> {
-    Ok(match ReleaseProgress::read(rows, ONLY_ROW)? {
-        Some(ReleaseProgress::Trail { after, last }) => sequence <= after || last < sequence,
-        _ => !legacy::RIGHTS_BY_NAME.holds(rows)?,
-    })
-}
-
 /// Stores that `names` were released at the time `at`. Returns whether that is news.
 pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -> Result<bool, StateError> {
     let mut is_news = false;
@@ -77,27 +49,27 @@ pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -
     Ok(is_news)
 }
 
-/// As [`note`], for a release that a salvage brings back `now`.
-pub(crate) fn note_salvaged<S: State>(
+/// As [`note`], for a release that an upgrade or a salvage finds only `now`.
+pub(crate) fn note_late<S: State>(
     state: &mut S,
     names: &[UserName],
     at: Timestamp,
-    now: Timestamp,
+    (by, now): (FoundBy, Timestamp),
 ) -> Result<bool, StateError> {
     let is_news = note(state, names, at)?;
     for name in names.iter().filter(|_| is_news) {
-        Decision { at: now }.put(state, &row_key(SALVAGED, name));
+        Decision { at: now }.put(state, &row_key(by as u64, name));
     }
     Ok(is_news)
 }
 
-/// The time from the last release of `name` to its salvage, if it had been lost.
-pub(crate) fn lost_during<R: Rows>(
+/// When a release of `name` was last [found late](note_late).
+pub(crate) fn found_at<R: Rows>(
     rows: &R,
+    by: FoundBy,
     name: &UserName,
-) -> Result<Option<(Timestamp, Timestamp)>, StateError> {
-    let Some(salvage) = Decision::read(rows, &row_key(SALVAGED, name))? else { return Ok(None) };
-    Ok(released_at(rows, name)?.filter(|at| *at <= salvage.at).map(|at| (at, salvage.at)))
+) -> Result<Option<Timestamp>, StateError> {
+    Ok(Decision::read(rows, &row_key(by as u64, name))?.map(|own| own.at))
 }
 
 /// Stores the time `at` under `key` if it is later than the stored one, and returns whether it was.
@@ -128,34 +100,6 @@ pub fn may_return<'a, R: Rows>(
 /// Forgets that `names` have had machines.
 pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName]) {
     names.iter().for_each(|name| Decision::delete(state, &row_key(FORMER_USER, name)));
-}
-
-/// Whether a release of level 12 at the time `at` was that of a leaver. Its audit record says only how many `machines` it ended.
-/// Zero may also mean `--keep-machines`, which is believed only if a present machine was theirs before and after.
-pub(crate) fn was_of_leaver<R: Rows>(
-    rows: &R,
-    names: &[UserName],
-    machines: u64,
-    at: Timestamp,
-) -> Result<bool, StateError> {
-    let spans = |own: &&Assignment| own.rights_from <= at && own.end.is_none_or(|(end, _)| end > at);
-    for name in names.iter().filter(|_| machines == 0) {
-        for row in rows.rows::<UserMachine>(&UserMachine::prefix(name), None, KEPT_MACHINES_READ_MAX)? {
-            // Without this row, its users have not changed since level 11.
-            let Some(access) = lookup::access(rows, &row.machine)? else { return Ok(false) };
-            // A reactivation or an undo makes an assignment look unbroken.
-            let (theirs, others): (Vec<_>, Vec<_>) =
-                access.assignments.iter().filter(spans).partition(|own| names.contains(&own.user));
-            let was_replaced = |own: &&Assignment| {
-                own.source.is_import()
-                    && others.iter().any(|new| new.is_undone() && new.rights_from > own.rights_from)
-            };
-            if !theirs.iter().all(was_replaced) && !access.life.was_retired(at) {
-                return Ok(false);
-            }
-        }
-    }
-    Ok(true)
 }
 
 /// Notes the users who [may return](may_return), unless their assignments are as `before`. No index has such a name, so an
@@ -253,9 +197,16 @@ impl Rights {
                 (None, _) => true,
                 (Some((end, _)), _) if end <= at || old.ended_by_officer().is_some() => false,
                 // An outdated row or a replay also ends an import late, so only a retirement shows that it was current.
-                // At level 12, a leaver's import could also become current again.
-                (Some((end, cause)), _) if old.source.is_import() => {
-                    old.rights_from > at && cause == EndCause::Retired && end >= recorded_since(rows)?
+                // While the release was unknown, a leaver's import could also become current again.
+                (Some((_, cause)), _) if old.source.is_import() => {
+                    let found = found_at(rows, FoundBy::Salvage, &old.user)?.max(found_at(
+                        rows,
+                        FoundBy::Upgrade,
+                        &old.user,
+                    )?);
+                    cause == EndCause::Retired
+                        && old.rights_from > at
+                        && (Some(old.rights_from) > found || self.has_replaced_own_name(rows, old, at)?)
                 }
                 // A late release has spared it.
                 (_, Some(sid)) => released_at(rows, sid)? != Some(at),

@@ -346,7 +346,7 @@ pub enum AuditEvent {
         /// The user.
         user: UserName,
     },
-    /// An officer ended the assignments of a user to a machine.
+    /// An officer or an upgrade ended the assignments of a user to a machine.
     UserRemoved {
         /// The machine.
         machine: MachineId,

@@ -14,6 +14,7 @@
 //! | [`expiry`] | where the trail begins once old records have expired |
 //! | [`query`] | reads the trail in pages |
 //! | `whereabouts` | the machines that the key of a reveal has belonged to |
+//! | `earlier_releases` | the leavers of level 12, whom only the trail knows |
 //! | [`readers`] | which released programs can check a record |
 //! | [`journal`] | the decisions of a node without a quorum |
 //! | [`key_requests`] | recent requests for keys, and what became of them |
@@ -21,6 +22,8 @@
 
 pub mod check;
 pub mod context;
+#[doc(hidden)]
+pub mod earlier_releases;
 pub mod event;
 pub mod evidence;
 pub mod expiry;

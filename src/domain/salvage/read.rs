@@ -10,7 +10,7 @@ use data_encoding::HEXLOWER;
 use uuid::Uuid;
 
 use super::{Change, LostChange, RETURNED_PART_BYTES, Subject};
-use crate::access::assignments::Assignment;
+use crate::access::assignments::{Assignment, EndCause};
 use crate::access::control;
 use crate::access::credential::SessionGeneration;
 use crate::access::devices::TrustLevel;
@@ -22,6 +22,7 @@ use crate::access::people::Person;
 use crate::access::releases;
 use crate::access::revocation::{DELTA_MARK, ListRecord};
 use crate::access::{self, MachineAccess};
+use crate::audit::earlier_releases::{Leavers, pending_leavers};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
 use crate::audit::latest::{AddedEvent, AuditRecord};
 use crate::audit::{AuditEvent, ChainHead, lookup};
@@ -41,7 +42,15 @@ const SPARED_MAX: usize = 64;
 
 /// Reads all changes of a state, page by page. It does not know which of them the cluster has.
 #[derive(Debug, Clone)]
-pub enum ChangeReader {
+pub struct ChangeReader {
+    place: Place,
+    /// Those of level 12, which only the whole trail reveals.
+    leavers: Leavers,
+}
+
+#[derive(Debug, Clone)]
+enum Place {
+    Start,
     /// At the audit trail, after this record.
     Trail(u64),
     /// At the machines, after this one.
@@ -54,7 +63,7 @@ pub enum ChangeReader {
 
 impl ChangeReader {
     /// At the beginning.
-    pub const START: Self = Self::Trail(0);
+    pub const START: Self = Self { place: Place::Start, leavers: Leavers::new() };
 
     /// The changes of the next page, which may be none. `None` at the end.
     ///
@@ -62,28 +71,31 @@ impl ChangeReader {
     /// [`StateError`] if the storage fails.
     pub fn next<R: Rows>(&mut self, rows: &R) -> Result<Option<Vec<LostChange>>, StateError> {
         let mut changes = Vec::new();
-        match self {
-            Self::Trail(after) => {
+        match &self.place {
+            Place::Start => *self = Self { place: Place::Trail(0), leavers: pending_leavers(rows, 0)? },
+            Place::Trail(after) => {
                 let page = AuditRecord::after(rows, *after, PAGE_ROWS)?;
-                *self = page.last().map_or(Self::Machines(None), |last| Self::Trail(last.sequence));
-                changes.extend(of_records(rows, page)?);
+                self.place = page.last().map_or(Place::Machines(None), |last| Place::Trail(last.sequence));
+                changes.extend(of_records(rows, page, &self.leavers)?);
             }
-            Self::Machines(after) => {
+            Place::Machines(after) => {
                 let key = after.as_ref().map(MachineId::row_key);
                 let page: Vec<MachineAccess> = rows.rows(&[], key.as_deref(), PAGE_ROWS)?;
-                *self = page
+                self.place = page
                     .last()
-                    .map_or(Self::SignOuts(None), |last| Self::Machines(Some(last.machine.clone())));
+                    .map_or(Place::SignOuts(None), |last| Place::Machines(Some(last.machine.clone())));
                 let head = lookup::heads(rows)?.audit;
                 changes.extend(page.iter().flat_map(|access| of_machine(access, head)));
+                changes.extend(page.iter().flat_map(|access| of_returned_leavers(access, &self.leavers)));
             }
-            Self::SignOuts(after) => {
+            Place::SignOuts(after) => {
                 let page: Vec<SessionGeneration> =
                     rows.rows(&[], after.as_ref().map(String::as_bytes), PAGE_ROWS)?;
-                *self = page.last().map_or(Self::Done, |last| Self::SignOuts(Some(last.person.clone())));
+                self.place =
+                    page.last().map_or(Place::Done, |last| Place::SignOuts(Some(last.person.clone())));
                 changes = if page.is_empty() { of_lists(rows)? } else { of_sign_outs(rows, page)? };
             }
-            Self::Done => return Ok(None),
+            Place::Done => return Ok(None),
         }
         Ok(Some(changes))
     }
@@ -114,6 +126,7 @@ pub fn of_unapplied<R: Rows>(
 ) -> Result<Vec<LostChange>, StateError> {
     let (mut changes, head, mut has_list) =
         (of_sign_outs(rows, sign_outs)?, lookup::heads(rows)?.audit, false);
+    let leavers = pending_leavers(rows, after)?;
     while let page = AuditRecord::after(rows, after, PAGE_ROWS)?
         && let Some(last) = page.last()
     {
@@ -121,18 +134,25 @@ pub fn of_unapplied<R: Rows>(
         has_list |= page
             .iter()
             .any(|record| matches!(record.event.released(), Some(AuditEvent::RevocationListStored { .. })));
-        changes.extend(of_records(rows, page)?);
+        changes.extend(of_records(rows, page, &leavers)?);
     }
-    changes.extend(machines.iter().flat_map(|access| of_machine(access, head)));
+    changes.extend(machines.iter().flat_map(|access| of_machine(access, head)).filter(|lost| {
+        match &lost.change {
+            Change::AssignmentEnded { assignment, .. } => assignment.ended_by_officer() >= Some(since),
+            _ => true,
+        }
+    }));
     if has_list {
         changes.extend(of_lists(rows)?);
     }
-    changes.retain(|lost| match &lost.change {
-        Change::Reveal(_) | Change::ApprovalUsed { .. } | Change::NodeRemoved { .. } => false,
-        Change::AssignmentEnded { assignment, .. } => assignment.ended_by_officer() >= Some(since),
-        _ => true,
+    changes.retain(|lost| {
+        !matches!(lost.change, Change::Reveal(_) | Change::ApprovalUsed { .. } | Change::NodeRemoved { .. })
     });
-    changes.extend(earlier_ends_of_leavers(rows, &changes, head)?);
+    changes.extend(earlier_ends_of_leavers(
+        rows,
+        &changes,
+        ChangeReader { place: Place::Machines(None), leavers },
+    )?);
     Ok(changes)
 }
 
@@ -140,7 +160,7 @@ pub fn of_unapplied<R: Rows>(
 fn earlier_ends_of_leavers<R: Rows>(
     rows: &R,
     changes: &[LostChange],
-    head: ChainHead,
+    mut reader: ChangeReader,
 ) -> Result<Vec<LostChange>, StateError> {
     let leavers = BTreeSet::from_iter(changes.iter().flat_map(|lost| match &lost.change {
         Change::PersonReleased { names, keeps_machines: false, .. } => &names[..],
@@ -150,13 +170,9 @@ fn earlier_ends_of_leavers<R: Rows>(
         matches!(&lost.change, Change::AssignmentEnded { assignment, .. }
             if assignment.reversible_end().is_some() && leavers.contains(&assignment.user))
     };
-    let (mut ends, mut after) = (Vec::new(), None);
-    while !leavers.is_empty()
-        && let page = rows.rows::<MachineAccess>(&[], after.as_deref(), PAGE_ROWS)?
-        && let Some(last) = page.last()
-    {
-        after = Some(last.machine.row_key());
-        ends.extend(page.iter().flat_map(|access| of_machine(access, head)).filter(is_theirs));
+    let mut ends = Vec::new();
+    while !leavers.is_empty() && matches!(reader.place, Place::Machines(_)) {
+        ends.extend(reader.next(rows)?.into_iter().flatten().filter(is_theirs));
     }
     Ok(ends)
 }
@@ -198,24 +214,46 @@ fn of_machine(access: &MachineAccess, head: ChainHead) -> Vec<LostChange> {
         let change = Change::MachineLost { machine: machine.clone(), loss: loss.clone() };
         changes.push(LostChange { origin: Some(head), at: loss.at, by: None, change });
     }
-    for ended in &access.assignments {
-        let Some((at, _)) = ended.end else { continue };
-        if access.current().any(|own| own.user == ended.user) {
-            continue;
-        }
-        // The cluster may have lost a rename too. A former id may be that of another computer now, so under it only this
-        // very assignment ends.
-        for machine in [&access.machine].into_iter().chain(&access.former_ids) {
-            let is_still_named = ended.is_still_named && *machine == access.machine;
-            let assignment = Box::new(Assignment { is_still_named, ..ended.clone() });
-            let change = Change::AssignmentEnded { machine: machine.clone(), assignment };
-            changes.push(LostChange { origin: Some(head), at, by: None, change });
+    let gone = access.assignments.iter().filter(|old| access.current().all(|own| own.user != old.user));
+    changes.extend(gone.flat_map(|ended| of_end(access, ended, head)));
+    changes
+}
+
+/// At level 12 a leaver could come back, so her machine may show no end before her release. This supplies one, with a cause that
+/// blocks no successor. The cluster then judges by its own rows who has the machine.
+fn of_returned_leavers(access: &MachineAccess, leavers: &Leavers) -> Vec<LostChange> {
+    let mut changes = Vec::new();
+    for own in &access.assignments {
+        if let Some(&(at, release)) = leavers.get(&own.user)
+            && own.end.is_none_or(|(end, _)| end > at)
+        {
+            changes.extend(of_end(
+                access,
+                &Assignment { end: Some((at, EndCause::NewerImport)), ..own.clone() },
+                release,
+            ));
         }
     }
     changes
 }
 
-fn of_records<R: Rows>(rows: &R, records: Vec<AuditRecord>) -> Result<Vec<LostChange>, StateError> {
+/// The cluster may have lost a rename too. A former id may be that of another computer now, so under it only this very
+/// assignment ends.
+fn of_end(access: &MachineAccess, ended: &Assignment, origin: ChainHead) -> Vec<LostChange> {
+    let under = |machine: &MachineId| {
+        let is_still_named = ended.is_still_named && *machine == access.machine;
+        let assignment = Box::new(Assignment { is_still_named, ..ended.clone() });
+        let change = Change::AssignmentEnded { machine: machine.clone(), assignment };
+        Some(LostChange { origin: Some(origin), at: ended.end?.0, by: None, change })
+    };
+    [&access.machine].into_iter().chain(&access.former_ids).filter_map(under).collect()
+}
+
+fn of_records<R: Rows>(
+    rows: &R,
+    records: Vec<AuditRecord>,
+    leavers: &Leavers,
+) -> Result<Vec<LostChange>, StateError> {
     let is_about_profiles = |record: &AuditRecord| {
         matches!(
             record.event.released(),
@@ -231,7 +269,14 @@ fn of_records<R: Rows>(rows: &R, records: Vec<AuditRecord>) -> Result<Vec<LostCh
                 journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
             }
             Some(AuditEvent::PersonReleased { name, names, machines }) => {
-                changes.extend(of_release(rows, &record, (name, names), *machines)?);
+                let is_listed =
+                    |name| leavers.get(name).is_some_and(|(_, head)| head.sequence == record.sequence);
+                changes.extend(of_release(
+                    rows,
+                    &record,
+                    (name, names),
+                    *machines > 0 || names.iter().any(is_listed),
+                )?);
                 continue;
             }
             Some(event) => of_event(rows, &profiles, event, record.at)?,
@@ -264,7 +309,7 @@ fn of_release<R: Rows>(
     rows: &R,
     record: &AuditRecord,
     (name, names): (&UserName, &[UserName]),
-    machines: u64,
+    mut is_leaver: bool,
 ) -> Result<Option<LostChange>, StateError> {
     // If it was salvaged itself, the next record has the original time. A successor may have come since then.
     let next = AuditRecord::after(rows, record.sequence, 1)?.pop();
@@ -272,9 +317,6 @@ fn of_release<R: Rows>(
         Some(Grown::Added(AddedEvent::ChangeSalvaged { made_at, made_by, .. })) => (made_at, made_by),
         _ => (record.at, Some(record.by.clone())),
     };
-    let mut is_leaver = machines > 0
-        || (!releases::is_stored(rows, record.sequence)?
-            && releases::was_of_leaver(rows, names, machines, at)?);
     for name in names {
         is_leaver |= releases::released_at(rows, name)? == Some(at);
     }

@@ -146,8 +146,11 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
             let user = &assignment.user;
             // An officer who brings a retired machine back gives its users back too.
             let is_retired = matches!(assignment.end, Some((_, EndCause::Retired)));
-            let subjects = [Subject::Assignment(id, user), Subject::Users(id), Subject::Person(user)];
-            subjects.into_iter().chain(is_retired.then_some(Subject::Loss(id))).collect()
+            let mut subjects = vec![Subject::Assignment(id, user), Subject::Person(user)];
+            subjects.extend(is_retired.then_some(Subject::Loss(id)));
+            // No undo brings back a user who has lapsed, or whom an officer has ended.
+            subjects.extend(assignment.reversible_end().map(|_| Subject::Users(id)));
+            subjects
         }
         (Change::PersonForgotten { name }, _) => vec![Subject::Person(name)],
         (Change::AccountDisabled { name, .. }, _) => vec![Subject::Account(name)],

@@ -5,9 +5,9 @@ use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::control::need::{Demands, KeyPast};
 use crate::access::life::{Loss, RetiredBy};
 use crate::access::names::resolve;
-use crate::access::releases::lost_during;
+use crate::access::releases::{FoundBy, found_at, released_at};
 use crate::access::rights::Rights;
-use crate::apply::access::{AccessEdit, edit, edit_id};
+use crate::apply::access::{AccessEdit, access_of, edit, edit_id};
 use crate::apply::control::need;
 use crate::apply::keys::copies;
 use crate::apply::keys::refile::{self, Verdict};
@@ -32,19 +32,27 @@ pub(super) fn known<S: State>(
     lookup::machine(context.state, &resolve(context.state, name, "")?.id())
 }
 
-/// The edit that takes a leaver from the machine again, if she has it. In the lost history her assignment had `ended` before
-/// her release, so the release did not find it. Releases are salvaged first.
+/// The edit that takes a leaver from the machine again, if it has come back to her while her release was lost. `ended` is her
+/// assignment in the lost history. Releases are salvaged first.
 pub(super) fn without_leaver<S: State>(
     context: &ApplyContext<'_, S>,
     name: &MachineId,
     ended: &Assignment,
 ) -> Result<Option<AccessEdit>, StateError> {
-    if let Some(end) = ended.reversible_end()
-        && let Some((release, salvage)) = lost_during(context.state, &ended.user)?
-        && end <= release
+    if let Some((end, _)) = ended.end
+        && let Some(salvage) = found_at(context.state, FoundBy::Salvage, &ended.user)?
+        && let Some(release) = released_at(context.state, &ended.user)?.filter(|at| *at <= salvage)
         && let Some(machine) = known(context, name)?
     {
         let mut edit = AccessEdit::without_caller(context, &machine)?;
+        // Only a successor, who has a SID of her own, outlasts a release. A leaver's import seems to if a replay has moved its end.
+        let has_own_sid = match edit.access.sid_of(ended) {
+            Some(sid) => released_at(context.state, sid)? != Some(release),
+            None => false,
+        };
+        if end > release && (has_own_sid || !ended.source.is_import()) {
+            return Ok(None);
+        }
         let is_meant = |rights: &Rights, own: &Assignment, at| {
             // A late release spares a successor with another SID.
             let is_spared = own.rights_from < at
@@ -63,9 +71,21 @@ pub(super) fn end_assignment<S: State>(
     name: &MachineId,
     ended: &Assignment,
 ) -> Result<bool, StateError> {
-    if let Some(edit) = without_leaver(context, name, ended)? {
-        return edit.finish(context).map(|()| true);
+    // An officer's end goes first, to keep its time. Another end would hide the leaver from her release.
+    let is_by_officer = ended.ended_by_officer().is_some();
+    let has_ended = is_by_officer && repeat_end(context, name, ended)?;
+    match without_leaver(context, name, ended)? {
+        Some(edit) => edit.finish(context).map(|()| true),
+        None if is_by_officer => Ok(has_ended),
+        None => repeat_end(context, name, ended),
     }
+}
+
+fn repeat_end<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    name: &MachineId,
+    ended: &Assignment,
+) -> Result<bool, StateError> {
     let (Some(machine), Some((at, cause))) = (known(context, name)?, ended.end) else { return Ok(false) };
     let (access, at) = (MachineAccess::read(context.state, &machine, context.at)?, at.min(context.at));
     let is_same = |own: &Assignment| {
@@ -75,24 +95,34 @@ pub(super) fn end_assignment<S: State>(
     let is_added_since = |own: &Assignment| {
         own.user == ended.user && matches!(own.source, AssignedBy::Officer(_)) && own.rights_from > at
     };
-    // Another import or a retirement may have ended it first. Unlike the word of an officer, those can be reversed.
-    let may_return = |own: &Assignment| {
-        is_same(own)
-            && ended.ended_by_officer().is_some()
-            && matches!(own.end, Some((_, EndCause::NewerImport | EndCause::Retired)))
+    // Once a release has taken effect here, only what came while it was lost is suspect. The rest is a successor's.
+    let is_release = cause == EndCause::Released && released_at(context.state, &ended.user)? == Some(at);
+    let suspect_until = match is_release && !access.current().any(is_same) {
+        true => found_at(context.state, FoundBy::Salvage, &ended.user)?.unwrap_or(at).max(at),
+        false => context.at,
     };
-    let has_ended = |own: &Assignment| is_same(own) && own.end.is_some() && !may_return(own);
+    let is_barred = |own: &Assignment| {
+        own.user == ended.user && ended.blocks_reassignment(&own.source) && own.rights_from <= suspect_until
+    };
+    // Another import, an undo or a retirement may have ended it first. Unlike the word of an officer, those can be reversed.
+    let may_return = |own: &Assignment| {
+        own.reversible_end().is_some_and(|end| {
+            (is_same(own) && ended.ended_by_officer().is_some()) || (end > at && is_barred(own))
+        })
+    };
+    // The change about another of her names may have ended it, but not what stale sources have added since.
+    let is_ended_late = |own: &Assignment| is_release && own.ended_by_officer() > Some(at);
+    let has_ended =
+        |own: &Assignment| is_same(own) && own.end.is_some() && !may_return(own) && !is_ended_late(own);
     if access.assignments.iter().any(|own| is_added_since(own) || has_ended(own)) {
         return Ok(false);
     }
     // A source that repeats itself does not undo the word of an officer. It does undo a lapse.
     let ends = |own: &Assignment| {
-        (is_same(own) && (ended.ended_by_officer().is_some() || own.last <= at))
-            || (own.user == ended.user && ended.blocks_reassignment(&own.source))
+        (is_same(own) && (ended.ended_by_officer().is_some() || own.last <= at)) || is_barred(own)
     };
-    let is_blocked_by_officer =
-        |own: &Assignment| own.user == ended.user && own.blocks_reassignment(&ended.source);
-    if access.current().any(ends) || access.assignments.iter().any(may_return) {
+    let ends_any = access.current().any(ends) || access.assignments.iter().any(may_return);
+    if ends_any {
         // The source chooses the time, and must not choose which keys need an approval.
         let (mut edit, policy) =
             (AccessEdit::without_caller(context, &machine)?, lookup::policy(context.state)?);
@@ -107,15 +137,21 @@ pub(super) fn end_assignment<S: State>(
             (&ended.user, (context.at, cause)),
         )?;
         edit.finish(context)?;
-    } else if is_blocked_by_officer(ended) && !access.assignments.iter().any(is_blocked_by_officer) {
-        // The cluster has lost the assignment too, and its source would make it again.
+    }
+    // The cluster may have lost the assignment too, and a source would make it again.
+    let now = access_of(context, &machine.id)?;
+    let sources =
+        [AssignedBy::Device(None), AssignedBy::Import { run: context.command.request, is_dated: false }];
+    let lacks_block = sources.iter().any(|source| {
+        ended.blocks_reassignment(source)
+            && !now.assignments.iter().any(|own| own.user == ended.user && own.blocks_reassignment(source))
+    });
+    if lacks_block {
         let (first, last, rights_from) = (ended.first.min(at), ended.last.min(at), ended.rights_from.min(at));
         let kept = Assignment { first, last, rights_from, end: Some((at, cause)), ..ended.clone() };
         edit(context, &machine, |access| access.assignments.push(kept))?;
-    } else {
-        return Ok(false);
     }
-    Ok(true)
+    Ok(ends_any || lacks_block)
 }
 
 /// Notes that `keys` count as seen from the time `at`. Returns whether that is news.

@@ -158,7 +158,8 @@ pub(super) fn release<S: State>(
     keeps_machines: bool,
     at: Timestamp,
 ) -> Result<(), StateError> {
-    let is_news = !keeps_machines && releases::note_salvaged(context.state, names, at, context.at)?;
+    let is_news = !keeps_machines
+        && releases::note_late(context.state, names, at, (releases::FoundBy::Salvage, context.at))?;
     let is_bound = |person: &Person| person.binding.as_ref().is_some_and(|binding| binding.at < at);
     if let Some(person) = Person::named(context.state, name)?.filter(is_bound) {
         let remaining = people::remaining_name(Some(&person), name);

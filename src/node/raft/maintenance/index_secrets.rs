@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::releases::ReleaseProgress;
+use strongroom_domain::audit::earlier_releases::ReleaseProgress;
 use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::keys::sources::IndexProgress;
