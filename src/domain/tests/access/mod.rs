@@ -14,6 +14,7 @@ mod names;
 mod oracle;
 mod oracle_of_imports;
 mod people;
+mod reactivation;
 mod releases;
 mod repeats;
 mod requirements;
@@ -22,6 +23,7 @@ mod scopes;
 mod search;
 mod spelling;
 mod stories;
+mod undone_releases;
 
 use std::sync::Arc;
 

@@ -32,6 +32,8 @@ enum Step {
     Leave(usize, bool),
     /// Whoever has the person's names signs in, which links them.
     SignIn(usize),
+    /// An officer retires the machine, or brings it back.
+    Retire(bool),
 }
 
 /// Each step comes with the name that it uses.
@@ -46,6 +48,7 @@ fn steps() -> impl Strategy<Value = Vec<(Step, usize)>> {
         1 => (person(), any::<bool>()).prop_map(|(person, is_retired)| Step::Leave(person, is_retired)),
         1 => person().prop_map(Step::SignIn),
         1 => person().prop_map(Step::Forget),
+        3 => prop::bool::weighted(0.3).prop_map(Step::Retire),
     ];
     prop::collection::vec((step, 0..2_usize), 1..14)
 }
@@ -94,7 +97,8 @@ impl Oracle {
             key.is_none() || self.said[..*place].iter().all(|earlier| earlier.key <= key)
         };
         let person = self.said[(0..self.said.len()).rfind(counts)?].person;
-        (!self.barred.contains(&person)).then_some(person)
+        (!self.barred.contains(&person) && self.fleet.access("PC-1").life.retirement().is_none())
+            .then_some(person)
     }
 
     fn note(&mut self, person: usize, key: Option<usize>) {
@@ -155,25 +159,22 @@ impl Oracle {
             }
             // The cluster cannot end an assignment that it has never heard of.
             Step::Leave(person, is_retired) if is_named(person) && !self.leavers.contains(&person) => {
-                if is_retired {
-                    self.fleet.retire("PC-1");
-                }
+                self.take(Step::Retire(is_retired), name);
                 assert_eq!(self.fleet.release(PEOPLE[person][0], false), Reply::AccessChanged);
-                if is_retired {
-                    self.fleet.correct(Correction::Reactivate { machine: id("PC-1") });
-                }
+                self.take(Step::Retire(false), name);
                 self.leavers.insert(person);
                 self.barred.insert(person);
             }
             Step::SignIn(person) if self.leavers.contains(&person) => {
                 assert!(self.fleet.signs_in(PEOPLE[person][1], &PEOPLE[person]));
             }
+            Step::Retire(retires) => self.fleet.set_retired(retires),
             Step::Remove(_) | Step::Leave(..) | Step::SignIn(_) => {}
         }
     }
 
     fn follow(mut self, steps: impl IntoIterator<Item = (Step, usize)>) {
-        for (step, name) in steps {
+        for (step, name) in steps.into_iter().chain([(Step::Retire(false), 0)]) {
             self.take(step, name);
             self.check();
         }
@@ -222,6 +223,17 @@ fn no_undo_brings_back_a_removed_user_or_a_leaver_and_no_joined_file_opens_an_ol
 fn an_owners_first_key_that_comes_after_a_joined_file_opens_no_older_one() {
     use Step::*;
     Oracle::new([0, 0, 2, 2]).follow([List(2), Key(3), Key(0), Joined(2), Key(2)].map(|step| (step, 0)));
+}
+
+#[test]
+fn undoing_the_last_nightly_lists_leaves_the_machine_with_the_owner_who_had_got_it_back() {
+    let mut oracle = Oracle::new([0; KEYS]);
+    oracle.take(Step::Key(0), 0);
+    [0, 1, 0, 0, 0, 0, 0, 0].into_iter().for_each(|person| oracle.take(Step::List(person), 0));
+    for _ in 0..5 {
+        oracle.fleet.undo(oracle.said.pop().unwrap().import);
+        oracle.check();
+    }
 }
 
 proptest! {

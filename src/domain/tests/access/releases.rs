@@ -4,7 +4,7 @@ use super::*;
 use crate::command::filing::{Correction, Filing};
 
 const UPN: &str = "ada@corp.example";
-const LEVELS: [FeatureLevel; 2] = [FeatureLevel::VERSION_0_2, FeatureLevel::SUPPORTED];
+pub(super) const LEVELS: [FeatureLevel; 2] = [FeatureLevel::VERSION_0_2, FeatureLevel::SUPPORTED];
 
 /// Ada has signed in with both names, and an import gives her key 1.
 fn with_leaver(level: FeatureLevel) -> Fleet {
@@ -22,7 +22,7 @@ impl Fleet {
     }
 
     /// Raises the level, and returns the number of further steps that the leader needs.
-    fn upgrade_in_steps(&mut self) -> usize {
+    pub(super) fn upgrade_in_steps(&mut self) -> usize {
         let node = caller(Role::Node, "1");
         self.run(&node, Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
         let steps =
@@ -30,11 +30,28 @@ impl Fleet {
         steps.take_while(|reply| *reply == Reply::Unfinished).count()
     }
 
+    /// Adds so many machines, and releases their users.
+    pub(super) fn release_others(&mut self, count: usize) {
+        for number in 0..count {
+            let name = format!(r"CORP\u{number}");
+            self.import_users(&format!("A-{number}"), &[&name]);
+            assert_eq!(self.release(&name, false), Reply::AccessChanged);
+        }
+    }
+
+    pub(super) fn set_retired(&mut self, retires: bool) {
+        match (self.access("PC-1").life.retirement().is_some(), retires) {
+            (false, true) => self.retire("PC-1"),
+            (true, false) => self.reactivate_first(),
+            _ => {}
+        }
+    }
+
     fn reactivate_first(&mut self) {
         self.correct(Correction::Reactivate { machine: id("PC-1") });
     }
 
-    fn undo_last_import(&mut self) {
+    pub(super) fn undo_last_import(&mut self) {
         self.undo(self.access("PC-1").imports.last().unwrap().import);
     }
 
@@ -150,6 +167,51 @@ fn a_lost_removal_or_release_holds_although_another_import_came_before_its_salva
 }
 
 #[test]
+fn a_lost_removal_holds_although_an_import_was_undone_before_its_salvage() {
+    for undoes_her_own in [false, true] {
+        let mut fleet = Fleet::new();
+        fleet.import("PC-1", &[(1, None, None)]);
+        fleet.import_users("PC-1", &[ADA]);
+        assert_eq!(fleet.gets(ADA), [1]);
+        let lost = fleet.losing(|fleet| fleet.change("PC-1", MachineChange::RemoveUser(user(ADA))));
+        if !undoes_her_own {
+            fleet.import_users("PC-1", &[BEN]);
+        }
+        fleet.undo_last_import();
+        fleet.merge(&lost);
+        fleet.import_users("PC-1", &[ADA]);
+        assert_eq!(fleet.gets(ADA), NOTHING, "{undoes_her_own}");
+    }
+}
+
+#[test]
+fn the_lost_removal_of_a_user_whom_an_officer_had_assigned_holds_against_lists_and_sign_ins() {
+    let mut fleet = Fleet::new();
+    fleet.import("PC-1", &[(1, None, None)]);
+    let lost = fleet.losing(|fleet| {
+        fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
+        fleet.change("PC-1", MachineChange::RemoveUser(user(ADA)));
+    });
+    fleet.import_users("PC-1", &[ADA]);
+    fleet.merge(&lost);
+    fleet.report(&named("PC-1"), &[ADA], &[1]);
+    assert_eq!(fleet.gets(ADA), NOTHING);
+}
+
+#[test]
+fn a_second_salvage_of_a_release_spares_the_successor_who_has_signed_in_since_the_first() {
+    let mut fleet = with_leaver(FeatureLevel::SUPPORTED);
+    fleet.report(&named("PC-1"), &["S-1-5-21-1-2-3-1001", UPN, ADA], &[1]);
+    let lost = fleet.losing(Fleet::ada_leaves);
+    fleet.merge(&lost);
+    fleet.wait(2);
+    fleet.report(&named("PC-1"), &["S-1-5-21-1-2-3-1002", UPN, ADA], &[1]);
+    assert_eq!(fleet.gets(UPN), [1]);
+    assert!(fleet.merge(&lost).is_empty());
+    assert_eq!(fleet.gets(UPN), [1]);
+}
+
+#[test]
 fn an_owner_who_takes_over_the_name_of_the_leaver_keeps_her_key() {
     let (mut fleet, next) = (with_leaver(FeatureLevel::SUPPORTED), "next@corp.example");
     fleet.import_key_of(2, next);
@@ -233,13 +295,9 @@ fn the_upgrade_spares_a_new_account_and_a_user_whom_an_officer_has_assigned_agai
 #[test]
 fn a_large_upgrade_takes_steps_and_ends_a_leaver_who_comes_back_between_them() {
     let mut fleet = with_leaver(FeatureLevel::VERSION_0_2);
-    for number in 0..130 {
-        let name = format!(r"CORP\u{number}");
-        fleet.import_users(&format!("A-{number}"), &[&name]);
-        assert_eq!(fleet.release(&name, false), Reply::AccessChanged);
-    }
     fleet.retire("PC-1");
     assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
+    fleet.release_others(130);
     fleet.run(&caller(Role::Node, "1"), Action::RaiseFeatureLevel(FeatureLevel::SUPPORTED));
     fleet.reactivate_first();
     assert_eq!((fleet.upgrade_in_steps(), fleet.gets(ADA)), (5, vec![]));
@@ -285,10 +343,11 @@ fn a_salvage_passes_on_the_release_of_a_name_that_has_never_signed_in() {
 #[test]
 fn a_lost_release_ends_what_a_stale_report_has_added_since_the_restore() {
     let mut fleet = with_leaver(FeatureLevel::SUPPORTED);
+    fleet.change("PC-1", MachineChange::AddUser(user(UPN)));
     let lost = fleet.losing(Fleet::ada_leaves);
-    fleet.report(&named("PC-1"), &[ADA], &[1]);
+    fleet.report(&named("PC-1"), &[ADA, UPN], &[1]);
     fleet.merge(&lost);
-    assert_eq!(fleet.gets(ADA), NOTHING);
+    assert_eq!([fleet.gets(ADA), fleet.gets(UPN)], [NOTHING; 2]);
 }
 
 #[test]
