@@ -21,7 +21,7 @@ use crate::reports::lookup;
 use crate::salvage::AwaitedPast;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
-use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use crate::values::sealed::Fingerprint;
 
 /// The machine that `name` means.
@@ -81,6 +81,19 @@ pub(super) fn end_assignment<S: State>(
     }
 }
 
+/// When the release of `user` at the time `at` has reached this machine. A salvage may pause after it has stored the release.
+fn release_arrived_at<S: State>(
+    context: &ApplyContext<'_, S>,
+    access: &MachineAccess,
+    user: &UserName,
+    at: Timestamp,
+) -> Result<Timestamp, StateError> {
+    let theirs = access.assignments.iter().filter(|own| own.user == *user);
+    let end = theirs.filter_map(Assignment::ended_by_officer).filter(|end| *end >= at).min();
+    let salvage = found_at(context.state, FoundBy::Salvage, user)?.filter(|salvage| *salvage >= at);
+    Ok(salvage.map_or(at, |salvage| salvage.max(end.unwrap_or(context.at))))
+}
+
 fn repeat_end<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
@@ -98,7 +111,7 @@ fn repeat_end<S: State>(
     // Once a release has taken effect here, only what came while it was lost is suspect. The rest is a successor's.
     let is_release = cause == EndCause::Released && released_at(context.state, &ended.user)? == Some(at);
     let suspect_until = match is_release && !access.current().any(is_same) {
-        true => found_at(context.state, FoundBy::Salvage, &ended.user)?.unwrap_or(at).max(at),
+        true => release_arrived_at(context, &access, &ended.user, at)?,
         false => context.at,
     };
     let is_barred = |own: &Assignment| {
@@ -142,10 +155,14 @@ fn repeat_end<S: State>(
     let now = access_of(context, &machine.id)?;
     let sources =
         [AssignedBy::Device(None), AssignedBy::Import { run: context.command.request, is_dated: false }];
-    let lacks_block = sources.iter().any(|source| {
-        ended.blocks_reassignment(source)
-            && !now.assignments.iter().any(|own| own.user == ended.user && own.blocks_reassignment(source))
-    });
+    let lacks_block = !now.assignments.iter().any(is_same)
+        && sources.iter().any(|source| {
+            ended.blocks_reassignment(source)
+                && !now
+                    .assignments
+                    .iter()
+                    .any(|own| own.user == ended.user && own.blocks_reassignment(source))
+        });
     if lacks_block {
         let (first, last, rights_from) = (ended.first.min(at), ended.last.min(at), ended.rights_from.min(at));
         let kept = Assignment { first, last, rights_from, end: Some((at, cause)), ..ended.clone() };

@@ -212,6 +212,21 @@ fn a_second_salvage_of_a_release_spares_the_successor_who_has_signed_in_since_th
 }
 
 #[test]
+fn a_lost_release_ends_what_a_stale_list_has_added_while_the_salvage_paused() {
+    let mut fleet = Fleet::new();
+    fleet.import("PC-1", &[(1, None, None)]);
+    let lost = fleet.losing(|fleet| {
+        fleet.import_users("PC-1", &[ADA]);
+        assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
+    });
+    assert_eq!(fleet.merge(&lost[..lost.len() - 1]).len(), 1);
+    fleet.import_users("PC-1", &[ADA]);
+    assert_eq!(fleet.gets(ADA), [1]);
+    fleet.merge(&lost);
+    assert_eq!(fleet.gets(ADA), NOTHING);
+}
+
+#[test]
 fn an_owner_who_takes_over_the_name_of_the_leaver_keeps_her_key() {
     let (mut fleet, next) = (with_leaver(FeatureLevel::SUPPORTED), "next@corp.example");
     fleet.import_key_of(2, next);
