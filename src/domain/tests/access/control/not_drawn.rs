@@ -12,7 +12,6 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "EnrolmentKeyRevoked",
             "InvitationWithdrawn",
             "MachineLost",
-            "MachinePast",
             "MachineRetired",
             "KeyMoved",
             "KeyUnimported",
@@ -22,10 +21,7 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "ControlSwitchedOn",
         ],
     ),
-    (
-        "apply only notes this lost change",
-        &["NodeRemoved", "AuthorityChanged", "ListStored", "MachineRenamed", "ImportUndone"],
-    ),
+    ("apply only notes this lost change", &["NodeRemoved", "AuthorityChanged", "ListStored", "ImportUndone"]),
     (
         "only nodes send it, and apply refuses every other role",
         &[
