@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use strongroom::client::RecoveredKey;
 use strongroom::domain::audit::journal::JournalPlace;
+use strongroom::domain::audit::latest::{AddedEvent, Event};
 use strongroom::domain::audit::{self, AuditEvent, AuditRecord, ChainHead, line};
 use strongroom::domain::reports::lookup::{self, AUDIT_PAGE_MAX};
 use strongroom::domain::values::ids::NodeId;
@@ -92,11 +93,15 @@ async fn chain_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<A
     records
 }
 
-/// The chain after `head`, without the salvaged keys at its end. A node returns keys that were cut off its log some seconds
+/// The chain after `head`, without what was salvaged at its end. A node returns keys that were cut off its log some seconds
 /// after a change of the leader, so they may come while trails are compared.
 pub async fn settled_audit_after(test: &TestCluster, node: NodeId, head: ChainHead) -> Vec<AuditRecord> {
     let mut records = chain_after(test, node, head).await;
-    while records.pop_if(|last| matches!(last.event, AuditEvent::KeySalvaged { .. })).is_some() {}
+    let is_salvaged = |last: &mut AuditRecord| {
+        matches!(last.event, AuditEvent::KeySalvaged { .. })
+            || matches!(last.to_latest().event, Event::Added(AddedEvent::ChangeSalvaged { .. }))
+    };
+    while records.pop_if(is_salvaged).is_some() {}
     records
 }
 

@@ -203,11 +203,11 @@ impl Assignment {
         self.source.is_import() && !self.is_still_named
     }
 
-    pub(super) fn is_undone(&self) -> bool {
+    pub(crate) fn is_undone(&self) -> bool {
         matches!(self.end, Some((_, EndCause::Undone)))
     }
 
-    pub(super) fn is_dated(&self) -> bool {
+    pub(crate) fn is_dated(&self) -> bool {
         matches!(self.source, AssignedBy::Import { is_dated: true, .. })
     }
 

@@ -218,7 +218,7 @@ impl MachineAccess {
     fn store_statement(&mut self, new: ImportStatement, is_by_name: bool) {
         let same: Vec<usize> =
             (0..self.imports.len()).filter(|place| self.imports[*place].says_the_same(&new)).collect();
-        let back = self.last_return(&new).filter(|_| !is_by_name);
+        let back = (!is_by_name && same.len() >= REPETITIONS_MAX).then(|| self.last_return(&new)).flatten();
         let mut spare = same.iter().skip(1).take((same.len() + 1).saturating_sub(REPETITIONS_MAX));
         if let Some(place) = spare.find(|place| Some(**place) != back) {
             self.imports.remove(*place);

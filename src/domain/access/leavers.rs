@@ -10,13 +10,18 @@ use super::credential::Subject;
 use super::invitations::{PROFILES_MAX, ProfileRecord};
 use super::latest::Credential;
 use super::people::Person;
+use super::releases::released_at;
+use crate::state::decision::Decision;
 use crate::state::growth::AddedRow;
-use crate::state::{Row as _, Rows, StateError, Table};
+use crate::state::{Row as _, Rows, State, StateError, Table};
 use crate::values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
 
 /// The name of the profile that `setup` leaves if it does not know who runs it.
 pub const UNNAMED_ADMINISTRATOR: &str = "admin";
+
+/// The kind of [`Decision`] that marks a name without its person.
+const DISABLED_NAME: u64 = 18;
 
 /// Added to a [`Person`] whose account is disabled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +53,9 @@ impl Disabled {
     ) -> Result<Option<Self>, StateError> {
         let mut checked: Vec<UserName> = Vec::new();
         for name in names {
+            if let Some(mark) = Self::on_name(rows, name)? {
+                return Ok(Some(mark));
+            }
             if checked.contains(name) {
                 continue;
             }
@@ -60,6 +68,33 @@ impl Disabled {
         Ok(None)
     }
 
+    /// Marks a name whose person is lost too. A salvage must link no names, so it makes no person. The mark ends with the next
+    /// import of its account, or a release. Returns whether it is news.
+    pub(crate) fn mark_name<S: State>(
+        state: &mut S,
+        name: &UserName,
+        since: Timestamp,
+    ) -> Result<bool, StateError> {
+        let is_news = Self::on_name(state, name)?.is_none() && released_at(state, name)? < Some(since);
+        if is_news {
+            Decision { at: since }.put(state, &key_of_name(name));
+        }
+        Ok(is_news)
+    }
+
+    pub(crate) fn unmark_name<S: State>(state: &mut S, name: &UserName) -> Result<bool, StateError> {
+        let was_marked = Self::on_name(state, name)?.is_some();
+        if was_marked {
+            Decision::delete(state, &key_of_name(name));
+        }
+        Ok(was_marked)
+    }
+
+    fn on_name<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Self>, StateError> {
+        let Some(Decision { at }) = Decision::read(rows, &key_of_name(name))? else { return Ok(None) };
+        Ok((released_at(rows, name)? < Some(at)).then(|| Self { since: at, accounts: Vec::new() }))
+    }
+
     /// The refusal of a disabled caller.
     pub fn refusal() -> Refusal {
         Refusal::Denied(
@@ -67,6 +102,10 @@ impl Disabled {
                 .to_owned(),
         )
     }
+}
+
+fn key_of_name(name: &UserName) -> [u8; 32] {
+    Decision::key_of_kind(DISABLED_NAME).text(&name.folded()).sha256()
 }
 
 /// Stays after the name of a disabled person is released. The cluster cannot revoke what another CA has issued under that name, so
@@ -167,6 +206,9 @@ pub(super) fn is_built_in(sid: &UserName) -> bool {
 pub fn stops_sign_in<R: Rows>(rows: &R, subject: &Subject, names: &[UserName]) -> Result<bool, StateError> {
     let mut people = Vec::from_iter(Person::of_subject(rows, subject)?);
     for name in names {
+        if Disabled::on_name(rows, name)?.is_some() {
+            return Ok(true);
+        }
         let holder = Person::named(rows, name)?;
         people.extend(holder.filter(|holder| holder.binding.is_none() && !holder.has_other_sid(names)));
     }

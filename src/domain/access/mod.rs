@@ -39,6 +39,7 @@
 //! | [`imports`] | what each import has said about the users |
 //! | `tenure`, `spelling` | since when an imported user has had the machine, and imports with different names for one person |
 //! | `releases` | leavers whose assignments had ended before their names were released |
+//! | `lost_users` | the users that the machine had only in a history that the cluster has lost |
 //! | `listings` | which of Entra's devices of one name a user or a key belongs to |
 //! | [`labels`] | the serial number, the unit, and every name that the machine has had |
 //! | [`life`] | retirement and loss |
@@ -73,6 +74,8 @@ pub mod leavers;
 pub mod life;
 pub(crate) mod listings;
 pub mod lookup;
+#[doc(hidden)]
+pub mod lost_users;
 mod marks;
 pub mod names;
 pub mod people;

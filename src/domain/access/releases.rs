@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::assignments::{Assignment, EndCause};
 use super::people::{Person, UserNames};
 use super::rights::Rights;
@@ -18,6 +20,8 @@ use crate::values::ids::{Timestamp, UserName};
 /// The kinds of [`Decision`] about a name.
 const RELEASED: u64 = 12;
 const FORMER_USER: u64 = 13;
+const LOST_USER: u64 = 16;
+const ERASED: u64 = 17;
 
 /// What has found a release that the cluster had not stored. Each is a further kind of [`Decision`].
 #[derive(Debug, Clone, Copy)]
@@ -30,9 +34,42 @@ fn row_key(kind: u64, name: &UserName) -> [u8; 32] {
     Decision::key_of_kind(kind).text(&name.folded()).sha256()
 }
 
+/// Finds the release of a name without showing the name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NameDigest(#[serde(with = "serde_bytes")] [u8; 32]);
+
+impl NameDigest {
+    /// That of `name`, in any case of its letters.
+    pub fn of(name: &UserName) -> Self {
+        Self(row_key(RELEASED, name))
+    }
+
+    pub(crate) fn released_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+        Ok(Decision::read(rows, &self.0)?.map(|own| own.at))
+    }
+
+    /// Notes that a lost history had this user from the time `at`, so that she [may return](may_return).
+    pub(crate) fn note_lost<S: State>(self, state: &mut S, at: Timestamp) -> Result<(), StateError> {
+        advance(state, &self.row_key(LOST_USER), at).map(drop)
+    }
+
+    pub(crate) fn erased_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+        Ok(Decision::read(rows, &self.row_key(ERASED))?.map(|own| own.at))
+    }
+
+    fn row_key(self, kind: u64) -> [u8; 32] {
+        Decision::key_of_kind(kind).bytes(&self.0).sha256()
+    }
+}
+
+/// The rows that say that `name` has had a machine.
+fn keys_of_former_user(name: &UserName) -> [[u8; 32]; 2] {
+    [row_key(FORMER_USER, name), NameDigest::of(name).row_key(LOST_USER)]
+}
+
 /// The last release of `name`. Names that were released together have the same time.
 pub(crate) fn released_at<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Timestamp>, StateError> {
-    Ok(Decision::read(rows, &row_key(RELEASED, name))?.map(|own| own.at))
+    NameDigest::of(name).released_at(rows)
 }
 
 /// A time since which every release is known to be stored.
@@ -90,16 +127,19 @@ pub fn may_return<'a, R: Rows>(
     names: impl IntoIterator<Item = &'a UserName>,
 ) -> Result<bool, StateError> {
     for name in names {
-        if Decision::read(rows, &row_key(FORMER_USER, name))?.map(|own| own.at) > released_at(rows, name)? {
-            return Ok(true);
+        for key in keys_of_former_user(name) {
+            if Decision::read(rows, &key)?.map(|own| own.at) > released_at(rows, name)? {
+                return Ok(true);
+            }
         }
     }
     Ok(false)
 }
 
-/// Forgets that `names` have had machines.
-pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName]) {
-    names.iter().for_each(|name| Decision::delete(state, &row_key(FORMER_USER, name)));
+/// Forgets that `names` have had machines before the time `at`. No salvage brings that back.
+pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
+    names.iter().for_each(|name| Decision { at }.put(state, &NameDigest::of(name).row_key(ERASED)));
+    names.iter().flat_map(keys_of_former_user).for_each(|key| Decision::delete(state, &key));
 }
 
 /// Notes the users who [may return](may_return), unless their assignments are as `before`. No index has such a name, so an
@@ -137,6 +177,7 @@ impl Rights {
                     before_return.push(Assignment { end: Some((at, EndCause::Released)), ..own.clone() });
                 }
                 Some(at) if own.source.is_import() && !self.has_replaced_own_name(rows, own, at)? => {}
+                Some(at) if self.is_sign_in_of_lost_leaver(rows, own, at)? => {}
                 _ => before_return.push(own.clone()),
             }
         }
@@ -151,7 +192,8 @@ impl Rights {
         before: &[Assignment],
         now: Timestamp,
     ) -> Result<(), StateError> {
-        if self.is_by_name || before.iter().all(|old| old.end.is_none()) {
+        if self.is_by_name || (before.iter().all(|old| old.end.is_none()) && self.usage.lost_users.is_empty())
+        {
             return Ok(());
         }
         let mut suspects = Vec::new();
@@ -169,7 +211,7 @@ impl Rights {
         }
         for (own, at) in suspects {
             let earlier = by_release.get(&Some(at)).into_iter().flatten().copied();
-            if own.rights_from < at {
+            if own.rights_from < at || self.is_sign_in_of_lost_leaver(rows, &own, at)? {
                 if self.are_of_leaver(rows, earlier.filter(|old| old.rights_from < at), at)? {
                     self.end_account(rows, &own, now)?;
                 }
@@ -191,19 +233,18 @@ impl Rights {
         earlier: impl Iterator<Item = &'a Assignment>,
         at: Timestamp,
     ) -> Result<bool, StateError> {
-        let mut has_leaver = false;
+        let salvaged_at = self.lost_leaver(rows, at)?.iter().map(|lost| lost.salvaged_at).max();
+        let mut has_leaver = salvaged_at.is_some();
         for old in earlier {
             let is_of_successor = match (old.end, self.sid_of(old)) {
                 (None, _) => true,
                 (Some((end, _)), _) if end <= at || old.ended_by_officer().is_some() => false,
+                _ if self.is_sign_in_of_lost_leaver(rows, old, at)? => false,
                 // An outdated row or a replay also ends an import late, so only a retirement shows that it was current.
                 // While the release was unknown, a leaver's import could also become current again.
                 (Some((_, cause)), _) if old.source.is_import() => {
-                    let found = found_at(rows, FoundBy::Salvage, &old.user)?.max(found_at(
-                        rows,
-                        FoundBy::Upgrade,
-                        &old.user,
-                    )?);
+                    let by = |by| found_at(rows, by, &old.user);
+                    let found = by(FoundBy::Salvage)?.max(by(FoundBy::Upgrade)?).max(salvaged_at);
                     cause == EndCause::Retired
                         && old.rights_from > at
                         && (Some(old.rights_from) > found || self.has_replaced_own_name(rows, old, at)?)

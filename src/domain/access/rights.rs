@@ -242,15 +242,23 @@ impl Rights {
             return Ok(Some(Reason::OtherInstallation));
         }
         // A row with the date of an earlier disk's key says nothing of the later installation.
+        let is_outdated = own.is_dated()
+            && !is_data_drive(&key.volume)
+            && Some(own.last) < self.reinstalled_at(rows, key)?;
+        Ok(is_outdated.then_some(Reason::OtherInstallation))
+    }
+
+    /// The date of the first key of the later installation that has sent `key`.
+    pub(super) fn reinstalled_at<R: Rows>(
+        &self,
+        rows: &R,
+        key: &KeyRecord,
+    ) -> Result<Option<Timestamp>, StateError> {
         let later = self.senders(key.id).find(|sender| sender.began_at.is_some());
-        let first_key = later.and_then(|later| self.device(later.device?)?.proved.first().copied());
-        if let Some(first) = first_key.filter(|_| own.is_dated() && !is_data_drive(&key.volume))
-            && let Some(first) = crate::keys::lookup::key(rows, first)?
-            && own.last < made_at(rows, &first)?
-        {
-            return Ok(Some(Reason::OtherInstallation));
-        }
-        Ok(None)
+        let Some(first) = later.and_then(|later| self.device(later.device?)?.proved.first()) else {
+            return Ok(None);
+        };
+        crate::keys::lookup::key(rows, *first)?.map(|first| made_at(rows, &first)).transpose()
     }
 
     /// The part of [`Rights::obstacle`] that needs no other row.

@@ -35,6 +35,9 @@ impl Rights {
         if let Some((at, cause)) = self.bar_under_other_name(names, &own.user).and_then(|bar| bar.end) {
             return Ok(Some(Reason::Ended(cause, at)));
         }
+        if self.is_reinstalled_after_lost(rows, names.current().chain([&own.user]), &known.key)? {
+            return Ok(Some(Reason::OtherInstallation));
+        }
         let obstacle =
             self.obstacle(rows, &self.with_whole_tenure(rows, (names, own), &known.key)?, known)?;
         // Another name for a former user does not make her a user of a later installation.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::installations::host_of;
 use super::listings::{Listing, Stated};
+use super::lost_users::LostUser;
 use crate::access::control::need::{FormerUser, KEPT_PATTERNS_MAX};
 use crate::state::Table;
 use crate::state::growth::AddedRow;
@@ -48,6 +49,9 @@ pub struct Usage {
     /// Entra's devices that imports have listed under its name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listings: Vec<Stated<Listing>>,
+    /// The users that only a salvage has told of.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_users: Vec<LostUser>,
 }
 
 /// The time in which imports wait for a second person.
@@ -158,6 +162,7 @@ impl Usage {
             source_imports: BTreeMap::new(),
             unit_import: None,
             listings: Vec::new(),
+            lost_users: Vec::new(),
         }
     }
 
@@ -197,6 +202,7 @@ impl Usage {
         let room = super::FORMER_IDS_MAX.saturating_sub(self.source_imports.len());
         self.source_imports.extend(other.source_imports.into_iter().take(room));
         self.listings.extend(other.listings);
+        other.lost_users.into_iter().for_each(|theirs| self.note_lost_user(theirs));
         for (user, theirs) in other.waiting_ends {
             let own = self.waiting_ends.entry(user).or_insert(theirs);
             *own = own.with(theirs);
@@ -244,6 +250,7 @@ impl Usage {
         let accounts = self.installations.iter().flat_map(|own| &own.accounts).flat_map(|own| &own.names);
         let ordered = self.orders.iter().map(|order| &order.user);
         accounts.chain(ordered).chain(self.waiting_ends.keys()).any(|user| names.contains(user))
+            || self.lost_users.iter().any(|own| own.is_called(names))
     }
 
     /// Removes every trace of these `names`.
@@ -252,6 +259,7 @@ impl Usage {
             installation.accounts.retain(|account| !account.names.iter().any(|name| names.contains(name)));
         }
         self.orders.retain(|order| !names.contains(&order.user));
+        self.lost_users.retain(|own| !own.is_called(names));
         self.waiting_ends.retain(|user, _| !names.contains(user));
     }
 

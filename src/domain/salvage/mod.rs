@@ -11,12 +11,13 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `read` | finds the changes in a state |
+//! | `read`, `machines` | find the changes in a state: in its audit trail, and in the rows of its machines |
 //! | `needs` | the need for approval of a lost key |
 //! | `decisions` | what the cluster remembers, so that nothing comes back twice or too late |
 //! | `revealers` | who can get a key from a state |
 
 mod decisions;
+mod machines;
 mod needs;
 mod read;
 mod revealers;
@@ -27,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::decisions::{Cost, Subject};
 pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
+pub use self::machines::MachinePast;
 pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
@@ -59,7 +61,8 @@ const MESSAGE_MAX_BYTES: usize = 240 * 1024;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LostChange {
-    /// Its audit record, or a later one if it has none. An entry of a journal has neither, nor has a later step of an undo.
+    /// Its audit record, or a later one if it has none. `None` for an entry of a journal, a later step of an undo, and what
+    /// sources have said after the last record.
     pub origin: Option<ChainHead>,
     /// When it was made.
     pub at: Timestamp,
@@ -67,6 +70,9 @@ pub struct LostChange {
     pub by: Option<Identity>,
     /// What it was.
     pub change: Change,
+    /// When the source first heard of its machine. That tells the machine from another that has had the same id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_seen: Option<Timestamp>,
 }
 
 /// The kinds of changes that come back.
@@ -141,17 +147,26 @@ pub enum Change {
     SignedOut { cluster: ClusterId, person: String, generation: u64 },
     /// A key that the cluster lacks has needed an approval, or has belonged to other machines.
     KeyGuarded { key_id: KeyId, fingerprint: Fingerprint, past: KeyPast },
-    /// An import called an account disabled.
-    AccountDisabled { name: UserName, mark: Disabled },
+    /// An import called an account disabled. Imports have also given its person the `other_names`.
+    AccountDisabled {
+        name: UserName,
+        mark: Disabled,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        other_names: Vec<UserName>,
+    },
     /// The compliance policy was replaced. Only its limits on what agents may change come back.
     CompliancePolicySet { policy: String },
+    /// A machine was known, and has had these users. It comes before the other changes that need the machine.
+    MachinePast(Box<MachinePast>),
+    /// A rename has freed the id `from` for another computer.
+    MachineRenamed { from: MachineId, to: MachineId },
 }
 
 impl LostChange {
     /// An entry of a journal.
     pub fn of_journal(entry: JournalEntry) -> Self {
         let (at, by) = (entry.what.at(), Some(entry.what.by().clone()));
-        Self { origin: None, at, by, change: Change::Reveal(Box::new(entry)) }
+        Self { origin: None, at, by, change: Change::Reveal(Box::new(entry)), first_seen: None }
     }
 
     /// Its form in messages and files.
@@ -232,6 +247,8 @@ impl Change {
             Self::SignedOut { .. } => "signed-out",
             Self::KeyGuarded { .. } => "key-guarded",
             Self::AccountDisabled { .. } => "account-disabled",
+            Self::MachinePast(_) => "machine-past",
+            Self::MachineRenamed { .. } => "machine-renamed",
         }
     }
 
@@ -246,7 +263,9 @@ impl Change {
             | Self::MachineLost { machine, .. }
             | Self::MachineRetired { machine, .. }
             | Self::MachinePurged { machine }
+            | Self::MachineRenamed { from: machine, .. }
             | Self::KeyMoved { from: machine, .. } => Some(machine),
+            Self::MachinePast(past) => Some(&past.machine),
             _ => None,
         }
     }
@@ -279,6 +298,10 @@ impl Change {
                  policy show`, and set the policy again"
                     .to_owned()
             }
+            Self::MachineRenamed { from, to } => format!("run `strongroom machine rename {from} {to}`"),
+            Self::AccountDisabled { .. } => {
+                "import the accounts again, or run `strongroom person release` for each name".to_owned()
+            }
             _ => "repeat it".to_owned(),
         }
     }
@@ -300,7 +323,9 @@ impl fmt::Display for Change {
             | Self::DeviceRevoked { machine }
             | Self::MachineLost { machine, .. }
             | Self::MachineRetired { machine, .. }
+            | Self::MachineRenamed { from: machine, .. }
             | Self::MachinePurged { machine } => machine.fmt(f),
+            Self::MachinePast(past) => past.machine.fmt(f),
             Self::DeviceRejected { machine, device } => write!(f, "{device} as {machine}"),
             Self::EnrolmentKeyRevoked { id, .. } => id.fmt(f),
             Self::PersonRevoked { name, .. }

@@ -82,5 +82,5 @@ pub fn need_of_logged<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Option<LostC
 fn change_for(key: &KeyRecord, past: KeyPast) -> Option<LostChange> {
     let past = Some(past).filter(|past| *past != KeyPast::default())?;
     let change = Change::KeyGuarded { key_id: key.id, fingerprint: key.fingerprint, past };
-    Some(LostChange { origin: None, at: key.escrowed_at, by: None, change })
+    Some(LostChange { origin: None, at: key.escrowed_at, by: None, change, first_seen: None })
 }

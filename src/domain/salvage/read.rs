@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use data_encoding::HEXLOWER;
 use uuid::Uuid;
 
+use super::machines::{MachineReader, first_seen};
 use super::{Change, LostChange, RETURNED_PART_BYTES, Subject};
-use crate::access::assignments::{Assignment, EndCause};
 use crate::access::control;
 use crate::access::credential::SessionGeneration;
 use crate::access::devices::TrustLevel;
@@ -18,14 +18,14 @@ use crate::access::enrolment::DeviceRecord;
 use crate::access::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
 use crate::access::leavers::Disabled;
 use crate::access::names::resolve;
-use crate::access::people::Person;
-use crate::access::releases;
+use crate::access::people::{NameSource, Person};
+use crate::access::releases::{self, NameDigest};
 use crate::access::revocation::{DELTA_MARK, ListRecord};
 use crate::access::{self, MachineAccess};
 use crate::audit::earlier_releases::{Leavers, pending_leavers};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
 use crate::audit::latest::{AddedEvent, AuditRecord};
-use crate::audit::{AuditEvent, ChainHead, lookup};
+use crate::audit::{AuditEvent, lookup};
 use crate::cluster::recipients::OfflineRecipients;
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{self, KeyState};
@@ -44,8 +44,7 @@ const SPARED_MAX: usize = 64;
 #[derive(Debug, Clone)]
 pub struct ChangeReader {
     place: Place,
-    /// Those of level 12, which only the whole trail reveals.
-    leavers: Leavers,
+    machines: MachineReader,
 }
 
 #[derive(Debug, Clone)]
@@ -63,7 +62,7 @@ enum Place {
 
 impl ChangeReader {
     /// At the beginning.
-    pub const START: Self = Self { place: Place::Start, leavers: Leavers::new() };
+    pub const START: Self = Self { place: Place::Start, machines: MachineReader::new(Leavers::new()) };
 
     /// The changes of the next page, which may be none. `None` at the end.
     ///
@@ -72,11 +71,14 @@ impl ChangeReader {
     pub fn next<R: Rows>(&mut self, rows: &R) -> Result<Option<Vec<LostChange>>, StateError> {
         let mut changes = Vec::new();
         match &self.place {
-            Place::Start => *self = Self { place: Place::Trail(0), leavers: pending_leavers(rows, 0)? },
+            Place::Start => {
+                *self =
+                    Self { place: Place::Trail(0), machines: MachineReader::new(pending_leavers(rows, 0)?) }
+            }
             Place::Trail(after) => {
                 let page = AuditRecord::after(rows, *after, PAGE_ROWS)?;
                 self.place = page.last().map_or(Place::Machines(None), |last| Place::Trail(last.sequence));
-                changes.extend(of_records(rows, page, &self.leavers)?);
+                changes.extend(of_records(rows, page, &mut self.machines)?);
             }
             Place::Machines(after) => {
                 let key = after.as_ref().map(MachineId::row_key);
@@ -84,9 +86,9 @@ impl ChangeReader {
                 self.place = page
                     .last()
                     .map_or(Place::SignOuts(None), |last| Place::Machines(Some(last.machine.clone())));
-                let head = lookup::heads(rows)?.audit;
-                changes.extend(page.iter().flat_map(|access| of_machine(access, head)));
-                changes.extend(page.iter().flat_map(|access| of_returned_leavers(access, &self.leavers)));
+                for access in &page {
+                    changes.extend(self.machines.read(rows, access)?);
+                }
             }
             Place::SignOuts(after) => {
                 let page: Vec<SessionGeneration> =
@@ -124,9 +126,8 @@ pub fn of_unapplied<R: Rows>(
     machines: &[MachineAccess],
     sign_outs: Vec<SessionGeneration>,
 ) -> Result<Vec<LostChange>, StateError> {
-    let (mut changes, head, mut has_list) =
-        (of_sign_outs(rows, sign_outs)?, lookup::heads(rows)?.audit, false);
-    let leavers = pending_leavers(rows, after)?;
+    let (mut changes, mut has_list) = (of_sign_outs(rows, sign_outs)?, false);
+    let mut reader = MachineReader::new(pending_leavers(rows, after)?);
     while let page = AuditRecord::after(rows, after, PAGE_ROWS)?
         && let Some(last) = page.last()
     {
@@ -134,14 +135,18 @@ pub fn of_unapplied<R: Rows>(
         has_list |= page
             .iter()
             .any(|record| matches!(record.event.released(), Some(AuditEvent::RevocationListStored { .. })));
-        changes.extend(of_records(rows, page, &leavers)?);
+        changes.extend(of_records(rows, page, &mut reader)?);
     }
-    changes.extend(machines.iter().flat_map(|access| of_machine(access, head)).filter(|lost| {
-        match &lost.change {
+    for access in machines {
+        let mut found = reader.read(rows, access)?;
+        found.retain(|lost| match &lost.change {
             Change::AssignmentEnded { assignment, .. } => assignment.ended_by_officer() >= Some(since),
             _ => true,
+        });
+        if found.iter().any(|lost| !matches!(lost.change, Change::MachinePast(_))) {
+            changes.extend(found);
         }
-    }));
+    }
     if has_list {
         changes.extend(of_lists(rows)?);
     }
@@ -151,7 +156,7 @@ pub fn of_unapplied<R: Rows>(
     changes.extend(earlier_ends_of_leavers(
         rows,
         &changes,
-        ChangeReader { place: Place::Machines(None), leavers },
+        ChangeReader { place: Place::Machines(None), machines: reader },
     )?);
     Ok(changes)
 }
@@ -166,9 +171,13 @@ fn earlier_ends_of_leavers<R: Rows>(
         Change::PersonReleased { names, keeps_machines: false, .. } => &names[..],
         _ => &[],
     }));
-    let is_theirs = |lost: &LostChange| {
-        matches!(&lost.change, Change::AssignmentEnded { assignment, .. }
-            if assignment.reversible_end().is_some() && leavers.contains(&assignment.user))
+    let digests = BTreeSet::from_iter(leavers.iter().map(|name| NameDigest::of(name)));
+    let is_theirs = |lost: &LostChange| match &lost.change {
+        Change::AssignmentEnded { assignment, .. } => {
+            assignment.reversible_end().is_some() && leavers.contains(&assignment.user)
+        }
+        Change::MachinePast(past) => past.users.iter().any(|own| digests.contains(&own.name)),
+        _ => false,
     };
     let mut ends = Vec::new();
     while !leavers.is_empty() && matches!(reader.place, Place::Machines(_)) {
@@ -187,7 +196,7 @@ fn of_sign_outs<R: Rows>(rows: &R, page: Vec<SessionGeneration>) -> Result<Vec<L
         person: row.person,
         generation: row.current,
     });
-    Ok(changes.map(|change| LostChange { origin: None, at, by: None, change }).collect())
+    Ok(changes.map(|change| LostChange { origin: None, at, by: None, change, first_seen: None }).collect())
 }
 
 /// The parts of all revocation lists. Delta lists come last, because they need their base lists.
@@ -198,61 +207,22 @@ fn of_lists<R: Rows>(rows: &R) -> Result<Vec<LostChange>, StateError> {
         for (place, part) in heading.read(rows)?.chunks(RETURNED_PART_BYTES).enumerate() {
             let (offset, der) = (place * RETURNED_PART_BYTES, part.to_vec());
             let change = Change::ListStored { heading: heading.clone(), offset, der };
-            changes.push(LostChange { origin: None, at: heading.version.made_at, by: None, change });
+            changes.push(LostChange {
+                origin: None,
+                at: heading.version.made_at,
+                by: None,
+                change,
+                first_seen: None,
+            });
         }
     }
     Ok(changes)
 }
 
-/// The ended assignments of users who did not get the machine again, also by a retirement that has ended since. And the loss
-/// of a machine under its former ids, because the cluster may have lost a rename too.
-fn of_machine(access: &MachineAccess, head: ChainHead) -> Vec<LostChange> {
-    let mut changes = Vec::new();
-    for (loss, machine) in
-        access.life.loss.iter().flat_map(|loss| access.former_ids.iter().map(move |id| (loss, id)))
-    {
-        let change = Change::MachineLost { machine: machine.clone(), loss: loss.clone() };
-        changes.push(LostChange { origin: Some(head), at: loss.at, by: None, change });
-    }
-    let gone = access.assignments.iter().filter(|old| access.current().all(|own| own.user != old.user));
-    changes.extend(gone.flat_map(|ended| of_end(access, ended, head)));
-    changes
-}
-
-/// At level 12 a leaver could come back, so her machine may show no end before her release. This supplies one, with a cause that
-/// blocks no successor. The cluster then judges by its own rows who has the machine.
-fn of_returned_leavers(access: &MachineAccess, leavers: &Leavers) -> Vec<LostChange> {
-    let mut changes = Vec::new();
-    for own in &access.assignments {
-        if let Some(&(at, release)) = leavers.get(&own.user)
-            && own.end.is_none_or(|(end, _)| end > at)
-        {
-            changes.extend(of_end(
-                access,
-                &Assignment { end: Some((at, EndCause::NewerImport)), ..own.clone() },
-                release,
-            ));
-        }
-    }
-    changes
-}
-
-/// The cluster may have lost a rename too. A former id may be that of another computer now, so under it only this very
-/// assignment ends.
-fn of_end(access: &MachineAccess, ended: &Assignment, origin: ChainHead) -> Vec<LostChange> {
-    let under = |machine: &MachineId| {
-        let is_still_named = ended.is_still_named && *machine == access.machine;
-        let assignment = Box::new(Assignment { is_still_named, ..ended.clone() });
-        let change = Change::AssignmentEnded { machine: machine.clone(), assignment };
-        Some(LostChange { origin: Some(origin), at: ended.end?.0, by: None, change })
-    };
-    [&access.machine].into_iter().chain(&access.former_ids).filter_map(under).collect()
-}
-
 fn of_records<R: Rows>(
     rows: &R,
     records: Vec<AuditRecord>,
-    leavers: &Leavers,
+    reader: &mut MachineReader,
 ) -> Result<Vec<LostChange>, StateError> {
     let is_about_profiles = |record: &AuditRecord| {
         matches!(
@@ -264,13 +234,14 @@ fn of_records<R: Rows>(
         rows.rows(&[], None, if records.iter().any(is_about_profiles) { PROFILES_MAX } else { 0 })?;
     let mut changes = Vec::new();
     for record in records {
+        reader.note(&record);
         let change = match record.event.released() {
             Some(AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. }) => {
                 journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
             }
             Some(AuditEvent::PersonReleased { name, names, machines }) => {
                 let is_listed =
-                    |name| leavers.get(name).is_some_and(|(_, head)| head.sequence == record.sequence);
+                    |name| reader.leavers.get(name).is_some_and(|(_, head)| head.sequence == record.sequence);
                 changes.extend(of_release(
                     rows,
                     &record,
@@ -285,8 +256,16 @@ fn of_records<R: Rows>(
                     control::is_on(rows)?.then_some(Change::ControlSwitchedOn)
                 }
                 Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => {
-                    Disabled::of_names(rows, [name])?
-                        .map(|mark| Change::AccountDisabled { name: name.clone(), mark })
+                    let all = Person::named(rows, name)?.into_iter().flat_map(|person| person.names);
+                    let imported = all.filter(|own| {
+                        own.source == NameSource::Import && own.until.is_none() && own.name != *name
+                    });
+                    let other_names = imported.map(|own| own.name).collect();
+                    Disabled::of_names(rows, [name])?.map(|mark| Change::AccountDisabled {
+                        name: name.clone(),
+                        mark,
+                        other_names,
+                    })
                 }
                 _ => None,
             },
@@ -300,7 +279,8 @@ fn of_records<R: Rows>(
             _ => None,
         };
         let (origin, at) = later_step.map_or((Some(record.head()), record.at), |at| (None, at));
-        changes.push(LostChange { origin, at, by: Some(record.by), change });
+        let first_seen = change.machine().map(|id| first_seen(rows, id)).transpose()?.flatten();
+        changes.push(LostChange { origin, at, by: Some(record.by), change, first_seen });
     }
     Ok(changes)
 }
@@ -326,7 +306,7 @@ fn of_release<R: Rows>(
         binding.is_none_or(|binding| binding.at >= at) || releases::released_at(rows, name)? >= Some(at);
     let change =
         Change::PersonReleased { name: name.clone(), names: names.to_vec(), keeps_machines: !is_leaver };
-    Ok(is_done.then(|| LostChange { origin: Some(record.head()), at, by, change }))
+    Ok(is_done.then(|| LostChange { origin: Some(record.head()), at, by, change, first_seen: None }))
 }
 
 fn of_event<R: Rows>(

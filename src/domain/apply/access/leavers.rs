@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::invitations::{end_access, is_token_of};
 use super::people::{self, PEOPLE_PER_ENTRY_MAX};
-use crate::access::accounts::{DirectoryRun, ENDED_ACCOUNTS_MAX, ImportedAccount, Stakes};
+use crate::access::accounts::{AccountStatus, DirectoryRun, ENDED_ACCOUNTS_MAX, ImportedAccount, Stakes};
 use crate::access::control::request::UserChange;
 use crate::access::control::{self, LINK_WAITS};
 use crate::access::leavers::{Disabled, FormerHolder, stops_caller, stops_staff};
-use crate::access::people::Person;
+use crate::access::people::{PERSON_NAMES_MAX, Person};
 use crate::apply::control::endings;
 use crate::apply::control::leave::Leave;
 use crate::apply::{ApplyContext, ApplyError, check_count};
@@ -70,6 +70,9 @@ pub(crate) fn import<S: State>(
                 outcome = ImportOutcome::Noted;
             }
         }
+        if !matches!(outcome, ImportOutcome::Refused(_)) && account.status != AccountStatus::default() {
+            unmark_names(context, account)?;
+        }
         outcomes.push(outcome);
     }
     if !ended.is_empty() {
@@ -79,6 +82,19 @@ pub(crate) fn import<S: State>(
         context.audit(AuditEvent::PeopleImported { people: linked });
     }
     Ok(Reply::PeopleImported(outcomes))
+}
+
+/// Ends the marks that a salvage has put on bare names. From now on, the mark of the person counts.
+fn unmark_names<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    account: &ImportedAccount,
+) -> Result<(), StateError> {
+    for own in account.holders(context.state)?.into_iter().flat_map(|(_, person)| person.names) {
+        if Disabled::unmark_name(context.state, &own.name)? && !account.status.has_ended() {
+            context.audit(Grown::Added(AddedEvent::AccountSwitched { name: own.name, is_enabled: true }));
+        }
+    }
+    Ok(())
 }
 
 /// The refusal of an account that may be a namesake of a leaver. A link would make it the leaver's.
@@ -96,13 +112,24 @@ fn doubt_about<S: State>(
     Ok(None)
 }
 
-/// Marks the holder of `name` again, after the cluster has lost the mark or one of its accounts.
+/// Marks the holder of `name` again, after the cluster has lost the mark or one of its accounts. Names that have
+/// lost their holder are marked themselves.
 pub(crate) fn disable<S: State>(
     context: &mut ApplyContext<'_, S>,
-    name: &UserName,
+    (name, other_names): (&UserName, &[UserName]),
     mark: &Disabled,
 ) -> Result<(), StateError> {
-    let Some(person) = Person::named(context.state, name)? else { return Ok(()) };
+    for own in [name].into_iter().chain(other_names).take(PERSON_NAMES_MAX) {
+        // On a person, a mark without an account would never end.
+        if ((own == name && mark.accounts.is_empty()) || Person::named(context.state, own)?.is_none())
+            && Disabled::mark_name(context.state, own, mark.since.min(context.at))?
+        {
+            context.audit(Grown::Added(AddedEvent::AccountSwitched { name: own.clone(), is_enabled: false }));
+        }
+    }
+    let Some(person) = holder(context, (name, other_names))?.filter(|_| !mark.accounts.is_empty()) else {
+        return Ok(());
+    };
     let old = Disabled::of(context.state, &person)?;
     let mut merged = old.clone().unwrap_or_else(|| mark.clone());
     for ended in &mark.accounts {
@@ -114,6 +141,21 @@ pub(crate) fn disable<S: State>(
         switch(context, &person, name, Some(merged));
     }
     Ok(())
+}
+
+/// The holder of `name`, or else of one of the `other_names` of that account.
+pub(crate) fn holder<S: State>(
+    context: &ApplyContext<'_, S>,
+    (name, other_names): (&UserName, &[UserName]),
+) -> Result<Option<Person>, StateError> {
+    for own in [name].into_iter().chain(other_names).take(PERSON_NAMES_MAX) {
+        if let Some(person) = Person::named(context.state, own)?
+            && (own == name || !person.has_other_sid(other_names))
+        {
+            return Ok(Some(person));
+        }
+    }
+    Ok(None)
 }
 
 /// Ends for good what only the mark of `person` stops, before that person loses these `names`.

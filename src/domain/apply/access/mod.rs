@@ -222,7 +222,10 @@ impl AccessEdit {
         self.settle_users(context)?;
         let Self { mut access, stored: (stored, stored_usage), .. } = self;
         let id = access.machine.clone();
-        if stored.is_none() && access.released == MachineAccess::none(id.clone()) {
+        if stored.is_none()
+            && access.released == MachineAccess::none(id.clone())
+            && access.usage.lost_users.is_empty()
+        {
             return Ok(());
         }
         access.end_lapsed(context.state, context.at)?;

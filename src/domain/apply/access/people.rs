@@ -115,8 +115,11 @@ pub(crate) fn release<S: State>(
         person.as_ref().map(|own| held_at(context, own, &names)).transpose()?.flatten().zip(Some(&all));
     let machines =
         if keeps_machines { 0 } else { end_assignments(context, &names, holder, remaining.is_none())? };
-    let is_known =
-        machines > 0 || had_links || (!keeps_machines && releases::may_return(context.state, &names)?);
+    let is_known = machines > 0
+        || had_links
+        || (!keeps_machines
+            && (releases::may_return(context.state, &names)?
+                || Disabled::of_names(context.state, [name])?.is_some()));
     if is_known || person.is_some() {
         context.audit(AuditEvent::PersonReleased {
             name: name.clone(),

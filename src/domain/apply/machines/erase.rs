@@ -170,7 +170,7 @@ pub(crate) fn forget<S: State>(
     // Also if nothing was left to erase: this finishes an erasure that `salvage` has brought back.
     if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
         Subject::Person(name).decide(context.state, context.at);
-        releases::forget(context.state, &names);
+        releases::forget(context.state, &names, context.at);
     }
     for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
         if approval.user.as_ref().is_some_and(|user| names.contains(user)) {

@@ -1,8 +1,11 @@
 //! Applies [lost changes](crate::salvage), each by the code of the command that first made it.
 
-use super::{devices, machines, people, policy};
+use super::{assignments, devices, machines, past, people, policy};
+use crate::access::accounts::Stakes;
 use crate::access::assignments::EndCause;
 use crate::access::control::Control;
+use crate::access::leavers::Disabled;
+use crate::access::people::{PERSON_NAMES_MAX, Person};
 use crate::access::revocation::ListRecord;
 use crate::apply::access::{approval, leavers};
 use crate::apply::audit::reconcile;
@@ -34,7 +37,16 @@ pub(in crate::apply) fn apply<S: State>(
     check_count("changes", changes.len(), CHANGES_PER_ENTRY_MAX)?;
     let mut outcomes = Vec::with_capacity(changes.len());
     for lost in changes {
-        let outcome = take(context, lost, is_handed_over);
+        let mut renamed = machines::under_new_id(context, lost)?;
+        // What was decided before the rename is stored under the old id.
+        if let Some(old) = lost.change.machine()
+            && renamed.is_some()
+            && machines::known(context, old)?.is_none()
+            && is_overruled(context, lost)?
+        {
+            renamed = None;
+        }
+        let outcome = take(context, renamed.as_ref().unwrap_or(lost), is_handed_over);
         outcomes.push(outcome.or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?);
     }
     Ok(Reply::Salvaged(outcomes))
@@ -140,7 +152,7 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
         }
         (Change::AssignmentEnded { assignment, .. }, Some(id)) => {
             // Whoever has given the machine back did not know that its user had left.
-            if machines::without_leaver(context, id, assignment)?.is_some() {
+            if assignments::without_leaver(context, id, assignment)?.is_some() {
                 return Ok(false);
             }
             let user = &assignment.user;
@@ -172,10 +184,16 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
         Change::PersonRevoked { .. } | Change::NodeRevoked { .. } | Change::AuthorityChanged { .. } => {
             Cost::Person
         }
-        Change::AccountDisabled { .. } => Cost::Person,
+        Change::AccountDisabled { name, other_names, .. } => {
+            match leavers::holder(context, (name, other_names))? {
+                Some(_) => Cost::Person,
+                None => Cost::Endings(1 + other_names.len() as u64),
+            }
+        }
         Change::ProfileReplaced(new) if people::reduced(context, new)?.is_some() => Cost::Person,
         Change::PersonForgotten { name } => people::cost_of_erasure(context, name)?,
         Change::RotationDue { keys, .. } => Cost::Records(keys.len() as u64),
+        Change::MachinePast(lost) => past::cost(context, lost)?,
         _ => Cost::Endings(1),
     })
 }
@@ -200,13 +218,16 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         Change::InvitationWithdrawn { id } => people::withdraw(context, *id)?,
         Change::NodeRevoked { id } => people::revoke_node(context, *id, at)?,
         Change::AssignmentEnded { machine, assignment } => {
-            return Ok(machines::end_assignment(context, machine, assignment)?);
+            return Ok(assignments::end_assignment(context, machine, assignment)?);
         }
+        Change::MachinePast(lost) => return past::note(context, lost),
         Change::PersonReleased { name, names, keeps_machines } => {
             people::release(context, (name, names), *keeps_machines, at)?;
         }
         Change::PersonForgotten { name } => people::forget(context, name, at)?,
-        Change::AccountDisabled { name, mark } => leavers::disable(context, name, mark)?,
+        Change::AccountDisabled { name, mark, other_names } => {
+            leavers::disable(context, (name, other_names), mark)?
+        }
         Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
         Change::MachineRetired { machine, cause, reason } => {
             machines::retire(context, machine, *cause, reason, at)?
@@ -215,7 +236,7 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         Change::KeyWithdrawn { key_id, fingerprint, reason } => {
             machines::withdraw_key(context, *key_id, *fingerprint, reason)?;
         }
-        Change::KeyMoved { key_id, from, .. } => machines::withhold(context, *key_id, from)?,
+        Change::KeyMoved { key_id, from, to } => machines::withhold(context, *key_id, (from, to))?,
         Change::KeyGuarded { fingerprint, past, .. } => {
             return Ok(machines::await_key(context, *fingerprint, past)?);
         }
@@ -233,6 +254,7 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         Change::AuthorityChanged { .. } => return Ok(true),
         Change::NodeRemoved { .. }
         | Change::ListStored { .. }
+        | Change::MachineRenamed { .. }
         | Change::RecipientRemoved { .. }
         | Change::ImportUndone { .. } => {}
     }
@@ -255,7 +277,22 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
         // Ended assignments have the name too, and only a scan of all machines finds those.
         Change::PersonForgotten { .. } => true,
         Change::MachinePurged { machine } => machines::unused_since(context, machine, at)?.is_some(),
-        Change::KeyMoved { key_id, from, .. } => machines::still_on(context, *key_id, from)?.is_some(),
+        Change::KeyMoved { key_id, from, to } => machines::still_on(context, *key_id, (from, to))?.is_some(),
+        Change::MachineRenamed { from, to } => {
+            lookup::machine(rows, from)?.is_some_and(|own| Some(own.first_seen) == lost.first_seen)
+                && !machines::has_had_id(context, from, to)?
+        }
+        // A mark on a bare name stops no profile, because that may be a namesake's whose account is lost too.
+        Change::AccountDisabled { name, other_names, .. } => {
+            let mut bare = Vec::new();
+            for own in [name].into_iter().chain(other_names).take(PERSON_NAMES_MAX) {
+                bare.extend(
+                    (Person::named(rows, own)?.is_none() && Disabled::of_names(rows, [own])?.is_some())
+                        .then(|| own.clone()),
+                );
+            }
+            !bare.is_empty() && Stakes::default().of(rows, &bare)?.is_some()
+        }
         Change::ImportUndone { import } => {
             let last_step = Subject::Undo(*import).decided_at(rows)?;
             rows.row::<ImportLog>(&import.row_key())?

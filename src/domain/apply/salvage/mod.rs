@@ -13,10 +13,12 @@
 //!
 //! `changes` applies [everything else](crate::salvage) that comes back.
 
+mod assignments;
 pub(super) mod changes;
 mod devices;
 mod earlier;
 mod machines;
+mod past;
 mod people;
 mod policy;
 

@@ -168,6 +168,9 @@ pub(super) fn release<S: State>(
     } else if !is_news {
         return Ok(());
     }
+    if is_news {
+        super::past::end_leaver(context, names, at)?;
+    }
     // Only this record has the names, if this salvage is lost in turn.
     context.audit(AuditEvent::PersonReleased { name: name.clone(), names: names.to_vec(), machines: 0 });
     Ok(())

@@ -7,7 +7,7 @@ const PC: &str = "pc-1.corp.example";
 
 impl Fleet {
     /// Enrols key pair number `pair` with certificate number `number`. A larger number was issued later.
-    fn enrol_computer(&mut self, machine: &str, number: u8, pair: u8) -> Result<Caller, String> {
+    pub(super) fn enrol_computer(&mut self, machine: &str, number: u8, pair: u8) -> Result<Caller, String> {
         self.enrol_with_certificate(machine, (number, Timestamp(2_000 * DAY_MS + u64::from(number))), pair)
     }
 

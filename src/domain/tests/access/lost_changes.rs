@@ -55,7 +55,7 @@ impl Fleet {
     }
 
     /// The kinds of the changes that are not known, with `?` if they need a person and `!` if they are refused.
-    fn offer_changes(&mut self, changes: &[LostChange], is_handed_over: bool) -> Vec<String> {
+    pub(super) fn offer_changes(&mut self, changes: &[LostChange], is_handed_over: bool) -> Vec<String> {
         let action = AddedAction::SalvageChanges { changes: changes.to_vec(), is_handed_over };
         let Reply::Salvaged(outcomes) = self.run_added(&olga(), action) else { panic!() };
         let word = |(lost, outcome): (&LostChange, _)| {
@@ -79,7 +79,7 @@ impl Fleet {
         kinds
     }
 
-    fn correct_as(&mut self, officer: &str, correction: Correction) {
+    pub(super) fn correct_as(&mut self, officer: &str, correction: Correction) {
         self.run(&caller(Role::Officer, officer), Action::Filing(Filing::Correct(correction), Vec::new()));
     }
 
@@ -155,7 +155,8 @@ fn a_removed_user_stays_removed_although_the_device_names_her() {
             fleet.report(&laptop, &users, &[1]);
             fleet.change("PC-1", MachineChange::RemoveUser(user(name)));
         });
-        assert_eq!(fleet.merge(&lost), ["rotation-due", "assignment-ended"]);
+        let past = if is_in_backup { &[][..] } else { &["machine-past"] };
+        assert_eq!(fleet.merge(&lost), [&["rotation-due"], past, &["assignment-ended"]].concat());
         fleet.report(&laptop, &users, &[1]);
         assert_eq!((fleet.gets(name), fleet.state_of(1)), (vec![], KeyState::Disclosed));
 
@@ -172,7 +173,7 @@ fn an_assignment_that_ended_without_a_record_comes_back_even_after_a_lost_rename
         fleet.import_users("PC-1", &[BEN]);
         fleet.correct_as("olga", Correction::Rename { machine: id("PC-1"), to: id("PC-2") });
     });
-    assert_eq!(fleet.merge(&lost), ["assignment-ended"]);
+    assert_eq!(fleet.merge(&lost), ["machine-past", "assignment-ended", "machine-renamed?"]);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![]));
 }
 
@@ -429,7 +430,8 @@ fn a_change_about_the_cluster_or_about_something_unknown_takes_no_key_from_a_use
         Change::ListStored { heading, offset: 0, der },
         Change::ControlSwitchedOn,
     ];
-    let lost = changes.map(|change| LostChange { origin: None, at: fleet.now, by: None, change });
+    let lost =
+        changes.map(|change| LostChange { origin: None, at: fleet.now, by: None, change, first_seen: None });
     assert_eq!(fleet.merge(&lost), ["key-guarded", "ca-changed", "revocation-list?", "control-switched-on"]);
     assert_eq!(fleet.gets(ADA), [1]);
 }
@@ -560,6 +562,6 @@ fn a_machine_stays_lost_although_its_rename_is_lost_too() {
         fleet.correct_as("olga", Correction::Rename { machine: id("PC-1"), to: id("PC-2") });
         fleet.correct_as("olga", Correction::Lose { machine: id("PC-2"), reason: String::new(), at: None });
     });
-    assert_eq!(fleet.merge(&lost), ["machine-lost"]);
+    assert_eq!(fleet.merge(&lost), ["machine-lost", "machine-renamed?"]);
     assert!(fleet.access("PC-1").life.loss.is_some());
 }

@@ -71,6 +71,7 @@ struct Oracle {
     barred: BTreeSet<usize>,
     leavers: BTreeSet<usize>,
     forgotten: BTreeSet<usize>,
+    is_retired: bool,
     /// The keys that were stored before the first joined file. Only their owners are beyond doubt.
     undisputed: Option<Vec<usize>>,
 }
@@ -87,6 +88,7 @@ impl Oracle {
             barred: BTreeSet::new(),
             leavers: BTreeSet::new(),
             forgotten: BTreeSet::new(),
+            is_retired: false,
             undisputed: None,
         }
     }
@@ -97,8 +99,7 @@ impl Oracle {
             key.is_none() || self.said[..*place].iter().all(|earlier| earlier.key <= key)
         };
         let person = self.said[(0..self.said.len()).rfind(counts)?].person;
-        (!self.barred.contains(&person) && self.fleet.access("PC-1").life.retirement().is_none())
-            .then_some(person)
+        (!self.barred.contains(&person) && !self.is_retired).then_some(person)
     }
 
     fn note(&mut self, person: usize, key: Option<usize>) {
@@ -168,7 +169,10 @@ impl Oracle {
             Step::SignIn(person) if self.leavers.contains(&person) => {
                 assert!(self.fleet.signs_in(PEOPLE[person][1], &PEOPLE[person]));
             }
-            Step::Retire(retires) => self.fleet.set_retired(retires),
+            Step::Retire(retires) => {
+                self.fleet.set_retired(retires);
+                self.is_retired = retires;
+            }
             Step::Remove(_) | Step::Leave(..) | Step::SignIn(_) => {}
         }
     }

@@ -219,7 +219,7 @@ fn a_lost_release_ends_what_a_stale_list_has_added_while_the_salvage_paused() {
         fleet.import_users("PC-1", &[ADA]);
         assert_eq!(fleet.release(ADA, false), Reply::AccessChanged);
     });
-    assert_eq!(fleet.merge(&lost[..lost.len() - 1]).len(), 1);
+    assert_eq!(fleet.merge(&lost[..1]), ["person-released"]);
     fleet.import_users("PC-1", &[ADA]);
     assert_eq!(fleet.gets(ADA), [1]);
     fleet.merge(&lost);

@@ -12,13 +12,13 @@ use crate::state::memory::Memory;
 
 impl Fleet {
     /// Goes back to `backup`, and returns these keys as the lost state offers them.
-    fn lose_since(&mut self, backup: Memory, keys: &[u128]) -> Vec<SalvagedKey> {
+    pub(super) fn lose_since(&mut self, backup: Memory, keys: &[u128]) -> Vec<SalvagedKey> {
         let lost = std::mem::replace(&mut self.replica.state, backup);
         let key = |number: &u128| lookup::key(&lost, key_id(*number)).unwrap().unwrap();
         keys.iter().map(|number| salvaged(&lost, key(number)).unwrap()).collect()
     }
 
-    fn salvage(&mut self, keys: Vec<SalvagedKey>) {
+    pub(super) fn salvage(&mut self, keys: Vec<SalvagedKey>) {
         self.run(&caller(Role::Node, "1"), Action::Salvage(keys));
     }
 

@@ -10,11 +10,14 @@ use crate::command::filing::Correction;
 use crate::latest::AuditRecord;
 
 const PEOPLE: [&str; 3] = [ADA, BEN, r"CORP\cy"];
+pub(super) const UPN: &str = "ada@corp.example";
 
 #[derive(Debug, Clone, Copy)]
-enum Step {
+pub(super) enum Step {
     /// A list without dates names this person.
     List(usize),
+    /// A list has Ada under her other name.
+    OtherName,
     /// A file has this key, with its date. The people own the keys in turn.
     Key(u8),
     /// A list is undone, counted from the last one.
@@ -34,14 +37,17 @@ enum Step {
 use Step::*;
 
 /// Takes the `steps` on PC-1.
-fn follow(fleet: &mut Fleet, steps: &[Step], keeps_machines: bool) {
+pub(super) fn follow(fleet: &mut Fleet, steps: &[Step], keeps_machines: bool) {
     let (mut lists, mut undone) = (Vec::new(), Vec::new());
     for step in steps {
+        let is_known = lookup::machine(&fleet.replica.state, &id("PC-1")).unwrap().is_some();
         match *step {
+            Forget(_) | Retire(_) if !is_known => {}
             List(person) => {
                 fleet.import_users("PC-1", &[PEOPLE[person]]);
                 lists.push((fleet.access("PC-1").imports.last().unwrap().import, person));
             }
+            OtherName => fleet.import_users("PC-1", &[UPN]),
             Key(number) => fleet.import_key_of(number, PEOPLE[usize::from(number) % PEOPLE.len()]),
             Undo(which) => {
                 // Without her first list, the cluster would never have heard of the leaver.
@@ -74,7 +80,7 @@ fn follow(fleet: &mut Fleet, steps: &[Step], keeps_machines: bool) {
 /// A cluster after the `steps`. Ada has signed in, and PC-1 has key 9.
 fn after(level: FeatureLevel, steps: &[Step], keeps_machines: bool) -> Fleet {
     let mut fleet = Fleet::at_level(level);
-    assert!(fleet.signs_in("leaver", &[ADA]));
+    assert!(fleet.signs_in("leaver", &[ADA, UPN]));
     fleet.import("PC-1", &[(9, None, None)]);
     follow(&mut fleet, steps, keeps_machines);
     fleet
@@ -110,7 +116,7 @@ fn no_undo_hides_a_leaver_from_a_salvage() {
     for steps in RETURNS {
         let (saved, rest) =
             steps.split_at(steps.iter().position(|step| matches!(step, List(0))).unwrap() + 1);
-        check_has_left(salvaged(FeatureLevel::VERSION_0_2, [saved, rest, &[]]));
+        check_stays_out(salvaged(FeatureLevel::VERSION_0_2, [saved, rest, &[]]));
     }
 }
 
@@ -150,12 +156,13 @@ fn an_undo_between_the_steps_of_the_upgrade_hides_no_leaver() {
     assert_eq!(fleet.gets(ADA), NOTHING);
 }
 
-fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
+pub(super) fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         8 => prop::sample::select(&[0, 1, 1, 2][..]).prop_map(List),
         2 => (1..5_u8).prop_map(Key),
         5 => (0..3_usize).prop_map(Undo),
         1 => Just(Again),
+        2 => Just(OtherName),
         2 => any::<bool>().prop_map(Retire),
         1 => (1..PEOPLE.len()).prop_map(Forget),
     ];
@@ -163,26 +170,26 @@ fn steps(most: usize) -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// Steps after which Ada has the machine.
-fn beginning() -> impl Strategy<Value = Vec<Step>> {
+pub(super) fn beginning() -> impl Strategy<Value = Vec<Step>> {
     let last = prop::sample::select(vec![vec![List(0)], vec![List(0), SignIn], vec![SignIn]]);
     (steps(2), last).prop_map(|(first, last)| [first, vec![Retire(false)], last].concat())
 }
 
 /// Checks that the release is known. If the machine has a trace of the leaver, no list may give it to her name.
-fn check_has_left(fleet: Fleet) {
+fn check_has_left(level: FeatureLevel, fleet: Fleet) {
     let release = released_at(&fleet.replica.state, &user(ADA)).unwrap().unwrap();
     // At level 12, an erasure wiped the users of all earlier imports. Without any trace of her, a list means her successor.
     let access = fleet.access("PC-1");
     let has_trace = access.assignments.iter().any(|own| own.user == user(ADA) && own.rights_from < release);
-    if has_trace || !access.has_forgotten_person() {
+    if level > FeatureLevel::VERSION_0_2 || has_trace || !access.has_forgotten_person() {
         check_stays_out(fleet);
     }
 }
 
-fn check_stays_out(mut fleet: Fleet) {
-    for steps in [&[][..], &[Retire(false)], &[List(0)]] {
+pub(super) fn check_stays_out(mut fleet: Fleet) {
+    for steps in [&[][..], &[Retire(false)], &[List(0)], &[OtherName]] {
         follow(&mut fleet, steps, false);
-        assert_eq!(fleet.gets(ADA), NOTHING, "{steps:?}");
+        assert_eq!([fleet.gets(ADA), fleet.gets(UPN)], [NOTHING; 2], "{steps:?}");
     }
 }
 
@@ -204,7 +211,7 @@ fn a_lost_release_or_removal_holds_although_lists_have_taken_turns_before_its_sa
         [&[Release, List(2), List(1), Forget(2), List(0), Undo(1)], &[]],
     ];
     for (level, [lost, since]) in LEVELS.into_iter().flat_map(|level| stories.map(|story| (level, story))) {
-        check_has_left(salvaged(level, [&[List(0)], lost, since]));
+        check_stays_out(salvaged(level, [&[List(0)], lost, since]));
     }
     check_stays_out(salvaged(FeatureLevel::SUPPORTED, [&[List(0)], &[Remove], &[List(1), List(0), List(1)]]));
 }
@@ -214,7 +221,7 @@ proptest! {
     fn the_upgrade_finds_every_leaver(first in beginning(), before in steps(4), later in steps(7)) {
         let mut fleet = after(FeatureLevel::VERSION_0_2, &[first, before, vec![Release], later].concat(), false);
         fleet.upgrade_in_steps();
-        check_has_left(fleet);
+        check_has_left(FeatureLevel::VERSION_0_2, fleet);
     }
 
     #[test]
@@ -222,7 +229,7 @@ proptest! {
         level in prop::sample::select(&LEVELS[..]),
         (first, before, later, since) in (beginning(), steps(4), steps(6), steps(4)),
     ) {
-        check_has_left(salvaged(level, [&first, &[before, vec![Release], later].concat(), &since]));
+        check_has_left(level, salvaged(level, [&first, &[before, vec![Release], later].concat(), &since]));
     }
 
     #[test]

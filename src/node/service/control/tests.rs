@@ -112,7 +112,8 @@ async fn one_officer_changes_no_recipient_or_policy_not_even_by_a_forged_salvage
     let by = "spiffe://test/officer/mallory".parse().unwrap();
     let policy = r#"{"limits": {"person_per_day": 900}}"#.to_owned();
     let forged = [Change::RecipientRemoved { recipient }, Change::PolicySet { policy }];
-    let forged = forged.map(|change| LostChange { change, at: now(), by: None, origin: None });
+    let forged =
+        forged.map(|change| LostChange { change, at: now(), by: None, origin: None, first_seen: None });
     let bringer = Bringer::Caller(by, Source::new(1, "192.0.2.1:1"));
     running.node.merge_changes(&forged, &bringer).await.unwrap();
     assert_eq!(officer.policy(Consistency::Quorum).await.unwrap().version, 0);

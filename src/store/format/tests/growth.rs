@@ -206,7 +206,7 @@ fn requests_for_many_keys_keep_their_bytes() {
 #[test]
 fn lost_changes_keep_their_bytes() {
     let change = Change::MachinePurged { machine: machine() };
-    let changes = vec![LostChange { origin: None, at: Timestamp(3), by: None, change }];
+    let changes = vec![LostChange { origin: None, at: Timestamp(3), by: None, change, first_seen: None }];
     let action: latest::AnyAction =
         Grown::Added(latest::AddedAction::SalvageChanges { changes, is_handed_over: true });
     let mut written = Written(Vec::new());
@@ -314,6 +314,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         source_imports: Default::default(),
         unit_import: None,
         listings: Vec::new(),
+        lost_users: Vec::new(),
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put(&mut written, &[1]);
@@ -349,7 +350,11 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
     let sids = vec!["S-1-5-21-1-2-3-1001".parse().unwrap()];
     let ended = EndedAccount { name: name.clone(), sids, is_by_sid: true, status: AccountStatus::EXPIRED };
     let mark = Disabled { since: Timestamp(3), accounts: vec![ended] };
-    let lost = Grown::<Action, _>::Added(Change::AccountDisabled { name, mark: mark.clone() });
+    let lost = Grown::<Action, _>::Added(Change::AccountDisabled {
+        name,
+        mark: mark.clone(),
+        other_names: Vec::new(),
+    });
     let mut written = Written(Vec::new());
     mark.put(&mut written, &[1]);
     FormerHolder { until: Timestamp(3) }.put(&mut written, &[2]);

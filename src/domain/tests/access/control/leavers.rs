@@ -429,6 +429,28 @@ fn a_lost_mark_comes_back_unless_the_account_was_enabled_since() {
 }
 
 #[test]
+fn a_lost_mark_holds_without_its_person_until_an_import_or_a_release_decides() {
+    for is_released in [true, false] {
+        let mut fleet = Fleet::staffed();
+        fleet.import("PC-1", &[(1, Some(ADA), None)]);
+        let lost = fleet.losing(|fleet| fleet.import_account(&[UPN, ADA, SID], false));
+        assert_eq!(fleet.merge(&lost), ["account-disabled?"]);
+        assert_eq!(fleet.gets(ADA), NOTHING);
+        let subject = Subject::new("https://login.corp.example", "ada").unwrap();
+        assert!(stops_sign_in(&fleet.replica.state, &subject, &[user(UPN)]).unwrap());
+        if is_released {
+            assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
+            assert!(!fleet.is_disabled(UPN));
+        } else {
+            fleet.import_person(&[UPN, ADA]);
+            assert_eq!(fleet.gets(UPN), NOTHING);
+            fleet.import_account(&[UPN, ADA, SID], true);
+            assert_eq!((fleet.merge(&lost).len(), fleet.gets(UPN)), (0, vec![1]));
+        }
+    }
+}
+
+#[test]
 fn the_lost_end_of_a_second_account_comes_back() {
     let (mut fleet, second) = (Fleet::staffed(), r"LAB\ada");
     fleet.import_person(&[ADA, second]);

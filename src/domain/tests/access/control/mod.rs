@@ -375,7 +375,8 @@ fn the_profile_of_setup_is_no_way_around_the_control() {
         since: fleet.now,
         ..left[0].clone()
     }));
-    let changes = vec![crate::salvage::LostChange { origin: None, at: fleet.now, by: None, change }];
+    let changes =
+        vec![crate::salvage::LostChange { origin: None, at: fleet.now, by: None, change, first_seen: None }];
     fleet.does(&ann(), Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: false }));
     fleet.is_refused(&admin, grant(anns), "no second person");
     let admins = fleet.waits(&admin, require(false));

@@ -12,6 +12,7 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "EnrolmentKeyRevoked",
             "InvitationWithdrawn",
             "MachineLost",
+            "MachinePast",
             "MachineRetired",
             "KeyMoved",
             "KeyUnimported",
@@ -21,7 +22,10 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "ControlSwitchedOn",
         ],
     ),
-    ("apply only notes this lost change", &["NodeRemoved", "AuthorityChanged", "ListStored", "ImportUndone"]),
+    (
+        "apply only notes this lost change",
+        &["NodeRemoved", "AuthorityChanged", "ListStored", "MachineRenamed", "ImportUndone"],
+    ),
     (
         "only nodes send it, and apply refuses every other role",
         &[

@@ -111,7 +111,13 @@ impl Disk {
         let change = authority.descent().map_err(SealError::from)?.map(|[certificate, descent]| {
             Change::AuthorityChanged { fingerprint: fingerprint(&certificate), descent }
         });
-        Ok(Vec::from_iter(change.map(|change| LostChange { origin: None, at, by: None, change })))
+        Ok(Vec::from_iter(change.map(|change| LostChange {
+            origin: None,
+            at,
+            by: None,
+            change,
+            first_seen: None,
+        })))
     }
 }
 

@@ -264,8 +264,8 @@ impl Consensus {
                 Action::Reconcile((**entry).clone())
             }
             Change::Reveal(entry) => Action::Backup(BackupAction::Inherit(entry.clone())),
-            // No key keeps a need at those levels, and none must wait for the upgrade.
-            Change::KeyGuarded { .. } => return Ok(SalvageOutcome::KnownBefore),
+            // Those levels keep no need and no release, and no key must wait for the upgrade.
+            Change::KeyGuarded { .. } | Change::MachinePast(_) => return Ok(SalvageOutcome::KnownBefore),
             _ => return Ok(SalvageOutcome::Refused(too_new(FeatureLevel::VERSION_0_3, level))),
         };
         Ok(match self.commit_as(&Bringer::Own, action.into()).await? {
@@ -360,7 +360,8 @@ mod tests {
         for (pattern, is_kept) in [("x".repeat(CHANGE_MAX_BYTES), false), ("pc-*".to_owned(), true)] {
             let past = KeyPast { patterns: vec![pattern], ..KeyPast::default() };
             let change = Change::KeyGuarded { key_id, fingerprint, past };
-            let needs = [LostChange { origin: None, at: lost.key.escrowed_at, by: None, change }];
+            let needs =
+                [LostChange { origin: None, at: lost.key.escrowed_at, by: None, change, first_seen: None }];
             let tally = node.merge_keys((vec![lost.clone()], &needs), &[], &Bringer::Own).await.unwrap();
             let has_key = lookup::key(&node.view().unwrap(), key_id).unwrap().is_some();
             assert_eq!((has_key, tally.left), (is_kept, u64::from(!is_kept)));

@@ -139,7 +139,8 @@ impl Search {
             })),
             Change::RecipientRemoved { recipient: "age1offline".to_owned() },
         ]);
-        let changes = vec![LostChange { origin: None, at: self.fleet.now, by: None, change: lost }];
+        let changes =
+            vec![LostChange { origin: None, at: self.fleet.now, by: None, change: lost, first_seen: None }];
         let salvage: AnyAction = Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: false });
         let record = KeyRecord {
             id: escrow.key_id,

@@ -1,0 +1,271 @@
+//! Finds the changes in the rows of one machine. The cluster may have lost a rename too, so they name its former ids as well.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Change, LostChange};
+use crate::access::MachineAccess;
+use crate::access::assignments::{AssignedBy, Assignment, EndCause};
+use crate::access::life::RetiredBy;
+use crate::access::lost_users::LostUser;
+use crate::access::names::{NamedMachine, domain_of, resolve};
+use crate::access::releases::released_at;
+use crate::access::rights::Rights;
+use crate::access::usage::Usage;
+use crate::audit::earlier_releases::Leavers;
+use crate::audit::latest::AuditRecord;
+use crate::audit::{AuditEvent, ChainHead, lookup};
+use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
+use crate::state::growth::AddedRow as _;
+use crate::state::rows::number_key;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{MachineId, Timestamp};
+
+/// Most users in one [`MachinePast`], so that it fits into [`CHANGE_MAX_BYTES`](super::CHANGE_MAX_BYTES).
+const USERS_PER_CHANGE_MAX: usize = 24;
+
+/// What another history knows of a machine, without any right.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MachinePast {
+    /// Its id.
+    pub machine: MachineId,
+    /// Its former ids that no other machine has taken.
+    pub former_ids: Vec<MachineId>,
+    /// Its domain; empty if that is unknown.
+    pub domain: String,
+    /// When it was first heard of.
+    pub first_seen: Timestamp,
+    /// Some of the users that it has had.
+    pub users: Vec<LostUser>,
+}
+
+impl MachinePast {
+    /// All ids that mean the machine.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = &MachineId> {
+        [&self.machine].into_iter().chain(&self.former_ids)
+    }
+}
+
+/// The last record of one kind for each id, with its time.
+type LastRecords = BTreeMap<MachineId, (Timestamp, ChainHead)>;
+
+/// Reads machines, after it has seen the audit trail. A change gets the record that has made it, so that the cluster can tell
+/// whether it is lost.
+#[derive(Debug, Clone)]
+pub(super) struct MachineReader {
+    /// Those of level 12, which only the whole trail reveals.
+    pub leavers: Leavers,
+    losses: LastRecords,
+    retirements: LastRecords,
+    /// By the former id.
+    merges: LastRecords,
+    renames: LastRecords,
+}
+
+impl MachineReader {
+    pub const fn new(leavers: Leavers) -> Self {
+        Self {
+            leavers,
+            losses: BTreeMap::new(),
+            retirements: BTreeMap::new(),
+            merges: BTreeMap::new(),
+            renames: BTreeMap::new(),
+        }
+    }
+
+    /// Notes the next `record` of the trail.
+    pub fn note(&mut self, record: &AuditRecord) {
+        let (records, id) = match record.event.released() {
+            Some(AuditEvent::MachineLost { machine, .. }) => (&mut self.losses, machine),
+            Some(AuditEvent::MachineRetired { machine, .. }) => (&mut self.retirements, machine),
+            Some(AuditEvent::MachinesJoined { name, .. }) => (&mut self.merges, name),
+            Some(AuditEvent::MachineRenamed { name, .. }) => (&mut self.renames, name),
+            _ => return,
+        };
+        records.insert(id.clone(), (record.at, record.head()));
+    }
+
+    /// The changes of one machine.
+    pub fn read<R: Rows>(&self, rows: &R, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
+        let (head, past) = (lookup::heads(rows)?.audit, past_of(rows, access)?);
+        // The cluster may have the last record, and still lack what sources have said after it.
+        let last = rows.row::<AuditRecord>(&number_key(head.sequence))?;
+        let origin = |at| last.as_ref().is_none_or(|last| at <= last.at).then_some(head);
+        let mut endings =
+            [self.of_life(access, &past), self.of_assignments(rows, (access, &past), origin)?].concat();
+        let was_mistake = access.life.retirement().is_some_and(|own| own.cause == RetiredBy::Undo)
+            && access.assignments.iter().all(Assignment::is_undone);
+        if was_mistake || access.machine.is_stand_in() {
+            return Ok(endings);
+        }
+        let mut rights = Rights::by_name(access.clone());
+        rights.usage = Usage::read(rows, &access.machine.row_key())?.unwrap_or(rights.usage);
+        let users = rights.all_users_ever(rows)?;
+        let mut parts = Vec::from_iter(users.chunks(USERS_PER_CHANGE_MAX));
+        parts.extend((users.is_empty() && !endings.is_empty()).then_some(&[][..]));
+        let (mut records, mut changes) = (vec![past.clone()], Vec::new());
+        for id in access.former_ids.iter().filter(|id| !id.is_source_id()) {
+            if resolve(rows, id, "")?.id() == past.machine {
+                // Its device may still call under this id. That gets a record of its own, because a link would give rights.
+                records.push(MachinePast { machine: id.clone(), former_ids: Vec::new(), ..past.clone() });
+            } else if let Some(rename) = self.renames.get(id) {
+                endings.extend(of_freed_name(rows, (id, &past), *rename)?);
+            }
+        }
+        for (record, users) in records.iter().flat_map(|record| parts.iter().map(move |part| (record, part)))
+        {
+            let at = users.iter().map(|own| own.since).max().unwrap_or(past.first_seen);
+            let change =
+                Change::MachinePast(Box::new(MachinePast { users: users.to_vec(), ..record.clone() }));
+            changes.push(LostChange {
+                origin: origin(at),
+                at,
+                by: None,
+                change,
+                first_seen: Some(past.first_seen),
+            });
+        }
+        Ok([changes, endings].concat())
+    }
+
+    /// The ended assignments of users who did not get the machine again, also by a retirement that has ended since.
+    fn of_assignments<R: Rows>(
+        &self,
+        rows: &R,
+        (access, past): (&MachineAccess, &MachinePast),
+        origin: impl Fn(Timestamp) -> Option<ChainHead>,
+    ) -> Result<Vec<LostChange>, StateError> {
+        let mut endings = Vec::new();
+        for old in &access.assignments {
+            if let Some((at, _)) = old.end
+                && !self.has_come_back(rows, access, old)?
+            {
+                endings.extend(of_end(access, past, old, origin(at)));
+            }
+        }
+        // At level 12 a leaver could come back, so her machine may show no end before her release. This supplies one, with a
+        // cause that blocks no successor. The cluster then judges by its own rows who has the machine.
+        for own in &access.assignments {
+            if let Some(&(at, release)) = self.leavers.get(&own.user)
+                && own.end.is_none_or(|(end, _)| end > at)
+            {
+                let ended = Assignment { end: Some((at, EndCause::NewerImport)), ..own.clone() };
+                endings.extend(of_end(access, past, &ended, Some(release)));
+            }
+        }
+        Ok(endings)
+    }
+
+    /// Its loss and its retirement. The trail has them under one id only, and is salvaged before a missing machine is stored.
+    fn of_life(&self, access: &MachineAccess, past: &MachinePast) -> Vec<LostChange> {
+        let (ids, mut changes) = (|| [&access.machine].into_iter().chain(&access.former_ids), Vec::new());
+        for machine in ids() {
+            let loss =
+                access.life.loss.clone().map(|loss| Change::MachineLost { machine: machine.clone(), loss });
+            let retirement =
+                access.life.retirement().filter(|_| past.ids().any(|id| id == machine)).map(|own| {
+                    Change::MachineRetired {
+                        machine: machine.clone(),
+                        cause: own.cause,
+                        reason: own.reason.clone(),
+                    }
+                });
+            for (change, records) in [(loss, &self.losses), (retirement, &self.retirements)] {
+                // A merge extends it to the keys of the other record.
+                let last = ids()
+                    .flat_map(|id| [records.get(id), self.merges.get(id)])
+                    .flatten()
+                    .max_by_key(|(_, record)| record.sequence);
+                if let Some((change, &(at, record))) = change.zip(last) {
+                    changes.push(LostChange {
+                        origin: Some(record),
+                        at,
+                        by: None,
+                        change,
+                        first_seen: Some(past.first_seen),
+                    });
+                }
+            }
+        }
+        changes
+    }
+
+    /// Whether the user of `old` has the machine again. After a release, her name means somebody else.
+    fn has_come_back<R: Rows>(
+        &self,
+        rows: &R,
+        access: &MachineAccess,
+        old: &Assignment,
+    ) -> Result<bool, StateError> {
+        // A sign-in may give fewer keys than an import did, and a stranger's device gives none of them.
+        let is_as_good = |own: &Assignment| match own.source {
+            AssignedBy::Device(device) => {
+                own.source == old.source || (access.is_authoritative(device) && !old.source.is_import())
+            }
+            _ => true,
+        };
+        if !access.current().any(|own| own.user == old.user && is_as_good(own)) {
+            return Ok(false);
+        }
+        let release = released_at(rows, &old.user)?.max(self.leavers.get(&old.user).map(|(at, _)| *at));
+        Ok(release < Some(old.rights_from))
+    }
+}
+
+/// The past of the machine, without its users.
+fn past_of<R: Rows>(rows: &R, access: &MachineAccess) -> Result<MachinePast, StateError> {
+    let (machine, mut former_ids) = (access.machine.clone(), Vec::new());
+    for id in &access.former_ids {
+        let is_its_own = match resolve(rows, id, "")? {
+            NamedMachine::New(_) => true,
+            holder => holder.id() == machine,
+        };
+        former_ids.extend(is_its_own.then(|| id.clone()));
+    }
+    let first_seen = first_seen(rows, &machine)?.unwrap_or_default();
+    Ok(MachinePast { domain: domain_of(rows, &machine)?, machine, former_ids, first_seen, users: Vec::new() })
+}
+
+/// Under a former id that another computer has now, only this very assignment ends.
+fn of_end(
+    access: &MachineAccess,
+    past: &MachinePast,
+    ended: &Assignment,
+    origin: Option<ChainHead>,
+) -> Vec<LostChange> {
+    let under = |machine: &MachineId| {
+        let is_still_named = ended.is_still_named && past.ids().any(|id| id == machine);
+        let assignment = Box::new(Assignment { is_still_named, ..ended.clone() });
+        let change = Change::AssignmentEnded { machine: machine.clone(), assignment };
+        Some(LostChange { origin, at: ended.end?.0, by: None, change, first_seen: Some(past.first_seen) })
+    };
+    [&access.machine].into_iter().chain(&access.former_ids).filter_map(under).collect()
+}
+
+/// A rename has freed the id `from`. If another computer has it already, the users of that one must not get these keys.
+fn of_freed_name<R: Rows>(
+    rows: &R,
+    (from, past): (&MachineId, &MachinePast),
+    (at, record): (Timestamp, ChainHead),
+) -> Result<Vec<LostChange>, StateError> {
+    let lost = |change, first_seen| LostChange { origin: Some(record), at, by: None, change, first_seen };
+    let to = &past.machine;
+    if past.former_ids.contains(from) {
+        return Ok(vec![lost(
+            Change::MachineRenamed { from: from.clone(), to: to.clone() },
+            Some(past.first_seen),
+        )]);
+    }
+    let keys: Vec<MachineKey> = rows.rows(&MachineKey::prefix(to), None, KEYS_PER_MACHINE_MAX)?;
+    let moves =
+        keys.iter().map(|own| Change::KeyMoved { key_id: own.key_id, from: from.clone(), to: to.clone() });
+    Ok(moves.map(|change| lost(change, None)).collect())
+}
+
+/// When the machine that `name` means was first heard of.
+pub(super) fn first_seen<R: Rows>(rows: &R, name: &MachineId) -> Result<Option<Timestamp>, StateError> {
+    Ok(crate::machines::lookup::machine(rows, &resolve(rows, name, "")?.id())?
+        .map(|record| record.first_seen))
+}
