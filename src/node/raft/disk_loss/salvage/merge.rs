@@ -264,8 +264,8 @@ impl Consensus {
                 Action::Reconcile((**entry).clone())
             }
             Change::Reveal(entry) => Action::Backup(BackupAction::Inherit(entry.clone())),
-            // Those levels keep no need and no release, and no key must wait for the upgrade.
-            Change::KeyGuarded { .. } | Change::MachinePast(_) => return Ok(SalvageOutcome::KnownBefore),
+            // Those levels keep no need, and no key must wait for the upgrade.
+            Change::KeyGuarded { .. } => return Ok(SalvageOutcome::KnownBefore),
             _ => return Ok(SalvageOutcome::Refused(too_new(FeatureLevel::VERSION_0_3, level))),
         };
         Ok(match self.commit_as(&Bringer::Own, action.into()).await? {
@@ -326,11 +326,31 @@ mod tests {
     use strongroom_client::Deposit;
     use strongroom_domain::access::control::need::KeyPast;
     use strongroom_domain::apply::salvaged;
-    use strongroom_domain::salvage::CHANGE_MAX_BYTES;
+    use strongroom_domain::salvage::{CHANGE_MAX_BYTES, MachinePast};
+    use strongroom_domain::values::ids::Timestamp;
     use strongroom_domain::values::secrets::SecretKind;
 
     use super::*;
     use crate::server::in_process::{Fixture, until};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_past_of_a_machine_stays_behind_until_the_upgrade_has_ended() {
+        let fixture = Fixture::configured(1, "[upgrade]\nhold_feature_level = 12\n");
+        fixture.initialize(1).await;
+        let running = fixture.serve(1).await;
+        let (node, at) = (&running.node, Timestamp(1));
+        until("the level is raised", || node.feature_level().unwrap() == FeatureLevel::VERSION_0_2).await;
+        let change = Change::MachinePast(Box::new(MachinePast {
+            machine: "PC-1".parse().unwrap(),
+            former_ids: Vec::new(),
+            domain: String::new(),
+            first_seen: at,
+            users: Vec::new(),
+        }));
+        let lost = LostChange { origin: None, at, by: None, change, first_seen: Some(at) };
+        assert_eq!(node.merge_all_changes(&[lost], &Bringer::OldNode).await.unwrap().left, 1);
+        running.stop().await;
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_key_stays_behind_while_its_need_for_approval_is_refused() {
