@@ -28,8 +28,10 @@ pub struct LostUser {
     pub name: NameDigest,
     /// When its first assignment began.
     pub since: Timestamp,
-    /// An assignment had not ended, so a later release would have ended it.
-    pub was_current: bool,
+    /// When that history ended, if the name was still assigned then. A later release would have found it.
+    pub current_at: Option<Timestamp>,
+    /// A device had stated its SID, so a sign-in with another one is a successor's.
+    pub has_sid: bool,
     /// The device of the last reinstallation since then.
     pub later_device: Option<DeviceId>,
     /// When the cluster learnt of it.
@@ -42,11 +44,11 @@ impl LostUser {
     }
 }
 
-/// Adds `new` to the entry of its name. That only ever restricts the name further.
+/// Adds `new` to the entry of its name.
 fn merge(all: &mut Vec<LostUser>, new: LostUser) {
     let Some(old) = all.iter_mut().find(|old| old.name == new.name) else { return all.push(new) };
     (old.since, old.salvaged_at) = (old.since.min(new.since), old.salvaged_at.max(new.salvaged_at));
-    old.was_current |= new.was_current;
+    (old.current_at, old.has_sid) = (old.current_at.max(new.current_at), old.has_sid && new.has_sid);
     old.later_device = old.later_device.or(new.later_device);
 }
 
@@ -58,8 +60,12 @@ impl Usage {
 }
 
 impl Rights {
-    /// Every name that the machine has had, each once. A stranger's device does not count.
-    pub(crate) fn all_users_ever<R: Rows>(&self, rows: &R) -> Result<Vec<LostUser>, StateError> {
+    /// Every name that the machine has had until `now`, each once. A stranger's device does not count.
+    pub(crate) fn all_users_ever<R: Rows>(
+        &self,
+        rows: &R,
+        now: Timestamp,
+    ) -> Result<Vec<LostUser>, StateError> {
         let devices = self
             .usage
             .installations
@@ -74,13 +80,21 @@ impl Rights {
                 at < self.known_since(&own.user)
                     && self.lost_user(&own.user).is_none_or(|lost| at < lost.since)
             };
-            let was_current = own.end.is_none() && name.released_at(rows)?.is_none_or(is_before);
+            let is_current = own.end.is_none() && name.released_at(rows)?.is_none_or(is_before);
+            let (current_at, has_sid) = (is_current.then_some(now), self.sid_of(own).is_some());
             let later_device = reinstalled
                 .filter(|later| later.began_at > Some(since) && !own.is_undone())
                 .and_then(|later| later.device);
             merge(
                 &mut all,
-                LostUser { name, since, was_current, later_device, salvaged_at: Timestamp::default() },
+                LostUser {
+                    name,
+                    since,
+                    current_at,
+                    has_sid,
+                    later_device,
+                    salvaged_at: Timestamp::default(),
+                },
             );
         }
         Ok(all)
@@ -143,15 +157,22 @@ impl Rights {
         own: &Assignment,
         at: Timestamp,
     ) -> Result<bool, StateError> {
-        let is_decided =
-            |old: &Assignment| old.user == own.user && (old.source.is_officer() || old.rights_from < at);
-        if !matches!(own.source, AssignedBy::Device(_))
-            || !self.lost_leaver(rows, at)?.iter().any(|lost| lost.was_current)
-            || self.believed().any(is_decided)
-        {
+        let leaver = self.lost_leaver(rows, at)?;
+        let Some(current_at) = leaver.iter().filter_map(|lost| lost.current_at).max() else {
+            return Ok(false);
+        };
+        // The lost assignment has outlasted those that had ended before.
+        let is_outlasted =
+            |old: &Assignment| old.end.is_some_and(|(end, _)| end < current_at && current_at < at);
+        let is_decided = |old: &Assignment| {
+            old.user == own.user && (old.source.is_officer() || old.rights_from < at) && !is_outlasted(old)
+        };
+        if !matches!(own.source, AssignedBy::Device(_)) || self.believed().any(is_decided) {
             return Ok(false);
         }
-        let Some(sid) = self.sid_of(own) else { return Ok(true) };
+        let Some(sid) = self.sid_of(own).filter(|_| leaver.iter().any(|lost| lost.has_sid)) else {
+            return Ok(true);
+        };
         Ok(self.lost_user(sid).is_some_and(|own| own.since < at) || released_at(rows, sid)? == Some(at))
     }
 }

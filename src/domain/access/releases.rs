@@ -20,7 +20,6 @@ use crate::values::ids::{Timestamp, UserName};
 /// The kinds of [`Decision`] about a name.
 const RELEASED: u64 = 12;
 const FORMER_USER: u64 = 13;
-const LOST_USER: u64 = 16;
 const ERASED: u64 = 17;
 
 /// What has found a release that the cluster had not stored. Each is a further kind of [`Decision`].
@@ -48,9 +47,9 @@ impl NameDigest {
         Ok(Decision::read(rows, &self.0)?.map(|own| own.at))
     }
 
-    /// Notes that a lost history had this user from the time `at`, so that she [may return](may_return).
-    pub(crate) fn note_lost<S: State>(self, state: &mut S, at: Timestamp) -> Result<(), StateError> {
-        advance(state, &self.row_key(LOST_USER), at).map(drop)
+    /// Notes that this user has had a machine at the time `at`, and [may return](may_return).
+    pub(crate) fn note_former_user<S: State>(self, state: &mut S, at: Timestamp) -> Result<(), StateError> {
+        advance(state, &self.row_key(FORMER_USER), at).map(drop)
     }
 
     pub(crate) fn erased_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
@@ -60,11 +59,6 @@ impl NameDigest {
     fn row_key(self, kind: u64) -> [u8; 32] {
         Decision::key_of_kind(kind).bytes(&self.0).sha256()
     }
-}
-
-/// The rows that say that `name` has had a machine.
-fn keys_of_former_user(name: &UserName) -> [[u8; 32]; 2] {
-    [row_key(FORMER_USER, name), NameDigest::of(name).row_key(LOST_USER)]
 }
 
 /// The last release of `name`. Names that were released together have the same time.
@@ -126,11 +120,9 @@ pub fn may_return<'a, R: Rows>(
     rows: &R,
     names: impl IntoIterator<Item = &'a UserName>,
 ) -> Result<bool, StateError> {
-    for name in names {
-        for key in keys_of_former_user(name) {
-            if Decision::read(rows, &key)?.map(|own| own.at) > released_at(rows, name)? {
-                return Ok(true);
-            }
+    for name in names.into_iter().map(NameDigest::of) {
+        if Decision::read(rows, &name.row_key(FORMER_USER))?.map(|own| own.at) > name.released_at(rows)? {
+            return Ok(true);
         }
     }
     Ok(false)
@@ -138,8 +130,10 @@ pub fn may_return<'a, R: Rows>(
 
 /// Forgets that `names` have had machines before the time `at`. No salvage brings that back.
 pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
-    names.iter().for_each(|name| Decision { at }.put(state, &NameDigest::of(name).row_key(ERASED)));
-    names.iter().flat_map(keys_of_former_user).for_each(|key| Decision::delete(state, &key));
+    for name in names.iter().map(NameDigest::of) {
+        Decision { at }.put(state, &name.row_key(ERASED));
+        Decision::delete(state, &name.row_key(FORMER_USER));
+    }
 }
 
 /// Notes the users who [may return](may_return), unless their assignments are as `before`. No index has such a name, so an
@@ -153,7 +147,7 @@ pub(crate) fn note_former_users<S: State>(
         if let Some(at) = own.reversible_end()
             && before.get(place).is_none_or(|old| (old.end, &old.user) != (own.end, &own.user))
         {
-            advance(state, &row_key(FORMER_USER, &own.user), at)?;
+            NameDigest::of(&own.user).note_former_user(state, at)?;
         }
     }
     Ok(())
@@ -192,8 +186,7 @@ impl Rights {
         before: &[Assignment],
         now: Timestamp,
     ) -> Result<(), StateError> {
-        if self.is_by_name || (before.iter().all(|old| old.end.is_none()) && self.usage.lost_users.is_empty())
-        {
+        if self.is_by_name || (before.is_empty() && self.usage.lost_users.is_empty()) {
             return Ok(());
         }
         let mut suspects = Vec::new();
@@ -217,8 +210,13 @@ impl Rights {
                 }
             } else if own.source.is_import() {
                 let believed = earlier.filter(|old| self.is_authoritative(old.source.device()));
+                let others = by_release
+                    .iter()
+                    .filter(|(release, _)| **release != Some(at))
+                    .flat_map(|(_, all)| all)
+                    .copied();
                 // The import may be stale, or mean the successor. After a removal, her sign-in still counts.
-                if self.are_of_leaver(rows, believed, at)? && !self.had_other_name(rows, &own.user, before)? {
+                if self.are_of_leaver(rows, believed, at)? && !self.had_other_name(rows, &own.user, others)? {
                     self.end(now, EndCause::Removed, |other| *other == own);
                 }
             }
@@ -237,7 +235,7 @@ impl Rights {
         let mut has_leaver = salvaged_at.is_some();
         for old in earlier {
             let is_of_successor = match (old.end, self.sid_of(old)) {
-                (None, _) => true,
+                (None, _) => !self.awaits_release(rows, old, at)?,
                 (Some((end, _)), _) if end <= at || old.ended_by_officer().is_some() => false,
                 _ if self.is_sign_in_of_lost_leaver(rows, old, at)? => false,
                 // An outdated row or a replay also ends an import late, so only a retirement shows that it was current.
@@ -262,16 +260,25 @@ impl Rights {
         Ok(has_leaver)
     }
 
-    /// Whether the present holder of `name` was a user `before`, under another name.
-    fn had_other_name<R: Rows>(
+    /// Whether `own` is current only because a salvage has stored the release at the time `at`, and has yet to reach this machine.
+    fn awaits_release<R: Rows>(&self, rows: &R, own: &Assignment, at: Timestamp) -> Result<bool, StateError> {
+        let has_own_sid = match self.sid_of(own) {
+            Some(sid) => released_at(rows, sid)? != Some(at) && Person::named(rows, sid)?.is_some(),
+            None => false,
+        };
+        let is_successors = has_own_sid || own.rights_from > at || (own.source.is_officer() && own.last > at);
+        Ok(!is_successors && found_at(rows, FoundBy::Salvage, &own.user)? >= Some(at))
+    }
+
+    /// Whether the present holder of `name` was a user under another name, by one of the `others`.
+    fn had_other_name<'a, R: Rows>(
         &self,
         rows: &R,
         name: &UserName,
-        before: &[Assignment],
+        mut others: impl Iterator<Item = &'a Assignment>,
     ) -> Result<bool, StateError> {
         let names = UserNames::in_force(rows, name)?;
-        Ok(before
-            .iter()
+        Ok(others
             .any(|old| old.end.is_none() && names.have(old) && self.is_authoritative(old.source.device())))
     }
 

@@ -89,10 +89,10 @@ impl MachineReader {
 
     /// The changes of one machine.
     pub fn read<R: Rows>(&self, rows: &R, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
-        let (head, past) = (lookup::heads(rows)?.audit, past_of(rows, access)?);
+        let (heads, past) = (lookup::heads(rows)?, past_of(rows, access)?);
         // The cluster may have the last record, and still lack what sources have said after it.
-        let last = rows.row::<AuditRecord>(&number_key(head.sequence))?;
-        let origin = |at| last.as_ref().is_none_or(|last| at <= last.at).then_some(head);
+        let last = rows.row::<AuditRecord>(&number_key(heads.audit.sequence))?;
+        let origin = |at| last.as_ref().is_none_or(|last| at <= last.at).then_some(heads.audit);
         let mut endings =
             [self.of_life(access, &past), self.of_assignments(rows, (access, &past), origin)?].concat();
         let was_mistake = access.life.retirement().is_some_and(|own| own.cause == RetiredBy::Undo)
@@ -102,7 +102,7 @@ impl MachineReader {
         }
         let mut rights = Rights::by_name(access.clone());
         rights.usage = Usage::read(rows, &access.machine.row_key())?.unwrap_or(rights.usage);
-        let users = rights.all_users_ever(rows)?;
+        let users = rights.all_users_ever(rows, heads.last_stamp)?;
         let mut parts = Vec::from_iter(users.chunks(USERS_PER_CHANGE_MAX));
         parts.extend((users.is_empty() && !endings.is_empty()).then_some(&[][..]));
         let (mut records, mut changes) = (vec![past.clone()], Vec::new());
@@ -127,7 +127,13 @@ impl MachineReader {
                 first_seen: Some(past.first_seen),
             });
         }
-        Ok([changes, endings].concat())
+        // An ending may take the only assignment by which the cluster knows a current user. Then the past is news after it.
+        let is_of_current_user = |lost: &LostChange| {
+            matches!(&lost.change, Change::AssignmentEnded { assignment, .. }
+                if access.current().any(|own| own.user == assignment.user))
+        };
+        let again = if endings.iter().any(is_of_current_user) { changes.clone() } else { Vec::new() };
+        Ok([changes, endings, again].concat())
     }
 
     /// The ended assignments of users who did not get the machine again, also by a retirement that has ended since.

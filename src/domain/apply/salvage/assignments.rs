@@ -20,7 +20,7 @@ pub(super) fn without_leaver<S: State>(
     name: &MachineId,
     ended: &Assignment,
 ) -> Result<Option<AccessEdit>, StateError> {
-    if let Some((end, _)) = ended.end
+    if let Some((end, cause)) = ended.end
         && let Some(salvage) = found_at(context.state, FoundBy::Salvage, &ended.user)?
         && let Some(release) = released_at(context.state, &ended.user)?.filter(|at| *at <= salvage)
         && let Some(machine) = known(context, name)?
@@ -31,7 +31,8 @@ pub(super) fn without_leaver<S: State>(
             Some(sid) => released_at(context.state, sid)? != Some(release),
             None => false,
         };
-        if end > release && (has_own_sid || !ended.source.is_import()) {
+        // On a retired machine, the release takes effect only with the reactivation.
+        if end > release && cause != EndCause::Released && (has_own_sid || !ended.source.is_import()) {
             return Ok(None);
         }
         let is_meant = |rights: &Rights, own: &Assignment, at| {
@@ -115,7 +116,9 @@ fn repeat_end<S: State>(
     // Another import, an undo or a retirement may have ended it first. Unlike the word of an officer, those can be reversed.
     let may_return = |own: &Assignment| {
         own.reversible_end().is_some_and(|end| {
-            (is_same(own) && ended.ended_by_officer().is_some()) || (end > at && is_barred(own))
+            // The end of an earlier retirement may be lost too.
+            let was_current = end > at || own.end == Some((end, EndCause::Retired));
+            (is_same(own) && ended.ended_by_officer().is_some()) || (was_current && is_barred(own))
         })
     };
     // The change about another of her names may have ended it, but not what stale sources have added since.

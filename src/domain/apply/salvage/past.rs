@@ -2,15 +2,17 @@
 //! stored too, so that its endings hold when an import or a device brings it back.
 
 use super::machines::known;
+use super::people::machines_of;
+use crate::access::assignments::Assignment;
 use crate::access::lost_users::LostUser;
-use crate::access::releases::released_at;
+use crate::access::releases::{NameDigest, released_at};
 use crate::access::rights::Rights;
 use crate::access::{FORMER_IDS_MAX, lookup};
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError};
+use crate::machines::MachineRecord;
 use crate::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
-use crate::machines::{MachineRecord, UserMachine};
 use crate::salvage::{Cost, MachinePast, Subject};
 use crate::state::{State, StateError};
 use crate::values::ids::{Timestamp, UserName};
@@ -38,7 +40,7 @@ pub(super) fn note<S: State>(
         }
         for user in lacking {
             edit.access.usage.note_lost_user(user);
-            user.name.note_lost(context.state, user.since)?;
+            user.name.note_former_user(context.state, user.since)?;
             releases.extend(user.name.released_at(context.state)?.filter(|at| user.since < *at));
         }
         end_leavers(context, &mut edit.access, &releases)?;
@@ -55,11 +57,7 @@ pub(super) fn end_leaver<S: State>(
     names: &[UserName],
     at: Timestamp,
 ) -> Result<(), StateError> {
-    let mut rows = Vec::<UserMachine>::new();
-    for name in names {
-        rows.extend(context.state.rows(&UserMachine::prefix(name), None, MACHINES_READ_MAX - rows.len())?);
-    }
-    for row in rows {
+    for row in machines_of(context, names, MACHINES_READ_MAX)? {
         let mut edit = AccessEdit::without_caller(context, &context.state.required(&row.machine.row_key())?)?;
         if !edit.access.usage.lost_users.is_empty() && end_leavers(context, &mut edit.access, &[at])? {
             edit.finish(context)?;
@@ -121,16 +119,22 @@ fn lacking<S: State>(
     rights: &Rights,
     past: &MachinePast,
 ) -> Result<Vec<LostUser>, StateError> {
-    let (known, mut lacking) = (rights.all_users_ever(context.state)?, Vec::new());
+    let (known, mut lacking) = (rights.all_users_ever(context.state, context.at)?, Vec::new());
     for new in &past.users {
-        let since = new.since.min(context.at);
-        if !known.iter().any(|old| {
+        let (since, current_at) = (new.since.min(context.at), new.current_at.map(|at| at.min(context.at)));
+        let has_ended_later = |own: &Assignment| {
+            own.end.map(|(end, _)| end) >= current_at
+                && Some(own.rights_from) <= current_at
+                && NameDigest::of(&own.user) == new.name
+        };
+        let is_known = |old: &LostUser| {
             old.name == new.name
                 && old.since <= since
                 && (old.later_device.is_some() || new.later_device.is_none())
-        }) && new.name.erased_at(context.state)? < Some(since)
-        {
-            lacking.push(LostUser { since, salvaged_at: context.at, ..*new });
+                && (old.current_at >= current_at || rights.assignments.iter().any(has_ended_later))
+        };
+        if !known.iter().any(is_known) && new.name.erased_at(context.state)? < Some(since) {
+            lacking.push(LostUser { since, current_at, salvaged_at: context.at, ..*new });
         }
     }
     Ok(lacking)

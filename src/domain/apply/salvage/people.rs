@@ -183,7 +183,8 @@ pub(super) fn forget<S: State>(
     at: Timestamp,
 ) -> Result<(), StateError> {
     let names = names_of(context, name)?;
-    let (rows, mut machines) = (machines_of(context, &names)?, Vec::new());
+    // The officer who finishes the erasure finds the other machines.
+    let (rows, mut machines) = (machines_of(context, &names, REFILED_PER_ENTRY_MAX)?, Vec::new());
     for row in &rows {
         let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
         let access = MachineAccess::read(context.state, &machine, context.at)?;
@@ -207,25 +208,24 @@ pub(super) fn cost_of_erasure<S: State>(
     context: &ApplyContext<'_, S>,
     name: &UserName,
 ) -> Result<Cost, StateError> {
-    Ok(Cost::Endings(machines_of(context, &names_of(context, name)?)?.len() as u64 + 1))
+    Ok(Cost::Endings(
+        machines_of(context, &names_of(context, name)?, REFILED_PER_ENTRY_MAX)?.len() as u64 + 1,
+    ))
 }
 
 fn names_of<S: State>(context: &ApplyContext<'_, S>, name: &UserName) -> Result<Vec<UserName>, StateError> {
     Ok(UserNames::in_force(context.state, name)?.iter().cloned().collect())
 }
 
-/// The first machines under `names`. The officer who finishes the erasure finds the others.
-fn machines_of<S: State>(
+/// The first `max` machines under `names`.
+pub(super) fn machines_of<S: State>(
     context: &ApplyContext<'_, S>,
     names: &[UserName],
+    max: usize,
 ) -> Result<Vec<UserMachine>, StateError> {
     let mut rows = Vec::new();
     for name in names {
-        rows.extend(context.state.rows(
-            &UserMachine::prefix(name),
-            None,
-            REFILED_PER_ENTRY_MAX - rows.len(),
-        )?);
+        rows.extend(context.state.rows(&UserMachine::prefix(name), None, max - rows.len())?);
     }
     Ok(rows)
 }

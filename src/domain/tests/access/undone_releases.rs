@@ -204,7 +204,8 @@ fn salvaged(level: FeatureLevel, [saved, lost, since]: [&[Step]; 3]) -> Fleet {
 
 #[test]
 fn a_lost_release_or_removal_holds_although_lists_have_taken_turns_before_its_salvage() {
-    let stories: [[&[Step]; 2]; 4] = [
+    let stories: [[&[Step]; 2]; 5] = [
+        [&[Release, Key(2), List(0)], &[List(1)]],
         [&[Release, List(1)], &[List(1), List(0)]],
         [&[Release], &[List(1), List(0), Retire(true)]],
         [&[List(1), Release, Key(1), Undo(0)], &[List(1), Undo(0)]],
@@ -214,6 +215,12 @@ fn a_lost_release_or_removal_holds_although_lists_have_taken_turns_before_its_sa
         check_stays_out(salvaged(level, [&[List(0)], lost, since]));
     }
     check_stays_out(salvaged(FeatureLevel::SUPPORTED, [&[List(0)], &[Remove], &[List(1), List(0), List(1)]]));
+}
+
+#[test]
+fn a_lost_release_of_the_user_of_a_retired_machine_holds_under_her_other_name() {
+    let lost = [Retire(true), Release, Retire(false)];
+    check_stays_out(salvaged(FeatureLevel::SUPPORTED, [&[SignIn], &lost, &[OtherName]]));
 }
 
 proptest! {
