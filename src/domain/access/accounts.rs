@@ -80,6 +80,27 @@ impl ImportedAccount {
         Ok(holders)
     }
 
+    /// The people whose mark this row decides: its holders, and those whom a salvage has marked in their place.
+    pub(crate) fn concerned<R: Rows>(&self, rows: &R) -> Result<Vec<(UserName, Person)>, StateError> {
+        let mut all = Vec::from_iter(self.holders(rows)?.into_iter().map(|(name, own)| (name.clone(), own)));
+        let mut names = Vec::from_iter(self.names.iter().take(STATED_NAMES_MAX).cloned());
+        for (_, holder) in &all {
+            names.extend(Disabled::of(rows, holder)?.into_iter().flat_map(|mark| mark.parts));
+        }
+        for name in names {
+            // The SID of a stand-in may be forged, and must not shield a real leaver.
+            let is_ended = self.status.has_ended() && self.names.contains(&name);
+            if all.iter().flat_map(|(_, known)| &known.names).all(|own| own.name != name)
+                && let Some(person) = Person::named(rows, &name)?
+                && let Some(mark) = Disabled::of(rows, &person)?
+                && (mark.accounts.iter().any(|own| self.is(own)) || (mark.is_of_stand_in && is_ended))
+            {
+                all.push((name, person));
+            }
+        }
+        Ok(all)
+    }
+
     /// Its names. Those of a directory begin with one that their person has already, such as that of a sign-in. In a table, the first
     /// name says who is meant.
     pub(crate) fn names_by_holder<R: Rows>(&self, rows: &R) -> Result<Vec<UserName>, StateError> {
@@ -94,8 +115,9 @@ impl ImportedAccount {
     /// The mark of `holder` after this row, which is imported at the time `at`.
     pub(crate) fn mark_of(&self, holder: &Person, old: Option<&Disabled>, at: Timestamp) -> Option<Disabled> {
         let (name, is_by_sid) = (self.names.first()?, self.sids().next().is_some());
-        let Disabled { since, mut accounts } =
-            old.cloned().unwrap_or(Disabled { since: at, accounts: Vec::new() });
+        let mut mark = old.cloned().unwrap_or(Disabled { since: at, ..Disabled::default() });
+        mark.spared_staff.retain(|_| !self.status.has_ended());
+        let accounts = &mut mark.accounts;
         let is_known = accounts.iter().any(|ended| self.is(ended) || (!is_by_sid && ended.name == *name));
         for ended in accounts.iter_mut().filter(|ended| self.is(ended)) {
             (ended.status, ended.is_by_sid) = (self.status.or(ended.status), is_by_sid);
@@ -106,7 +128,7 @@ impl ImportedAccount {
             accounts.push(EndedAccount { name: name.clone(), sids, is_by_sid, status: self.status });
         }
         accounts.retain(|ended| ended.status.has_ended());
-        (!accounts.is_empty()).then_some(Disabled { since, accounts })
+        (!accounts.is_empty()).then_some(mark)
     }
 
     /// The refusal of this row, if it would enable an account in the `mark` of `holder`, and may be a namesake's.

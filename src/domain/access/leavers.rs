@@ -10,27 +10,35 @@ use super::credential::Subject;
 use super::invitations::{PROFILES_MAX, ProfileRecord};
 use super::latest::Credential;
 use super::people::Person;
-use super::releases::released_at;
-use crate::state::decision::Decision;
 use crate::state::growth::AddedRow;
-use crate::state::{Row as _, Rows, State, StateError, Table};
+use crate::state::{Row as _, Rows, StateError, Table};
 use crate::values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
 
 /// The name of the profile that `setup` leaves if it does not know who runs it.
 pub const UNNAMED_ADMINISTRATOR: &str = "admin";
 
-/// The kind of [`Decision`] that marks a name without its person.
-const DISABLED_NAME: u64 = 18;
+/// Most people with one account name that are read. Old nodes can add fewer, so they cannot hide a real mark.
+const NAMESAKES_MAX: usize = 256;
 
 /// Added to a [`Person`] whose account is disabled.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Disabled {
     /// When the cluster learnt of it.
     pub since: Timestamp,
     /// The person's accounts that have ended. The mark goes with the last one.
     pub accounts: Vec<EndedAccount>,
+    /// A salvage has made the person, only to carry this mark. Nobody vouches for its links, so it is deleted with the mark.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_stand_in: bool,
+    /// A name of each other person who got this mark from the same salvaged change. They were one person in the lost history.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<UserName>,
+    /// The account names under which staff could still act in the lost history, as enabled namesakes do. The next import of the
+    /// account clears them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spared_staff: Vec<String>,
 }
 
 impl AddedRow for Disabled {
@@ -53,9 +61,6 @@ impl Disabled {
     ) -> Result<Option<Self>, StateError> {
         let mut checked: Vec<UserName> = Vec::new();
         for name in names {
-            if let Some(mark) = Self::on_name(rows, name)? {
-                return Ok(Some(mark));
-            }
             if checked.contains(name) {
                 continue;
             }
@@ -68,33 +73,6 @@ impl Disabled {
         Ok(None)
     }
 
-    /// Marks a name whose person is lost too. A salvage must link no names, so it makes no person. The mark ends with the next
-    /// import of its account, or a release. Returns whether it is news.
-    pub(crate) fn mark_name<S: State>(
-        state: &mut S,
-        name: &UserName,
-        since: Timestamp,
-    ) -> Result<bool, StateError> {
-        let is_news = Self::on_name(state, name)?.is_none() && released_at(state, name)? < Some(since);
-        if is_news {
-            Decision { at: since }.put(state, &key_of_name(name));
-        }
-        Ok(is_news)
-    }
-
-    pub(crate) fn unmark_name<S: State>(state: &mut S, name: &UserName) -> Result<bool, StateError> {
-        let was_marked = Self::on_name(state, name)?.is_some();
-        if was_marked {
-            Decision::delete(state, &key_of_name(name));
-        }
-        Ok(was_marked)
-    }
-
-    fn on_name<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Self>, StateError> {
-        let Some(Decision { at }) = Decision::read(rows, &key_of_name(name))? else { return Ok(None) };
-        Ok((released_at(rows, name)? < Some(at)).then(|| Self { since: at, accounts: Vec::new() }))
-    }
-
     /// The refusal of a disabled caller.
     pub fn refusal() -> Refusal {
         Refusal::Denied(
@@ -102,10 +80,6 @@ impl Disabled {
                 .to_owned(),
         )
     }
-}
-
-fn key_of_name(name: &UserName) -> [u8; 32] {
-    Decision::key_of_kind(DISABLED_NAME).text(&name.folded()).sha256()
 }
 
 /// Stays after the name of a disabled person is released. The cluster cannot revoke what another CA has issued under that name, so
@@ -167,17 +141,17 @@ pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError>
 
 /// Whether the member of staff with this `account` name is a disabled person. Their profiles and certificates have no domain, and keep
 /// their name after a rename. So a disabled account counts that has or had the name, unless an enabled one of another domain has it.
-fn has_ended<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+pub(crate) fn has_ended<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
     let (mut disabled, mut enabled) = (Vec::new(), Vec::new());
-    for name in Person::names_like(rows, &person_of(account))? {
+    for name in Person::first_names_like(rows, &person_of(account), NAMESAKES_MAX)? {
         let Some(person) = Person::named(rows, &name)? else { continue };
         let sid = person.names.iter().map(|own| &own.name).find(|name| name.is_sid());
         if sid.is_some_and(is_built_in) {
             continue;
         }
         let domain = sid.and_then(|sid| Some(sid.to_string().rsplit_once('-')?.0.to_owned()));
-        if Disabled::of(rows, &person)?.is_some() {
-            disabled.push(domain);
+        if let Some(mark) = Disabled::of(rows, &person)? {
+            disabled.extend((!mark.spared_staff.contains(&person_of(account))).then_some(domain));
         } else if person.names.iter().any(|own| own.name == name && own.until.is_none()) {
             enabled.extend(domain);
         }
@@ -196,7 +170,7 @@ pub(super) fn is_nobodys<R: Rows>(rows: &R, account: &str) -> Result<bool, State
 }
 
 /// Every domain has the accounts `Administrator`, `Guest` and the like, mostly disabled. They are nobody's.
-pub(super) fn is_built_in(sid: &UserName) -> bool {
+pub(crate) fn is_built_in(sid: &UserName) -> bool {
     sid.is_sid()
         && sid.name().rsplit('-').next().is_some_and(|number| ["500", "501", "502", "503"].contains(&number))
 }
@@ -206,9 +180,6 @@ pub(super) fn is_built_in(sid: &UserName) -> bool {
 pub fn stops_sign_in<R: Rows>(rows: &R, subject: &Subject, names: &[UserName]) -> Result<bool, StateError> {
     let mut people = Vec::from_iter(Person::of_subject(rows, subject)?);
     for name in names {
-        if Disabled::on_name(rows, name)?.is_some() {
-            return Ok(true);
-        }
         let holder = Person::named(rows, name)?;
         people.extend(holder.filter(|holder| holder.binding.is_none() && !holder.has_other_sid(names)));
     }

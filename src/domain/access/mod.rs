@@ -40,6 +40,7 @@
 //! | `tenure`, `spelling` | since when an imported user has had the machine, and imports with different names for one person |
 //! | `releases` | leavers whose assignments had ended before their names were released |
 //! | `lost_users` | the users that the machine had only in a history that the cluster has lost |
+//! | `freed_name` | a lost rename, after which the record may hold two computers |
 //! | `listings` | which of Entra's devices of one name a user or a key belongs to |
 //! | [`labels`] | the serial number, the unit, and every name that the machine has had |
 //! | [`life`] | retirement and loss |
@@ -62,6 +63,8 @@ pub mod disks;
 pub(crate) mod drives;
 mod earlier;
 pub mod enrolment;
+#[doc(hidden)]
+pub mod freed_name;
 pub mod imports;
 pub(crate) mod installations;
 pub mod invitations;

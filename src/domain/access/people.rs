@@ -164,8 +164,15 @@ impl Person {
 
     /// The known names that have `account` after their domain; at most [`PERSON_NAMES_MAX`].
     pub fn names_like<R: Rows>(rows: &R, account: &str) -> Result<Vec<UserName>, StateError> {
-        let found: Vec<PersonIndex> =
-            rows.rows(account_prefix(account).as_bytes(), None, PERSON_NAMES_MAX)?;
+        Self::first_names_like(rows, account, PERSON_NAMES_MAX)
+    }
+
+    pub(super) fn first_names_like<R: Rows>(
+        rows: &R,
+        account: &str,
+        max: usize,
+    ) -> Result<Vec<UserName>, StateError> {
+        let found: Vec<PersonIndex> = rows.rows(account_prefix(account).as_bytes(), None, max)?;
         let mut names = Vec::new();
         for PersonIndex { key, person } in found {
             let person: Self = rows.required(person.0.as_bytes())?;
@@ -315,6 +322,13 @@ impl Person {
         let Some(first) = names.first().filter(|_| names.len() <= STATED_NAMES_MAX) else { return Ok(None) };
         let by_sid = names.iter().find(|name| name.is_sid()).map(|sid| Self::named(rows, sid)).transpose()?;
         by_sid.flatten().map_or_else(|| Self::named(rows, first), |known| Ok(Some(known)))
+    }
+
+    /// A person with these `names`, which nobody holds. `None` if there are none.
+    pub(crate) fn with_names(names: &[UserName], at: Timestamp) -> Option<Self> {
+        let mut person = Self::new(names.first()?, at);
+        names.iter().for_each(|name| person.add(name, NameSource::Import));
+        Some(person)
     }
 
     fn new(name: &UserName, at: Timestamp) -> Self {

@@ -24,6 +24,7 @@ use uuid::Uuid;
 
 use super::control::need::KeyPast;
 use super::enrolment::devices_of;
+use super::freed_name::may_hold_two;
 use super::labels::MachineLabel;
 use super::listings::{DeviceFact, Listing, Listings, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
@@ -371,7 +372,9 @@ impl SourceLink {
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {
             () if is_only_imported && has_only_keys => Some(LinkChange::Join(meant)),
-            () if is_only_imported && is_renamed => Some(LinkChange::Rename(meant)),
+            () if is_only_imported && is_renamed && !may_hold_two(rows, &meant)? => {
+                Some(LinkChange::Rename(meant))
+            }
             () if self.source.is_source_number() => {
                 (takes_id && !holders.contains(&id) && !self.source.has_host_of(&meant))
                     .then_some(LinkChange::Id(None))

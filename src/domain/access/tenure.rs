@@ -29,6 +29,9 @@ impl Rights {
         if let Some(at) = self.end_without_link(names, own) {
             return Ok(Some(Reason::Ended(EndCause::NewerImport, at)));
         }
+        if let Some(obstacle) = self.obstacle_of_freed_name(own, &known.key) {
+            return Ok(Some(obstacle));
+        }
         if self.is_by_name || !own.source.is_import() {
             return self.obstacle(rows, own, known);
         }

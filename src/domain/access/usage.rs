@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::freed_name::FreedName;
 use super::installations::host_of;
 use super::listings::{Listing, Stated};
 use super::lost_users::LostUser;
@@ -52,6 +53,9 @@ pub struct Usage {
     /// The users that only a salvage has told of.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_users: Vec<LostUser>,
+    /// The rename that only a salvage has told of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub freed_name: Option<FreedName>,
 }
 
 /// The time in which imports wait for a second person.
@@ -163,6 +167,7 @@ impl Usage {
             unit_import: None,
             listings: Vec::new(),
             lost_users: Vec::new(),
+            freed_name: None,
         }
     }
 
@@ -202,6 +207,7 @@ impl Usage {
         let room = super::FORMER_IDS_MAX.saturating_sub(self.source_imports.len());
         self.source_imports.extend(other.source_imports.into_iter().take(room));
         self.listings.extend(other.listings);
+        self.freed_name = self.freed_name.take().or(other.freed_name);
         other.lost_users.into_iter().for_each(|theirs| self.note_lost_user(theirs));
         for (user, theirs) in other.waiting_ends {
             let own = self.waiting_ends.entry(user).or_insert(theirs);

@@ -94,7 +94,7 @@ pub struct Quota {
 pub(crate) enum Cost {
     Records(u64),
     Endings(u64),
-    Person,
+    People(u64),
 }
 
 /// Something that the cluster can decide about.
@@ -137,7 +137,7 @@ impl HandedOver {
         let (used, more, max) = match cost {
             Cost::Records(count) => (&mut self.used.records, count, HANDED_OVER_MAX.records),
             Cost::Endings(count) => (&mut self.used.endings, count, HANDED_OVER_MAX.endings),
-            Cost::Person => (&mut self.used.people, 1, HANDED_OVER_MAX.people),
+            Cost::People(count) => (&mut self.used.people, count, HANDED_OVER_MAX.people),
         };
         *used = used.checked_add(more).filter(|sum| *sum <= max)?;
         Some(self)

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Change, LostChange};
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
+use crate::access::freed_name::FreedName;
 use crate::access::life::RetiredBy;
 use crate::access::lost_users::LostUser;
 use crate::access::names::{NamedMachine, domain_of, resolve};
@@ -102,6 +103,14 @@ impl MachineReader {
         }
         let mut rights = Rights::by_name(access.clone());
         rights.usage = Usage::read(rows, &access.machine.row_key())?.unwrap_or(rights.usage);
+        // The source may itself have salvaged a rename.
+        endings.extend(rights.usage.freed_name.clone().map(|FreedName { at, to, is_taken }| LostChange {
+            origin: Some(heads.audit),
+            at,
+            by: None,
+            change: Change::MachineRenamed { from: past.machine.clone(), to, is_taken },
+            first_seen: Some(past.first_seen),
+        }));
         let users = rights.all_users_ever(rows, heads.last_stamp)?;
         let mut parts = Vec::from_iter(users.chunks(USERS_PER_CHANGE_MAX));
         parts.extend((users.is_empty() && !endings.is_empty()).then_some(&[][..]));
@@ -257,17 +266,15 @@ fn of_freed_name<R: Rows>(
     (at, record): (Timestamp, ChainHead),
 ) -> Result<Vec<LostChange>, StateError> {
     let lost = |change, first_seen| LostChange { origin: Some(record), at, by: None, change, first_seen };
-    let to = &past.machine;
-    if past.former_ids.contains(from) {
-        return Ok(vec![lost(
-            Change::MachineRenamed { from: from.clone(), to: to.clone() },
-            Some(past.first_seen),
-        )]);
+    let (to, is_taken) = (&past.machine, !past.former_ids.contains(from));
+    let renamed = Change::MachineRenamed { from: from.clone(), to: to.clone(), is_taken };
+    let mut changes = vec![lost(renamed, Some(past.first_seen))];
+    if is_taken {
+        for MachineKey { key_id, .. } in rows.rows(&MachineKey::prefix(to), None, KEYS_PER_MACHINE_MAX)? {
+            changes.push(lost(Change::KeyMoved { key_id, from: from.clone(), to: to.clone() }, None));
+        }
     }
-    let keys: Vec<MachineKey> = rows.rows(&MachineKey::prefix(to), None, KEYS_PER_MACHINE_MAX)?;
-    let moves =
-        keys.iter().map(|own| Change::KeyMoved { key_id: own.key_id, from: from.clone(), to: to.clone() });
-    Ok(moves.map(|change| lost(change, None)).collect())
+    Ok(changes)
 }
 
 /// When the machine that `name` means was first heard of.

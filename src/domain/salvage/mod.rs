@@ -147,7 +147,7 @@ pub enum Change {
     SignedOut { cluster: ClusterId, person: String, generation: u64 },
     /// A key that the cluster lacks has needed an approval, or has belonged to other machines.
     KeyGuarded { key_id: KeyId, fingerprint: Fingerprint, past: KeyPast },
-    /// An import called an account disabled. Imports have also given its person the `other_names`.
+    /// An import called an account disabled. Its person also had the `other_names`.
     AccountDisabled {
         name: UserName,
         mark: Disabled,
@@ -158,8 +158,8 @@ pub enum Change {
     CompliancePolicySet { policy: String },
     /// A machine was known, and has had these users. It comes before the other changes that need the machine.
     MachinePast(Box<MachinePast>),
-    /// A rename has freed the id `from` for another computer.
-    MachineRenamed { from: MachineId, to: MachineId },
+    /// A rename has freed the id `from` for another computer. See [`FreedName`](crate::access::freed_name::FreedName).
+    MachineRenamed { from: MachineId, to: MachineId, is_taken: bool },
 }
 
 impl LostChange {
@@ -298,10 +298,7 @@ impl Change {
                  policy show`, and set the policy again"
                     .to_owned()
             }
-            Self::MachineRenamed { from, to } => format!("run `strongroom machine rename {from} {to}`"),
-            Self::AccountDisabled { .. } => {
-                "import the accounts again, or run `strongroom person release` for each name".to_owned()
-            }
+            Self::MachineRenamed { from, to, .. } => format!("run `strongroom machine rename {from} {to}`"),
             _ => "repeat it".to_owned(),
         }
     }

@@ -16,9 +16,9 @@ use crate::access::credential::SessionGeneration;
 use crate::access::devices::TrustLevel;
 use crate::access::enrolment::DeviceRecord;
 use crate::access::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
-use crate::access::leavers::Disabled;
+use crate::access::leavers::{Disabled, has_ended};
 use crate::access::names::resolve;
-use crate::access::people::{NameSource, Person};
+use crate::access::people::Person;
 use crate::access::releases::{self, NameDigest};
 use crate::access::revocation::{DELTA_MARK, ListRecord};
 use crate::access::{self, MachineAccess};
@@ -31,7 +31,7 @@ use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{self, KeyState};
 use crate::state::growth::Grown;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp, UserName};
+use crate::values::ids::{MachineId, RequestId, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
 use crate::{cluster, compliance, policy};
 
@@ -255,18 +255,7 @@ fn of_records<R: Rows>(
                 Grown::Added(AddedEvent::ControlSwitched { is_on: true }) => {
                     control::is_on(rows)?.then_some(Change::ControlSwitchedOn)
                 }
-                Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => {
-                    let all = Person::named(rows, name)?.into_iter().flat_map(|person| person.names);
-                    let imported = all.filter(|own| {
-                        own.source == NameSource::Import && own.until.is_none() && own.name != *name
-                    });
-                    let other_names = imported.map(|own| own.name).collect();
-                    Disabled::of_names(rows, [name])?.map(|mark| Change::AccountDisabled {
-                        name: name.clone(),
-                        mark,
-                        other_names,
-                    })
-                }
+                Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => of_mark(rows, name)?,
                 _ => None,
             },
         };
@@ -283,6 +272,19 @@ fn of_records<R: Rows>(
         changes.push(LostChange { origin, at, by: Some(record.by), change, first_seen });
     }
     Ok(changes)
+}
+
+/// The mark that the holder of `name` still has.
+fn of_mark<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Change>, StateError> {
+    let Some(person) = Person::named(rows, name)? else { return Ok(None) };
+    let Some(mut mark) = Disabled::of(rows, &person)? else { return Ok(None) };
+    let names = person.names.iter().map(|own| &own.name);
+    mark.spared_staff.clear();
+    for account in BTreeSet::from_iter(names.clone().map(|own| person_of(own.name()))) {
+        mark.spared_staff.extend((!has_ended(rows, &account)?).then_some(account));
+    }
+    let other_names = names.filter(|own| *own != name).cloned().collect();
+    Ok(Some(Change::AccountDisabled { name: name.clone(), mark, other_names }))
 }
 
 fn of_release<R: Rows>(

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use super::invitations::{end_access, is_token_of};
 use super::people::{self, PEOPLE_PER_ENTRY_MAX};
-use crate::access::accounts::{AccountStatus, DirectoryRun, ENDED_ACCOUNTS_MAX, ImportedAccount, Stakes};
+use crate::access::accounts::{DirectoryRun, ImportedAccount, Stakes};
 use crate::access::control::request::UserChange;
 use crate::access::control::{self, LINK_WAITS};
 use crate::access::leavers::{Disabled, FormerHolder, stops_caller, stops_staff};
-use crate::access::people::{PERSON_NAMES_MAX, Person};
+use crate::access::people::Person;
 use crate::apply::control::endings;
 use crate::apply::control::leave::Leave;
 use crate::apply::{ApplyContext, ApplyError, check_count};
@@ -42,120 +42,74 @@ pub(crate) fn import<S: State>(
     let (mut outcomes, mut linked, mut stakes) = (Vec::new(), Vec::new(), Stakes::default());
     let mut ended = BTreeSet::new();
     for account in accounts {
-        let mut outcome = match doubt_about(context, account)? {
-            Some(refusal) => ImportOutcome::Refused(refusal),
-            None => {
-                people::link(context, &account.names_by_holder(context.state)?, Some(account), &mut linked)?
-            }
-        };
-        for (name, person) in account.holders(context.state)? {
+        let mut outcome = link(context, account, &mut linked)?;
+        let (mut has_freed_names, mut refused) = (false, None);
+        for (name, person) in account.concerned(context.state)? {
             let old = Disabled::of(context.state, &person)?;
             let mark = account.mark_of(&person, old.as_ref(), context.at);
             if mark == old {
                 continue;
             }
-            if mark.is_some() != old.is_some()
+            if mark.as_ref().map(|own| &own.spared_staff) != old.as_ref().map(|own| &own.spared_staff)
                 && let Some(refusal) =
                     refusal_of_switch(context, (account, &person, mark.as_ref()), &mut stakes)?
             {
-                outcome = ImportOutcome::Refused(refusal);
+                refused = Some(ImportOutcome::Refused(refusal));
                 continue;
             }
-            switch(context, &person, name, mark);
-            ended.extend(stopped_staff(
-                context,
-                &Vec::from_iter(person.names.into_iter().map(|own| own.name)),
-            )?);
+            let is_over = mark.is_none() && old.is_some_and(|old| old.is_of_stand_in);
+            ended.extend(switch(context, &person, &name, mark)?);
+            if is_over {
+                people::delete(context, person)?;
+                has_freed_names = true;
+            }
             if outcome == ImportOutcome::KnownBefore {
                 outcome = ImportOutcome::Noted;
             }
         }
-        if !matches!(outcome, ImportOutcome::Refused(_)) && account.status != AccountStatus::default() {
-            unmark_names(context, account)?;
+        if has_freed_names {
+            outcome = link(context, account, &mut linked)?;
         }
-        outcomes.push(outcome);
+        outcomes.push(refused.unwrap_or(outcome));
     }
-    if !ended.is_empty() {
-        endings::end_consents(context, &|by| by.role != Role::Node && ended.contains(&by.person()))?;
-    }
+    end_consents(context, &ended)?;
     if !linked.is_empty() {
         context.audit(AuditEvent::PeopleImported { people: linked });
     }
     Ok(Reply::PeopleImported(outcomes))
 }
 
-/// Ends the marks that a salvage has put on bare names. From now on, the mark of the person counts.
-fn unmark_names<S: State>(
+/// Links the names of `account`, unless it may be a namesake of a leaver. A link would make it the leaver's.
+fn link<S: State>(
     context: &mut ApplyContext<'_, S>,
     account: &ImportedAccount,
-) -> Result<(), StateError> {
-    for own in account.holders(context.state)?.into_iter().flat_map(|(_, person)| person.names) {
-        if Disabled::unmark_name(context.state, &own.name)? && !account.status.has_ended() {
-            context.audit(Grown::Added(AddedEvent::AccountSwitched { name: own.name, is_enabled: true }));
-        }
-    }
-    Ok(())
-}
-
-/// The refusal of an account that may be a namesake of a leaver. A link would make it the leaver's.
-fn doubt_about<S: State>(
-    context: &ApplyContext<'_, S>,
-    account: &ImportedAccount,
-) -> Result<Option<Refusal>, StateError> {
+    linked: &mut Vec<Vec<UserName>>,
+) -> Result<ImportOutcome, StateError> {
+    let (mut has_stand_in, mut marked) = (false, Vec::new());
     for (_, holder) in account.holders(context.state)? {
-        if let Some(refusal) =
-            Disabled::of(context.state, &holder)?.and_then(|mark| account.doubt(&holder, &mark))
-        {
-            return Ok(Some(refusal));
+        let Some(mark) = Disabled::of(context.state, &holder)? else { continue };
+        if let Some(refusal) = account.doubt(&holder, &mark) {
+            return Ok(ImportOutcome::Refused(refusal));
         }
+        has_stand_in |= mark.is_of_stand_in;
+        marked.extend(holder.names.into_iter().map(|own| own.name));
     }
-    Ok(None)
+    // The names are split between a person and a stand-in until the account is enabled. That is no conflict.
+    if has_stand_in && account.names.iter().all(|name| marked.contains(name)) {
+        return Ok(ImportOutcome::KnownBefore);
+    }
+    people::link(context, &account.names_by_holder(context.state)?, Some(account), linked)
 }
 
-/// Marks the holder of `name` again, after the cluster has lost the mark or one of its accounts. Names that have
-/// lost their holder are marked themselves.
-pub(crate) fn disable<S: State>(
+/// Ends the consents of the `staff` with these account names.
+pub(crate) fn end_consents<S: State>(
     context: &mut ApplyContext<'_, S>,
-    (name, other_names): (&UserName, &[UserName]),
-    mark: &Disabled,
+    staff: &BTreeSet<String>,
 ) -> Result<(), StateError> {
-    for own in [name].into_iter().chain(other_names).take(PERSON_NAMES_MAX) {
-        // On a person, a mark without an account would never end.
-        if ((own == name && mark.accounts.is_empty()) || Person::named(context.state, own)?.is_none())
-            && Disabled::mark_name(context.state, own, mark.since.min(context.at))?
-        {
-            context.audit(Grown::Added(AddedEvent::AccountSwitched { name: own.clone(), is_enabled: false }));
-        }
-    }
-    let Some(person) = holder(context, (name, other_names))?.filter(|_| !mark.accounts.is_empty()) else {
-        return Ok(());
-    };
-    let old = Disabled::of(context.state, &person)?;
-    let mut merged = old.clone().unwrap_or_else(|| mark.clone());
-    for ended in &mark.accounts {
-        if !merged.accounts.contains(ended) && merged.accounts.len() < ENDED_ACCOUNTS_MAX {
-            merged.accounts.push(ended.clone());
-        }
-    }
-    if old.as_ref() != Some(&merged) {
-        switch(context, &person, name, Some(merged));
+    if !staff.is_empty() {
+        endings::end_consents(context, &|by| by.role != Role::Node && staff.contains(&by.person()))?;
     }
     Ok(())
-}
-
-/// The holder of `name`, or else of one of the `other_names` of that account.
-pub(crate) fn holder<S: State>(
-    context: &ApplyContext<'_, S>,
-    (name, other_names): (&UserName, &[UserName]),
-) -> Result<Option<Person>, StateError> {
-    for own in [name].into_iter().chain(other_names).take(PERSON_NAMES_MAX) {
-        if let Some(person) = Person::named(context.state, own)?
-            && (own == name || !person.has_other_sid(other_names))
-        {
-            return Ok(Some(person));
-        }
-    }
-    Ok(None)
 }
 
 /// Ends for good what only the mark of `person` stops, before that person loses these `names`.
@@ -207,9 +161,10 @@ fn refusal_of_switch<S: State>(
     stakes: &mut Stakes,
 ) -> Result<Option<Refusal>, StateError> {
     if let Some(mark) = mark {
+        let old = Disabled::of(context.state, person)?;
         mark.clone().put(context.state, &person.key());
         let is_own = stops_caller(context.state, context.by(), &context.command.source.credential)?;
-        Disabled::delete(context.state, &person.key());
+        store(context.state, person, old);
         if is_own {
             let why = "this account has the name of the profile that imports it, and would stop it: import with another profile";
             return Ok(Some(Refusal::Denied(why.to_owned())));
@@ -228,16 +183,22 @@ fn refusal_of_switch<S: State>(
     }
 }
 
-fn switch<S: State>(
+/// Stores or ends the mark of `person`. Returns the account names of the staff who are stopped then.
+pub(crate) fn switch<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &Person,
     name: &UserName,
     mark: Option<Disabled>,
-) {
+) -> Result<BTreeSet<String>, StateError> {
     let is_enabled = mark.is_none();
-    match mark {
-        Some(mark) => mark.put(context.state, &person.key()),
-        None => Disabled::delete(context.state, &person.key()),
-    }
+    store(context.state, person, mark);
     context.audit(Grown::Added(AddedEvent::AccountSwitched { name: name.clone(), is_enabled }));
+    stopped_staff(context, &Vec::from_iter(person.names.iter().map(|own| own.name.clone())))
+}
+
+fn store<S: State>(state: &mut S, person: &Person, mark: Option<Disabled>) {
+    match mark {
+        Some(mark) => mark.put(state, &person.key()),
+        None => Disabled::delete(state, &person.key()),
+    }
 }

@@ -91,6 +91,7 @@ fn add_user<S: State>(
         // The name may mean a successor by now.
         let names = UserNames::in_force(context.state, user)?;
         if has_other_devices
+            || access.is_before_freed_name(&access.assignments[place])
             || access.sid_of(&access.assignments[place]).is_some_and(|sid| names.lack_sid(sid))
         {
             access.assignments[place].last = at;

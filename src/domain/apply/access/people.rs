@@ -115,11 +115,8 @@ pub(crate) fn release<S: State>(
         person.as_ref().map(|own| held_at(context, own, &names)).transpose()?.flatten().zip(Some(&all));
     let machines =
         if keeps_machines { 0 } else { end_assignments(context, &names, holder, remaining.is_none())? };
-    let is_known = machines > 0
-        || had_links
-        || (!keeps_machines
-            && (releases::may_return(context.state, &names)?
-                || Disabled::of_names(context.state, [name])?.is_some()));
+    let is_known =
+        machines > 0 || had_links || (!keeps_machines && releases::may_return(context.state, &names)?);
     if is_known || person.is_some() {
         context.audit(AuditEvent::PersonReleased {
             name: name.clone(),
@@ -260,7 +257,7 @@ pub(super) fn end_sessions_and_requests<S: State>(
 }
 
 /// Writes a person with the rows of the index. A person without names is deleted.
-fn save<S: State>(context: &mut ApplyContext<'_, S>, person: &Person) -> Result<(), StateError> {
+pub(crate) fn save<S: State>(context: &mut ApplyContext<'_, S>, person: &Person) -> Result<(), StateError> {
     let before = context.state.row::<Person>(&person.key())?;
     let names =
         Vec::from_iter(before.iter().chain([person]).flat_map(|own| &own.names).map(|own| own.name.clone()));

@@ -116,6 +116,13 @@ fn rename<S: State>(
     if to.is_stand_in() {
         return Err(Invalid::new("to", "a name of a computer: this one stands for none").into());
     }
+    if let Some([key_id, ..]) = access_of(context, id)?.keys_before_namesake(context.state)?.as_deref() {
+        return Err(Refusal::Conflict(format!(
+            "{id} may hold two computers, because its rename was lost. Key {key_id} is from before that: give it to the earlier \
+             computer with `strongroom key move`, or run `strongroom key accept {key_id}` if there is only one"
+        ))
+        .into());
+    }
     let other = match resolve(context.state, to, "")? {
         NamedMachine::Known(other) | NamedMachine::OfNewDomain(other) => {
             Some(other).filter(|other| other != id)
@@ -193,11 +200,12 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
     Ok(refile::change_state(context, key.id, Verdict::InUse, "")?)
 }
 
-/// Restores a key that is in use. That changes something only if it is withheld.
+/// Restores a key that is in use. That changes something only if it is withheld, or [kept apart](crate::access::freed_name).
 fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
-    let KeyRecord { id: key_id, machine, state, .. } = key;
+    let KeyRecord { id: key_id, machine, state, escrowed_at, .. } = key;
     let mut edit = AccessEdit::without_caller(context, &known(context, &machine)?)?;
-    if edit.access.release_if_without_sender(key_id) {
+    let was_kept_apart = edit.access.usage.freed_name.take_if(|own| escrowed_at <= own.at).is_some();
+    if edit.access.release_if_without_sender(key_id) || was_kept_apart {
         edit.finish(context)?;
         let reason = "it is no longer withheld".to_owned();
         context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });

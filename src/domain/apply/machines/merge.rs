@@ -15,7 +15,7 @@ use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::MachineId;
+use crate::values::ids::{MachineId, Role};
 use crate::values::sealed::sealed_bytes;
 
 /// Renames `from`. Its old name is free for another computer, unless a device has called under it.
@@ -69,6 +69,8 @@ fn move_all<S: State>(
 ) -> Result<(), ApplyError> {
     batch::flush(context, from)?;
     batch::flush(context, into)?;
+    let ends_freed_name = repeats_lost_rename(context, (from, into), is_rename)?
+        || repeats_lost_rename(context, (into, from), false)?;
     let mut fingerprints = Vec::new();
     // The second round finds no keys, or no sealings for them.
     while let keys = next_keys(context, from)?
@@ -99,6 +101,9 @@ fn move_all<S: State>(
     }
     begin(context, from, into, is_rename)?;
     review::join_rest(context, context.state.required(&from.row_key())?, into, is_rename || keeps_name)?;
+    if ends_freed_name {
+        edit_id(context, into, |access| access.usage.freed_name = None)?;
+    }
     for row in labels::serial_rows(into, from) {
         if row.is_told == keeps_name {
             context.state.delete::<MachineName>(&row.key());
@@ -112,6 +117,19 @@ fn move_all<S: State>(
     Ok(fingerprints
         .into_iter()
         .try_for_each(|fingerprint| copies::update_shared_marks(context, fingerprint))?)
+}
+
+/// Whether the id `to` makes up for a [lost rename](crate::access::freed_name) of `from`, before another computer has come.
+fn repeats_lost_rename<S: State>(
+    context: &ApplyContext<'_, S>,
+    (from, to): (&MachineId, &MachineId),
+    is_rename: bool,
+) -> Result<bool, StateError> {
+    let rights = access_of(context, from)?;
+    // A source renames a record too, when a namesake with a domain takes it over.
+    let is_by_officer = is_rename && context.by().role == Role::Officer;
+    Ok(rights.usage.freed_name.as_ref().is_some_and(|own| own.to == *to || is_by_officer)
+        && rights.keys_before_namesake(context.state)?.is_none())
 }
 
 /// Notes that the keys of `from` are on their way to `into`. A rename takes the life of the machine along.

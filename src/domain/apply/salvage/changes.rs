@@ -1,13 +1,12 @@
 //! Applies [lost changes](crate::salvage), each by the code of the command that first made it.
 
+use super::accounts::LostMark;
 use super::{assignments, devices, machines, past, people, policy};
-use crate::access::accounts::Stakes;
 use crate::access::assignments::EndCause;
 use crate::access::control::Control;
-use crate::access::leavers::Disabled;
-use crate::access::people::{PERSON_NAMES_MAX, Person};
+use crate::access::freed_name::FreedName;
 use crate::access::revocation::ListRecord;
-use crate::apply::access::{approval, leavers};
+use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
 use crate::apply::machines::undo;
 use crate::apply::{ApplyContext, ApplyError, check_count, control};
@@ -19,7 +18,7 @@ use crate::policy::Operation;
 use crate::policy::document::POLICY_MAX_BYTES;
 use crate::reports::lookup;
 use crate::salvage::{
-    CHANGE_MAX_BYTES, CHANGES_PER_ENTRY_MAX, Change, Cost, HandedOver, LostChange, Subject,
+    CHANGE_MAX_BYTES, CHANGES_PER_ENTRY_MAX, Change, Cost, HANDED_OVER_MAX, HandedOver, LostChange, Subject,
 };
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
@@ -118,6 +117,11 @@ fn is_too_much_for_old_node<S: State>(
     Ok(match &lost.change {
         Change::RecipientRemoved { .. } | Change::CompliancePolicySet { .. } => is_open(context, lost)?,
         Change::PolicySet { policy } => policy::is_lost(context, policy, lost.at)?,
+        // A directory has many disabled accounts that have nothing here. They must leave room for those that do.
+        Change::AccountDisabled { name, mark, other_names } => {
+            HandedOver::current(context.state)?.used.people >= HANDED_OVER_MAX.people / 2
+                && LostMark::of(context.state, (name, other_names), mark)?.is_of_stranger(context.state)?
+        }
         Change::SignedOut { cluster, .. } => people::is_own_cluster(context, *cluster)?,
         _ => false,
     })
@@ -182,15 +186,12 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
         Change::Device { device, .. } => devices::cost_of_device(device),
         Change::EnrolmentKeyRevoked { id, with_devices: true } => devices::cost_of_key(context, *id)?,
         Change::PersonRevoked { .. } | Change::NodeRevoked { .. } | Change::AuthorityChanged { .. } => {
-            Cost::Person
+            Cost::People(1)
         }
-        Change::AccountDisabled { name, other_names, .. } => {
-            match leavers::holder(context, (name, other_names))? {
-                Some(_) => Cost::Person,
-                None => Cost::Endings(1 + other_names.len() as u64),
-            }
+        Change::AccountDisabled { name, mark, other_names } => {
+            LostMark::of(context.state, (name, other_names), mark)?.cost()
         }
-        Change::ProfileReplaced(new) if people::reduced(context, new)?.is_some() => Cost::Person,
+        Change::ProfileReplaced(new) if people::reduced(context, new)?.is_some() => Cost::People(1),
         Change::PersonForgotten { name } => people::cost_of_erasure(context, name)?,
         Change::RotationDue { keys, .. } => Cost::Records(keys.len() as u64),
         Change::MachinePast(lost) => past::cost(context, lost)?,
@@ -226,11 +227,15 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         }
         Change::PersonForgotten { name } => people::forget(context, name, at)?,
         Change::AccountDisabled { name, mark, other_names } => {
-            leavers::disable(context, (name, other_names), mark)?
+            LostMark::of(context.state, (name, other_names), mark)?.apply(context)?;
         }
         Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
         Change::MachineRetired { machine, cause, reason } => {
             machines::retire(context, machine, *cause, reason, at)?
+        }
+        Change::MachineRenamed { from, to, is_taken } => {
+            let freed = FreedName { at, to: to.clone(), is_taken: *is_taken };
+            return Ok(machines::note_rename(context, (from, lost.first_seen), freed)?);
         }
         Change::MachinePurged { machine } => machines::retire_purged(context, machine, at)?,
         Change::KeyWithdrawn { key_id, fingerprint, reason } => {
@@ -254,7 +259,6 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         Change::AuthorityChanged { .. } => return Ok(true),
         Change::NodeRemoved { .. }
         | Change::ListStored { .. }
-        | Change::MachineRenamed { .. }
         | Change::RecipientRemoved { .. }
         | Change::ImportUndone { .. } => {}
     }
@@ -278,20 +282,8 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
         Change::PersonForgotten { .. } => true,
         Change::MachinePurged { machine } => machines::unused_since(context, machine, at)?.is_some(),
         Change::KeyMoved { key_id, from, to } => machines::still_on(context, *key_id, (from, to))?.is_some(),
-        Change::MachineRenamed { from, to } => {
-            lookup::machine(rows, from)?.is_some_and(|own| Some(own.first_seen) == lost.first_seen)
-                && !machines::has_had_id(context, from, to)?
-        }
-        // A mark on a bare name stops no profile, because that may be a namesake's whose account is lost too.
-        Change::AccountDisabled { name, other_names, .. } => {
-            let mut bare = Vec::new();
-            for own in [name].into_iter().chain(other_names).take(PERSON_NAMES_MAX) {
-                bare.extend(
-                    (Person::named(rows, own)?.is_none() && Disabled::of_names(rows, [own])?.is_some())
-                        .then(|| own.clone()),
-                );
-            }
-            !bare.is_empty() && Stakes::default().of(rows, &bare)?.is_some()
+        Change::MachineRenamed { from, to, is_taken } => {
+            !is_taken && machines::awaits_rename(context, (from, to), lost.first_seen)?
         }
         Change::ImportUndone { import } => {
             let last_step = Subject::Undo(*import).decided_at(rows)?;

@@ -2,9 +2,10 @@
 
 use crate::access::MachineAccess;
 use crate::access::control::need::KeyPast;
+use crate::access::freed_name::FreedName;
 use crate::access::life::{Loss, RetiredBy};
-use crate::access::names::{NamedMachine, find_by_name, resolve};
-use crate::apply::access::{AccessEdit, edit, edit_id};
+use crate::access::names::{find_by_name, resolve};
+use crate::apply::access::{AccessEdit, access_of, edit, edit_id};
 use crate::apply::keys::copies;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::machines::life;
@@ -43,7 +44,7 @@ pub(super) fn under_new_id<S: State>(
         |own: &MachineRecord| own.first_seen == first_seen || (holder.is_none() && own.first_seen > lost.at);
     let mut found = Vec::new();
     for new in find_by_name(context.state, old)? {
-        if has_had_id(context, &new, old)? {
+        if new != *old && has_had_id(context, &new, old)? {
             found.extend(lookup::machine(context.state, &new)?.filter(is_meant));
         }
     }
@@ -60,12 +61,54 @@ pub(super) fn under_new_id<S: State>(
     Ok(Some(renamed))
 }
 
-pub(super) fn has_had_id<S: State>(
+/// The machine that was `first_seen` then, if it is still called `from`, and has never been `to`.
+fn not_renamed<S: State>(
+    context: &ApplyContext<'_, S>,
+    (from, to): (&MachineId, &MachineId),
+    first_seen: Option<Timestamp>,
+) -> Result<Option<MachineRecord>, StateError> {
+    let Some(machine) = known(context, from)?.filter(|own| Some(own.first_seen) == first_seen) else {
+        return Ok(None);
+    };
+    Ok((!has_had_id(context, &machine.id, to)?).then_some(machine))
+}
+
+/// Whether that machine still waits for its rename, or for its earlier keys to be moved.
+pub(super) fn awaits_rename<S: State>(
+    context: &ApplyContext<'_, S>,
+    ids: (&MachineId, &MachineId),
+    first_seen: Option<Timestamp>,
+) -> Result<bool, StateError> {
+    let Some(machine) = not_renamed(context, ids, first_seen)? else { return Ok(false) };
+    let rights = access_of(context, &machine.id)?;
+    Ok(rights.usage.freed_name.is_some()
+        && rights.keys_before_namesake(context.state)?.is_none_or(|keys| !keys.is_empty()))
+}
+
+/// Notes a [lost rename](crate::access::freed_name), and returns whether it is news.
+pub(super) fn note_rename<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (from, first_seen): (&MachineId, Option<Timestamp>),
+    freed: FreedName,
+) -> Result<bool, StateError> {
+    let Some(machine) = not_renamed(context, (from, &freed.to), first_seen)? else { return Ok(false) };
+    let mut edit = AccessEdit::without_caller(context, &machine)?;
+    // A forged rename must not replace a real one.
+    if edit.access.usage.freed_name.is_some() {
+        return Ok(false);
+    }
+    edit.access.usage.freed_name = Some(freed);
+    edit.finish(context).map(|()| true)
+}
+
+/// Whether `id` is the id of `machine`, or a former one.
+fn has_had_id<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
     id: &MachineId,
 ) -> Result<bool, StateError> {
-    Ok(lookup::access(context.state, machine)?.is_some_and(|own| own.former_ids.contains(id)))
+    Ok(machine == id
+        || lookup::access(context.state, machine)?.is_some_and(|own| own.former_ids.contains(id)))
 }
 
 /// Notes that `keys` count as seen from the time `at`. Returns whether that is news.
@@ -175,8 +218,8 @@ pub(super) fn still_on<S: State>(
     id: KeyId,
     (from, to): (&MachineId, &MachineId),
 ) -> Result<Option<KeyRecord>, StateError> {
-    let (from, to) = (resolve(context.state, from, "")?.id(), resolve(context.state, to, "")?);
-    let is_merged = matches!(to, NamedMachine::Known(to) if to == from);
+    let from = resolve(context.state, from, "")?.id();
+    let is_merged = resolve(context.state, to, "")?.id() == from && has_had_id(context, &from, to)?;
     Ok(lookup::key(context.state, id)?.filter(|key| key.machine == from && !is_merged))
 }
 

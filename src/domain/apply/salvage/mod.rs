@@ -13,6 +13,7 @@
 //!
 //! `changes` applies [everything else](crate::salvage) that comes back.
 
+mod accounts;
 mod assignments;
 pub(super) mod changes;
 mod devices;

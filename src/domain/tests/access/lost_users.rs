@@ -12,11 +12,11 @@ use crate::command::filing::Correction;
 use crate::salvage::{CHANGE_MAX_BYTES, HandedOver};
 use crate::state::growth::AddedRow as _;
 
-const LEVEL: FeatureLevel = FeatureLevel::SUPPORTED;
+pub(super) const LEVEL: FeatureLevel = FeatureLevel::SUPPORTED;
 
 /// A cluster after a story in four parts: up to the backup, the restore, the salvage, and the end. PC-1 gets key 9 before all
 /// of them if it `is_old`, and after them otherwise.
-fn salvaged(level: FeatureLevel, is_old: bool, parts: [&[Step]; 4]) -> Fleet {
+pub(super) fn salvaged(level: FeatureLevel, is_old: bool, parts: [&[Step]; 4]) -> Fleet {
     salvaged_twice(level, is_old, parts, 0)
 }
 
@@ -121,32 +121,6 @@ fn a_successor_in_the_lost_history_does_not_inherit_the_assignment_of_the_leaver
         fleet.upgrade_in_steps();
         fleet.merge(&lost);
         assert_eq!(fleet.gets(ADA), NOTHING);
-    }
-}
-
-#[test]
-fn a_removal_a_release_and_a_retirement_hold_although_the_user_and_a_rename_are_lost_too() {
-    for is_old in [true, false] {
-        for ending in 0..3 {
-            let mut fleet = Fleet::new();
-            if is_old {
-                fleet.import("PC-1", &[(9, None, None)]);
-            }
-            let lost = fleet.losing(|fleet| {
-                fleet.import_users("PC-1", &[ADA]);
-                fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("PC-2") });
-                match ending {
-                    0 => fleet.change("PC-2", MachineChange::RemoveUser(user(ADA))),
-                    1 => follow(fleet, &[Release], false),
-                    _ => fleet.retire("PC-2"),
-                }
-            });
-            fleet.merge(&lost);
-            let [name, other] = if is_old { ["PC-1", "PC-2"] } else { ["PC-2", "PC-1"] };
-            fleet.import(name, &[(8, Some(ADA), None)]);
-            assert_eq!(fleet.gets(ADA), NOTHING, "{is_old} {ending}");
-            assert_eq!(lookup::machine(&fleet.replica.state, &id(other)).unwrap(), None);
-        }
     }
 }
 
@@ -261,21 +235,6 @@ fn the_listed_user_of_a_new_laptop_gets_its_salvaged_key() {
 }
 
 #[test]
-fn a_new_computer_with_the_former_name_of_another_gets_none_of_its_endings() {
-    let mut fleet = Fleet::new();
-    follow(&mut fleet, &[List(0)], false);
-    fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("PC-2") });
-    let lost = fleet.losing(|fleet| {
-        fleet.change("PC-2", MachineChange::RemoveUser(user(ADA)));
-        fleet.correct(Correction::Lose { machine: id("PC-2"), reason: String::new(), at: None });
-        fleet.retire("PC-2");
-    });
-    follow(&mut fleet, &[Key(3)], false);
-    assert_eq!(fleet.merge(&lost), ["machine-lost", "machine-retired", "assignment-ended"]);
-    assert_eq!((fleet.gets(ADA), fleet.needs_approval(3)), (vec![3], false));
-}
-
-#[test]
 fn an_erasure_before_or_after_the_salvage_leaves_no_lost_user() {
     for [since, later] in [[&[Forget(1)][..], &[]], [&[], &[Forget(1)]]] {
         let state = &salvaged(LEVEL, true, [&[], &[List(1)], since, later]).replica.state;
@@ -309,91 +268,37 @@ fn a_lost_release_holds_for_a_user_whom_another_disk_has_told_of() {
 }
 
 #[test]
-fn neither_a_stranger_who_names_her_nor_a_rename_since_the_restore_hides_a_lost_removal() {
-    let mut fleet = salvaged(LEVEL, true, [&[List(0)], &[], &[], &[]]);
-    let lost = fleet.losing(|fleet| {
-        follow(fleet, &[Remove], false);
-        fleet.escrow(&self_named("PC-1", 7), 2, Some(ADA));
-    });
-    fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("PC-2") });
-    assert_eq!(fleet.merge(&lost), ["rotation-due", "assignment-ended"]);
-    assert_eq!(fleet.gets(ADA), NOTHING);
+fn a_lost_removal_holds_although_the_backup_has_the_machine_retired() {
+    let lost = [Retire(false), List(0), SignIn, List(0), Remove, List(1), Undo(0)];
+    check_stays_out(salvaged(LEVEL, true, [&[Key(3), Retire(true)], &lost, &[], &[]]));
 }
 
 #[test]
-fn a_lost_removal_holds_under_the_former_id_that_the_device_still_uses() {
-    let mut fleet = Fleet::new();
-    let lost = fleet.losing(|fleet| {
-        fleet.escrow(&named("PC-1"), 1, Some(ADA));
-        fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("PC-2") });
-        fleet.change("PC-2", MachineChange::RemoveUser(user(ADA)));
-    });
-    fleet.merge(&lost);
-    fleet.escrow(&named("PC-1"), 2, Some(ADA));
-    assert_eq!(fleet.gets(ADA), NOTHING);
-}
-
-#[test]
-fn the_keys_of_a_record_that_was_merged_into_a_lost_machine_still_need_an_approval() {
-    let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
-    fleet.import("PC-2", &[(2, None, None)]);
-    fleet.correct(Correction::Lose { machine: id("PC-1"), reason: String::new(), at: None });
-    let lost = fleet.losing(|fleet| {
-        fleet.correct(Correction::Merge { machine: id("PC-2"), into: id("PC-1") });
-    });
-    fleet.merge(&lost);
-    assert!(fleet.needs_approval(2));
-}
-
-#[test]
-fn an_ending_finds_its_computer_whenever_another_has_taken_over_the_name() {
-    let take = |fleet: &mut Fleet, step| match step {
-        0 => fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") }),
-        _ => fleet.import("PC-1", &[(2, Some(ADA), None)]),
-    };
-    for (saved, repeated) in [(0, 1), (0, 2), (1, 1), (1, 2), (2, 2)] {
-        for (machine, left, retires) in
-            [true, false].into_iter().flat_map(|retires| [("OLD", 2, retires), ("PC-1", 1, retires)])
-        {
-            let mut fleet = Fleet::new();
-            fleet.import("PC-1", &[(1, Some(ADA), None)]);
-            (0..saved).for_each(|step| take(&mut fleet, step));
-            let lost = fleet.losing(|fleet| {
-                (saved..2).for_each(|step| take(fleet, step));
-                if retires {
-                    fleet.retire(machine)
-                } else {
-                    fleet.change(machine, MachineChange::RemoveUser(user(ADA)))
-                }
-            });
-            (saved..repeated).for_each(|step| take(&mut fleet, step));
-            fleet.merge(&lost);
-            take(&mut fleet, 1);
-            assert_eq!(fleet.gets(ADA), [left], "{saved} {repeated} {machine} {retires}");
+fn a_leaver_whom_a_lost_list_had_named_cannot_sign_in_again() {
+    for saved in [&[][..], &[List(0), List(1)]] {
+        for names in [&[ADA][..], &["S-1-5-21-1-2-3-1001", ADA]] {
+            for [since, later] in [[&[Release][..], &[]], [&[], &[Release]]] {
+                let mut fleet = salvaged(LEVEL, true, [saved, &[List(0)], since, later]);
+                fleet.report(&named("PC-1"), names, &[9]);
+                assert_eq!(fleet.gets(ADA), NOTHING, "{saved:?} {names:?} {since:?}");
+                fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
+                assert_eq!(fleet.gets(ADA), [9]);
+            }
         }
     }
 }
 
 #[test]
-fn the_next_computer_with_a_name_that_a_lost_rename_has_freed_gets_no_key_of_the_last() {
-    let rename = |fleet: &mut Fleet| fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") });
-    let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
-    let lost = fleet.losing(rename);
-    assert_eq!(fleet.merge(&lost), ["machine-renamed?"]);
-    rename(&mut fleet);
-    assert_eq!(fleet.merge(&lost), [""; 0]);
-
-    let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
-    let lost = fleet.losing(|fleet| {
-        rename(fleet);
-        follow(fleet, &[List(1)], false);
-    });
-    assert_eq!(fleet.merge(&lost), ["key-moved?", "machine-past"]);
-    follow(&mut fleet, &[List(1)], false);
-    assert_eq!(fleet.gets(BEN), NOTHING);
-    fleet.correct(Correction::MoveKey { key_id: key_id(9), to: id("OLD") });
-    fleet.import("OLD", &[(9, Some(ADA), None)]);
-    assert_eq!((fleet.merge(&lost).len(), fleet.gets(ADA)), (0, vec![9]));
+fn a_leaver_stays_out_whatever_comes_while_the_salvage_of_her_release_pauses() {
+    let steps = [List(0), List(1), OtherName, Key(3), Undo(0), Retire(true), Retire(false)];
+    for saved in [&[List(0)][..], &[SignIn], &[List(0), SignIn], &[List(0), Retire(true)], &[]] {
+        for lost in [&[List(0), Release][..], &[List(0), List(1), Release]] {
+            for since in steps.into_iter().flat_map(|first| steps.map(|second| [first, second])) {
+                println!("true {saved:?} {lost:?} {since:?}");
+                check_stays_out(salvaged_twice(LEVEL, true, [saved, lost, &since, &[]], 1));
+            }
+        }
+    }
 }
 
 proptest! {

@@ -9,6 +9,7 @@ mod corrections;
 mod credentials;
 mod devices;
 mod lost_changes;
+mod lost_renames;
 mod lost_users;
 mod moved_reveals;
 mod names;

@@ -349,7 +349,7 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
         Grown::Added(latest::AddedEvent::AccountSwitched { name: name.clone(), is_enabled: false });
     let sids = vec!["S-1-5-21-1-2-3-1001".parse().unwrap()];
     let ended = EndedAccount { name: name.clone(), sids, is_by_sid: true, status: AccountStatus::EXPIRED };
-    let mark = Disabled { since: Timestamp(3), accounts: vec![ended] };
+    let mark = Disabled { since: Timestamp(3), accounts: vec![ended], ..Disabled::default() };
     let lost = Grown::<Action, _>::Added(Change::AccountDisabled {
         name,
         mark: mark.clone(),

@@ -14,6 +14,7 @@
 
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
+use crate::access::freed_name::may_hold_two;
 use crate::access::{MachineAccess, control};
 use crate::apply::access::access_of;
 use crate::apply::control::leave::Leave;
@@ -144,6 +145,7 @@ pub(super) fn classify_copy<S: State>(
     }
     let may_be_renamed = copy.id == escrow.key_id
         && !other.is_named_by(import)
+        && !may_hold_two(context.state, &copy.machine)?
         && (imports::is_new_machine(context, &escrow.machine)? || Leave::is_granted(context, &copy.machine, renaming_to(&escrow.machine))?)
         // One misfiled key must not join a computer in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()

@@ -8,8 +8,8 @@ use crate::access::leavers::{Disabled, FormerHolder, stops_caller, stops_sign_in
 use crate::latest::Reason;
 use crate::state::growth::AddedRow as _;
 
-const UPN: &str = "ada@corp.example";
-const SID: &str = "S-1-5-21-1-2-3-1001";
+pub(super) const UPN: &str = "ada@corp.example";
+pub(super) const SID: &str = "S-1-5-21-1-2-3-1001";
 
 fn account(names: &[&str], is_enabled: bool) -> ImportedAccount {
     let status = if is_enabled { AccountStatus::ENABLED } else { AccountStatus::DISABLED };
@@ -17,15 +17,15 @@ fn account(names: &[&str], is_enabled: bool) -> ImportedAccount {
 }
 
 /// A row of a table.
-fn row(names: &[&str], status: AccountStatus) -> ImportedAccount {
+pub(super) fn row(names: &[&str], status: AccountStatus) -> ImportedAccount {
     ImportedAccount { names: names.iter().copied().map(user).collect(), status, is_of_directory: false }
 }
 
-fn import_of(accounts: Vec<ImportedAccount>) -> AnyAction {
+pub(super) fn import_of(accounts: Vec<ImportedAccount>) -> AnyAction {
     Grown::Added(AddedAction::ImportAccounts(accounts))
 }
 
-fn directory() -> Staff {
+pub(super) fn directory() -> Staff {
     staff(Role::Importer, "directory")
 }
 
@@ -40,12 +40,12 @@ impl Fleet {
         reason_for(state, &lookup::policy(state).unwrap(), &key, &user(name), self.now).unwrap()
     }
 
-    fn is_disabled(&self, name: &str) -> bool {
+    pub(super) fn is_disabled(&self, name: &str) -> bool {
         Disabled::of_names(&self.replica.state, [&user(name)]).unwrap().is_some()
     }
 }
 
-fn with_ada() -> Fleet {
+pub(super) fn with_ada() -> Fleet {
     let mut fleet = Fleet::staffed();
     fleet.escrow(&named("PC-1"), 1, Some(ADA));
     fleet.import_account(&[UPN, ADA, SID], true);
@@ -415,50 +415,4 @@ fn with_the_control_on_many_users_end_only_with_a_second_person() {
     fleet.does(&bob(), grant(request));
     fleet.does(&directory(), all(false));
     assert_eq!(ended(&fleet), 110);
-}
-
-#[test]
-fn a_lost_mark_comes_back_unless_the_account_was_enabled_since() {
-    let mut fleet = with_ada();
-    let lost = fleet.losing(|fleet| fleet.import_account(&[UPN, ADA, SID], false));
-    assert_eq!(fleet.merge(&lost), ["account-disabled"]);
-    fleet.import_account(&[ADA], true);
-    assert!(fleet.is_disabled(ADA), "it still needs her SID");
-    fleet.import_account(&[UPN, ADA, SID], true);
-    assert!(fleet.merge(&lost).is_empty() && !fleet.is_disabled(ADA));
-}
-
-#[test]
-fn a_lost_mark_holds_without_its_person_until_an_import_or_a_release_decides() {
-    for is_released in [true, false] {
-        let mut fleet = Fleet::staffed();
-        fleet.import("PC-1", &[(1, Some(ADA), None)]);
-        let lost = fleet.losing(|fleet| fleet.import_account(&[UPN, ADA, SID], false));
-        assert_eq!(fleet.merge(&lost), ["account-disabled?"]);
-        assert_eq!(fleet.gets(ADA), NOTHING);
-        let subject = Subject::new("https://login.corp.example", "ada").unwrap();
-        assert!(stops_sign_in(&fleet.replica.state, &subject, &[user(UPN)]).unwrap());
-        if is_released {
-            assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
-            assert!(!fleet.is_disabled(UPN));
-        } else {
-            fleet.import_person(&[UPN, ADA]);
-            assert_eq!(fleet.gets(UPN), NOTHING);
-            fleet.import_account(&[UPN, ADA, SID], true);
-            assert_eq!((fleet.merge(&lost).len(), fleet.gets(UPN)), (0, vec![1]));
-        }
-    }
-}
-
-#[test]
-fn the_lost_end_of_a_second_account_comes_back() {
-    let (mut fleet, second) = (Fleet::staffed(), r"LAB\ada");
-    fleet.import_person(&[ADA, second]);
-    fleet.import_account(&[ADA], false);
-    let lost = fleet.losing(|fleet| fleet.import_account(&[second], false));
-    assert_eq!(fleet.merge(&lost), ["account-disabled"]);
-    fleet.import_account(&[ADA], true);
-    assert!(fleet.is_disabled(ADA));
-    fleet.import_account(&[second], true);
-    assert!(!fleet.is_disabled(ADA));
 }

@@ -4,6 +4,7 @@ mod desk;
 mod imports;
 mod leavers;
 mod listings;
+mod lost_marks;
 mod many;
 mod need;
 mod not_drawn;

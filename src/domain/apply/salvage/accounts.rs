@@ -1,0 +1,112 @@
+//! Lost marks of disabled accounts. Names whose person is lost too get a [stand-in](Disabled::is_of_stand_in).
+
+use std::collections::BTreeSet;
+
+use crate::access::accounts::{ENDED_ACCOUNTS_MAX, Stakes};
+use crate::access::leavers::{Disabled, is_built_in};
+use crate::access::people::{PERSON_NAMES_MAX, Person};
+use crate::access::releases::NameDigest;
+use crate::apply::ApplyContext;
+use crate::apply::access::{leavers, people};
+use crate::salvage::Cost;
+use crate::state::{Rows, State, StateError};
+use crate::values::ids::{UserName, person_of};
+
+/// Whom a lost mark concerns.
+pub(super) struct LostMark<'a> {
+    mark: &'a Disabled,
+    /// The people, each with the name that has found them.
+    holders: Vec<(UserName, Person)>,
+    /// The names that nobody holds, unless an officer has released or erased them since, or the account is built in.
+    unheld: Vec<UserName>,
+}
+
+impl<'a> LostMark<'a> {
+    /// The `mark` of the person who had `name` and the `other_names`.
+    pub fn of<R: Rows>(
+        rows: &R,
+        (name, other_names): (&UserName, &[UserName]),
+        mark: &'a Disabled,
+    ) -> Result<Self, StateError> {
+        let names = Vec::from_iter([name].into_iter().chain(other_names).take(PERSON_NAMES_MAX).cloned());
+        let mut lost = Self { mark, holders: Vec::new(), unheld: Vec::new() };
+        // No import could end a mark without an account.
+        if mark.accounts.is_empty() {
+            return Ok(lost);
+        }
+        for own in &names {
+            let digest = NameDigest::of(own);
+            if digest.released_at(rows)?.max(digest.erased_at(rows)?) > Some(mark.since) {
+                continue;
+            }
+            let Some(person) = Person::named(rows, own)? else {
+                lost.unheld.extend((!names.iter().any(is_built_in)).then(|| own.clone()));
+                continue;
+            };
+            // A further holder with other names is somebody else, from whom this name has passed to the leaver.
+            let is_meant = own == name
+                || (lost.holders.is_empty() && !person.has_other_sid(&names))
+                || person.names.iter().all(|held| names.contains(&held.name));
+            if is_meant && lost.holders.iter().all(|(_, known)| known.id != person.id) {
+                lost.holders.push((own.clone(), person));
+            }
+        }
+        Ok(lost)
+    }
+
+    /// Whether its names have no person, machine or profile.
+    pub fn is_of_stranger<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+        Ok(self.holders.is_empty()
+            && !self.unheld.is_empty()
+            && Stakes::default().of(rows, &self.unheld)?.is_none())
+    }
+
+    /// Each further account name may be that of another member of staff.
+    pub fn cost(&self) -> Cost {
+        let account = |name: &UserName| (!name.is_sid()).then(|| person_of(name.name()));
+        let held = self.holders.iter().flat_map(|(_, person)| &person.names);
+        let held = BTreeSet::from_iter(held.filter_map(|own| account(&own.name)));
+        let further = BTreeSet::from_iter(self.unheld.iter().filter_map(account)).difference(&held).count();
+        Cost::People((self.holders.len() + further).max(1) as u64)
+    }
+
+    /// Marks them again, or adds the lost accounts to their marks.
+    pub fn apply<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+        if let Some(stand_in) = Person::with_names(&self.unheld, context.at) {
+            people::save(context, &stand_in)?;
+            self.holders.push((self.unheld[0].clone(), stand_in));
+        }
+        for (name, person) in &self.holders {
+            let old = Disabled::of(context.state, person)?;
+            let mut merged = old.clone().unwrap_or_else(|| Disabled {
+                since: self.mark.since.min(context.at),
+                is_of_stand_in: self.unheld.contains(name),
+                spared_staff: self.mark.spared_staff.iter().take(PERSON_NAMES_MAX).cloned().collect(),
+                ..Disabled::default()
+            });
+            merged.spared_staff.retain(|own| self.mark.spared_staff.contains(own));
+            add_new(&mut merged.accounts, &self.mark.accounts, ENDED_ACCOUNTS_MAX);
+            let parts = self.holders.iter().map(|(other, _)| other).chain(&self.mark.parts);
+            let is_of_other = |other: &&UserName| person.names.iter().all(|own| own.name != **other);
+            add_new(&mut merged.parts, parts.filter(is_of_other), PERSON_NAMES_MAX);
+            if old.as_ref() != Some(&merged) {
+                let staff = leavers::switch(context, person, name, Some(merged))?;
+                leavers::end_consents(context, &staff)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Adds those of `more` that `all` lacks, until it has `max`.
+fn add_new<'a, T: Clone + PartialEq + 'a>(
+    all: &mut Vec<T>,
+    more: impl IntoIterator<Item = &'a T>,
+    max: usize,
+) {
+    for new in more {
+        if all.len() < max && !all.contains(new) {
+            all.push(new.clone());
+        }
+    }
+}
