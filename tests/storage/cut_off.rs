@@ -76,7 +76,9 @@ async fn an_ending_that_is_cut_off_is_saved_unless_it_would_be_refused() {
     }
     node.storage.log_store().truncate_after(Some(log_id(last))).await.unwrap();
     let remains = Remains::read(crash_copy(dir.path()).path()).unwrap();
-    assert_eq!(Vec::from_iter(remains.changes.iter().map(|lost| lost.change.kind())), ["machine-lost"]);
+    let kinds = Vec::from_iter(remains.changes.iter().map(|lost| lost.change.kind()));
+    // The loss comes again after the past, which stores the machine if the cluster lacks it.
+    assert_eq!(kinds, ["machine-lost", "machine-past", "machine-lost"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
