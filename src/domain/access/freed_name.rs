@@ -1,12 +1,21 @@
-//! A machine whose rename is lost. Sources may use its name for another computer, so its record may hold two.
+//! A machine that has given up a name only in a lost history. Sources may use that name for another computer, so its record may hold
+//! two.
 //!
-//! A salvage does not repeat the rename, because a forged one would give the keys to the users of the new name. Instead, the keys and
-//! users from before the rename are kept apart from the later ones. That ends if the rename is repeated before any of those come, or
-//! if an officer accepts an earlier key.
+//! A salvage does not repeat the rename, because a forged one would give the keys to the users of the new name. Instead, the record
+//! is divided by time:
+//!
+//! | a key has come | it goes to |
+//! |---|---|
+//! | before the lost rename | the users from before it |
+//! | in the time of doubt after it, which is often empty | only those whose device has sent it |
+//! | later | the users whom a source has named since |
+//!
+//! That ends if the rename is repeated before any key or user comes. Otherwise an officer moves or accepts each key in doubt.
 
 use serde::{Deserialize, Serialize};
 
 use super::assignments::Assignment;
+use super::devices::remember_key;
 use super::reason::Reason;
 use super::rights::Rights;
 use super::usage::Usage;
@@ -16,54 +25,162 @@ use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 
-/// A lost rename.
+/// A lost rename, or a lost release of a former id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FreedName {
-    /// Its time.
-    pub at: Timestamp,
+    /// The old id.
+    pub from: MachineId,
     /// The new id.
     pub to: MachineId,
     /// Another computer had the old id already. It keeps the record, and a person moves the old keys away.
     pub is_taken: bool,
+    /// Its time; the earliest, if sources differ.
+    pub at: Timestamp,
+    /// The end of the time of doubt: the latest such time, or the salvage of a rename that was repeated too late.
+    pub until: Timestamp,
+    /// The record has the old id beside another, so every new key is in doubt.
+    pub has_both_names: bool,
+    /// The keys that an officer has accepted since.
+    pub accepted: Vec<KeyId>,
 }
 
-/// Whether a rename of `machine` could take the keys and users of a namesake along.
-pub(crate) fn may_hold_two<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+/// One id of a machine, as of the last rename, merge or release while it meant the machine. A later salvage needs that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NameUse {
+    /// The time of that event.
+    pub at: Timestamp,
+    /// When its record was first heard of, before any merge.
+    pub first_seen: Timestamp,
+    /// When the last key or user had come.
+    pub last_arrival: Timestamp,
+}
+
+impl FreedName {
+    pub(crate) fn new((from, to): (&MachineId, &MachineId), is_taken: bool, at: Timestamp) -> Self {
+        let (from, to) = (from.clone(), to.clone());
+        Self { from, to, is_taken, at, until: at, has_both_names: false, accepted: Vec::new() }
+    }
+}
+
+impl Usage {
+    /// Widens the doubt by `new`, and returns whether that is news. So a forged rename hides no real one.
+    pub(crate) fn note_freed_name(&mut self, new: FreedName) -> bool {
+        let Some(own) = &mut self.freed_name else { return self.freed_name.replace(new).is_none() };
+        let wider = (own.at.min(new.at), own.until.max(new.until), own.has_both_names || new.has_both_names);
+        let is_news = wider != (own.at, own.until, own.has_both_names);
+        if is_news {
+            (own.at, own.until, own.has_both_names) = wider;
+            own.accepted.clear();
+        }
+        is_news
+    }
+
+    pub(crate) fn note_name_use(&mut self, id: MachineId, new: NameUse) {
+        let own = self.name_uses.entry(id).or_insert(new);
+        (own.at, own.last_arrival) = (own.at.max(new.at), own.last_arrival.max(new.last_arrival));
+    }
+
+    /// The lost rename, and the end of its time of doubt. Keys and users from another record bring their old times along.
+    fn doubt(&self) -> Option<(&FreedName, Timestamp)> {
+        self.freed_name.as_ref().map(|own| (own, own.until.max(self.joined_at.unwrap_or_default())))
+    }
+
+    /// Whether `key` waits for an officer to move or accept it.
+    fn is_kept_apart(&self, key: &KeyRecord) -> bool {
+        self.doubt().is_some_and(|(own, until)| {
+            (key.escrowed_at <= until || own.has_both_names) && !own.accepted.contains(&key.id)
+        })
+    }
+
+    /// Notes that `key` is of the computer that keeps this record. Returns whether it was kept apart.
+    pub(crate) fn accept_key(&mut self, key: &KeyRecord) -> bool {
+        let is_kept_apart = self.is_kept_apart(key);
+        if let Some(own) = self.freed_name.as_mut().filter(|_| is_kept_apart) {
+            remember_key(&mut own.accepted, key.id);
+        }
+        is_kept_apart
+    }
+}
+
+/// A key that is kept apart, if a rename of `machine` could take the keys and users of a namesake along.
+pub(crate) fn key_against_rename<R: Rows>(
+    rows: &R,
+    machine: &MachineId,
+) -> Result<Option<KeyId>, StateError> {
     let key = machine.row_key();
     let Some(usage) = Usage::read(rows, &key)?.filter(|own| own.freed_name.is_some()) else {
-        return Ok(false);
+        return Ok(None);
     };
     let rights = Rights::of(rows, rows.required(&key)?, Some(usage))?;
-    Ok(rights.keys_before_namesake(rows)?.is_some_and(|keys| !keys.is_empty()))
+    if rights.may_hold_two(rows)? { rights.key_kept_apart(rows) } else { Ok(None) }
 }
 
 impl Rights {
     /// What keeps `key` from the user of `own`, if the two may be of different computers.
     pub(super) fn obstacle_of_freed_name(&self, own: &Assignment, key: &KeyRecord) -> Option<Reason> {
-        let at = self.usage.freed_name.as_ref()?.at;
-        if key.escrowed_at > at {
-            let is_listed_since = self.imports.iter().any(|row| row.at > at && row.users.contains(&own.user));
-            return (self.is_before_freed_name(own) && !is_listed_since).then_some(Reason::OtherInstallation);
-        }
-        (own.rights_from > at && !self.has_proved(own.source.device(), key.id))
-            .then_some(Reason::BeforeTheirTime)
+        let (freed, until) = self.usage.doubt()?;
+        let is_earlier_user = own.rights_from <= freed.at;
+        let is_theirs = if freed.accepted.contains(&key.id) {
+            is_earlier_user || self.is_named_after(own, until)
+        } else if self.usage.is_kept_apart(key) {
+            is_earlier_user && self.usage.joined_at.max(Some(key.escrowed_at)) <= Some(freed.at)
+        } else {
+            self.is_named_after(own, until)
+        };
+        let is_proved = self.has_proved(own.source.device(), key.id)
+            && (key.escrowed_at <= freed.at || self.is_named_after(own, freed.at));
+        let is_older = key.escrowed_at <= freed.at && !is_earlier_user;
+        (!is_theirs && !is_proved).then_some(if is_older {
+            Reason::BeforeTheirTime
+        } else {
+            Reason::OtherInstallation
+        })
     }
 
-    /// Whether the source of `own` has last seen its user before a lost rename.
+    fn is_named_after(&self, own: &Assignment, at: Timestamp) -> bool {
+        own.rights_from.max(own.last) > at
+            || self.imports.iter().any(|row| row.at > at && row.users.contains(&own.user))
+    }
+
+    /// Whether a lost rename keeps later keys from the user of `own`.
     pub(crate) fn is_before_freed_name(&self, own: &Assignment) -> bool {
-        self.usage.freed_name.as_ref().is_some_and(|freed| own.rights_from.max(own.last) <= freed.at)
+        self.usage.doubt().is_some_and(|(_, until)| !self.is_named_after(own, until))
     }
 
-    /// The keys from before the lost rename, if a key or a user has come since. Only then may the record hold two computers.
-    pub(crate) fn keys_before_namesake<R: Rows>(&self, rows: &R) -> Result<Option<Vec<KeyId>>, StateError> {
-        let Some(FreedName { at, .. }) = self.usage.freed_name else { return Ok(None) };
-        let (mut earlier, mut has_later) =
-            (Vec::new(), self.assignments.iter().any(|own| own.rights_from > at));
-        for key in recent_keys_of(rows, &self.machine)?.into_iter().map(|known| known.key) {
-            has_later |= key.escrowed_at > at;
-            earlier.extend((key.escrowed_at <= at && key.state != KeyState::Withdrawn).then_some(key.id));
+    /// When the keys and users have come.
+    pub(crate) fn arrivals<R: Rows>(&self, rows: &R) -> Result<Vec<Timestamp>, StateError> {
+        let keys = recent_keys_of(rows, &self.machine)?.into_iter().map(|known| known.key.escrowed_at);
+        Ok(keys
+            .chain(self.assignments.iter().map(|own| own.rights_from))
+            .chain(self.usage.joined_at)
+            .collect())
+    }
+
+    /// Whether a key or a user has come since the lost rename. A merge in several steps may have taken that key already.
+    pub(crate) fn may_hold_two<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+        let Some(freed) = &self.usage.freed_name else { return Ok(false) };
+        let earlier = self.usage.name_uses.get(&self.machine).map(|own| own.last_arrival);
+        Ok(self.arrivals(rows)?.into_iter().chain(earlier).any(|at| at > freed.at))
+    }
+
+    /// The first key that waits for an officer to move or accept it.
+    pub(crate) fn key_kept_apart<R: Rows>(&self, rows: &R) -> Result<Option<KeyId>, StateError> {
+        let mut keys = recent_keys_of(rows, &self.machine)?.into_iter().map(|known| known.key);
+        Ok(keys
+            .find(|key| key.state != KeyState::Withdrawn && self.usage.is_kept_apart(key))
+            .map(|key| key.id))
+    }
+
+    /// Forgets a lost rename that keeps no key from anybody, so that a merge years later does not bring its doubt back.
+    pub(crate) fn end_settled_doubt<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        if self.usage.freed_name.as_ref().is_some_and(|own| !own.has_both_names)
+            && !self.current().any(|own| self.is_before_freed_name(own))
+            && self.key_kept_apart(rows)?.is_none()
+        {
+            self.usage.freed_name = None;
         }
-        Ok(has_later.then_some(earlier))
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 //! That is only a mark on the person. Nothing is deleted and no name is freed, so enabling the account undoes it all.
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use super::accounts::EndedAccount;
 use super::control::second::profiles_of_setup;
@@ -11,7 +12,7 @@ use super::invitations::{PROFILES_MAX, ProfileRecord};
 use super::latest::Credential;
 use super::people::Person;
 use crate::state::growth::AddedRow;
-use crate::state::{Row as _, Rows, StateError, Table};
+use crate::state::{Row as _, Rows, State, StateError, Table};
 use crate::values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
 
@@ -101,12 +102,40 @@ impl FormerHolder {
         if !is_of_person(by.role) {
             return Ok(None);
         }
-        Self::read(rows, &Self::key(&by.user().map_or_else(|| by.person(), |user| user.folded())))
+        Self::read(
+            rows,
+            &Self::digest(&by.user().map_or_else(|| by.person(), |user| user.folded())).row_key(),
+        )
     }
 
     /// The key for the account name of staff, or the folded name of a user. It is a hash, because the row outlasts an erasure.
-    pub(crate) fn key(name: &str) -> Vec<u8> {
-        RequestId::derived(&[b"former holder", name.as_bytes()]).row_key().to_vec()
+    pub(crate) fn digest(name: &str) -> RequestId {
+        RequestId::derived(&[b"former holder", name.as_bytes()])
+    }
+
+    /// Whether the cluster lacks it for the name with this `digest`.
+    pub(crate) fn is_news<R: Rows>(&self, rows: &R, digest: RequestId) -> Result<bool, StateError> {
+        Ok(Self::read(rows, &digest.row_key())?.is_none_or(|own| own.until < self.until))
+    }
+
+    /// Stores it if it is news, and returns whether it is.
+    pub(crate) fn note<S: State>(&self, state: &mut S, digest: RequestId) -> Result<bool, StateError> {
+        let is_news = self.is_news(state, digest)?;
+        if is_news {
+            self.clone().put(state, &digest.row_key());
+        }
+        Ok(is_news)
+    }
+
+    /// At most `limit` of them with their digests, after the digest `after`.
+    pub(crate) fn page<R: Rows>(
+        rows: &R,
+        after: Option<RequestId>,
+        limit: usize,
+    ) -> Result<Vec<(RequestId, Self)>, StateError> {
+        let after = after.map(|digest| digest.row_key().to_vec());
+        let page = Self::list_with_keys(rows, &[], after.as_deref(), limit)?.into_iter();
+        Ok(page.filter_map(|(key, own)| Some((RequestId(Uuid::from_slice(&key).ok()?), own))).collect())
     }
 }
 
@@ -160,7 +189,7 @@ pub(crate) fn has_ended<R: Rows>(rows: &R, account: &str) -> Result<bool, StateE
 }
 
 /// Whether `account` is only the profile that `setup` has named by itself. Many domains have a disabled account of that name.
-pub(super) fn is_nobodys<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+pub(crate) fn is_nobodys<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
     if account != UNNAMED_ADMINISTRATOR {
         return Ok(false);
     }

@@ -459,6 +459,9 @@ impl Rights {
         other.note_installations_after(self);
         self.released.absorb(other.released);
         self.usage.absorb(other.usage);
+        self.usage
+            .name_uses
+            .retain(|id, _| *id == self.released.machine || self.released.former_ids.contains(id));
     }
 
     /// Removes every trace of the person with these `names`, also under the other names of their accounts.

@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::control::need::KeyPast;
 use super::enrolment::devices_of;
-use super::freed_name::may_hold_two;
+use super::freed_name::key_against_rename;
 use super::labels::MachineLabel;
 use super::listings::{DeviceFact, Listing, Listings, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
@@ -372,7 +372,7 @@ impl SourceLink {
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {
             () if is_only_imported && has_only_keys => Some(LinkChange::Join(meant)),
-            () if is_only_imported && is_renamed && !may_hold_two(rows, &meant)? => {
+            () if is_only_imported && is_renamed && key_against_rename(rows, &meant)?.is_none() => {
                 Some(LinkChange::Rename(meant))
             }
             () if self.source.is_source_number() => {
@@ -406,7 +406,8 @@ impl SourceLink {
     }
 }
 
-fn has_no_device<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+/// Whether no device has enrolled or called as `machine`.
+pub(crate) fn has_no_device<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
     Ok(machines::lookup::last_contact(rows, machine)?.is_none() && devices_of(rows, machine)?.is_empty())
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::freed_name::FreedName;
+use super::freed_name::{FreedName, NameUse};
 use super::installations::host_of;
 use super::listings::{Listing, Stated};
 use super::lost_users::LostUser;
@@ -56,6 +56,12 @@ pub struct Usage {
     /// The rename that only a salvage has told of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub freed_name: Option<FreedName>,
+    /// Those of its present and former ids that a rename, a merge or a release has concerned.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub name_uses: BTreeMap<MachineId, NameUse>,
+    /// When it last got keys or users from another record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined_at: Option<Timestamp>,
 }
 
 /// The time in which imports wait for a second person.
@@ -168,6 +174,8 @@ impl Usage {
             listings: Vec::new(),
             lost_users: Vec::new(),
             freed_name: None,
+            name_uses: BTreeMap::new(),
+            joined_at: None,
         }
     }
 
@@ -207,7 +215,11 @@ impl Usage {
         let room = super::FORMER_IDS_MAX.saturating_sub(self.source_imports.len());
         self.source_imports.extend(other.source_imports.into_iter().take(room));
         self.listings.extend(other.listings);
-        self.freed_name = self.freed_name.take().or(other.freed_name);
+        self.joined_at = self.joined_at.max(other.joined_at);
+        if let Some(theirs) = other.freed_name {
+            self.note_freed_name(theirs);
+        }
+        other.name_uses.into_iter().for_each(|(id, theirs)| self.note_name_use(id, theirs));
         other.lost_users.into_iter().for_each(|theirs| self.note_lost_user(theirs));
         for (user, theirs) in other.waiting_ends {
             let own = self.waiting_ends.entry(user).or_insert(theirs);
@@ -273,7 +285,8 @@ impl Usage {
     pub(super) fn rename_key(&mut self, old: KeyId, new: KeyId) {
         let learnt = self.installations.iter_mut().flat_map(|own| &mut own.learnt);
         let locked = self.locked.iter_mut().map(|locked| &mut locked.key_id);
-        learnt.chain(locked).filter(|key| **key == old).for_each(|key| *key = new);
+        let accepted = self.freed_name.iter_mut().flat_map(|own| &mut own.accepted);
+        learnt.chain(locked).chain(accepted).filter(|key| **key == old).for_each(|key| *key = new);
     }
 }
 

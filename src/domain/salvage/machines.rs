@@ -1,6 +1,6 @@
 //! Finds the changes in the rows of one machine. The cluster may have lost a rename too, so they name its former ids as well.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -60,9 +60,11 @@ pub(super) struct MachineReader {
     pub leavers: Leavers,
     losses: LastRecords,
     retirements: LastRecords,
+    releases: LastRecords,
     /// By the former id.
     merges: LastRecords,
-    renames: LastRecords,
+    /// Renames and merges, by the former id, and then by the new one.
+    renames: BTreeMap<MachineId, LastRecords>,
 }
 
 impl MachineReader {
@@ -71,6 +73,7 @@ impl MachineReader {
             leavers,
             losses: BTreeMap::new(),
             retirements: BTreeMap::new(),
+            releases: BTreeMap::new(),
             merges: BTreeMap::new(),
             renames: BTreeMap::new(),
         }
@@ -81,8 +84,14 @@ impl MachineReader {
         let (records, id) = match record.event.released() {
             Some(AuditEvent::MachineLost { machine, .. }) => (&mut self.losses, machine),
             Some(AuditEvent::MachineRetired { machine, .. }) => (&mut self.retirements, machine),
-            Some(AuditEvent::MachinesJoined { name, .. }) => (&mut self.merges, name),
-            Some(AuditEvent::MachineRenamed { name, .. }) => (&mut self.renames, name),
+            Some(AuditEvent::MachinesJoined { name, machine }) => {
+                self.merges.insert(name.clone(), (record.at, record.head()));
+                (self.renames.entry(name.clone()).or_default(), machine)
+            }
+            Some(AuditEvent::MachineReleased { machine }) => (&mut self.releases, machine),
+            Some(AuditEvent::MachineRenamed { name, machine }) => {
+                (self.renames.entry(name.clone()).or_default(), machine)
+            }
             _ => return,
         };
         records.insert(id.clone(), (record.at, record.head()));
@@ -104,13 +113,11 @@ impl MachineReader {
         let mut rights = Rights::by_name(access.clone());
         rights.usage = Usage::read(rows, &access.machine.row_key())?.unwrap_or(rights.usage);
         // The source may itself have salvaged a rename.
-        endings.extend(rights.usage.freed_name.clone().map(|FreedName { at, to, is_taken }| LostChange {
-            origin: Some(heads.audit),
-            at,
-            by: None,
-            change: Change::MachineRenamed { from: past.machine.clone(), to, is_taken },
-            first_seen: Some(past.first_seen),
-        }));
+        if let Some(FreedName { from, to, is_taken, at, until, .. }) = &rights.usage.freed_name {
+            let times = BTreeSet::from([*at, *until]).into_iter();
+            endings
+                .extend(times.map(|at| renamed((&rights, &past), (from, to, *is_taken), (at, heads.audit))));
+        }
         let users = rights.all_users_ever(rows, heads.last_stamp)?;
         let mut parts = Vec::from_iter(users.chunks(USERS_PER_CHANGE_MAX));
         parts.extend((users.is_empty() && !endings.is_empty()).then_some(&[][..]));
@@ -119,8 +126,8 @@ impl MachineReader {
             if resolve(rows, id, "")?.id() == past.machine {
                 // Its device may still call under this id. That gets a record of its own, because a link would give rights.
                 records.push(MachinePast { machine: id.clone(), former_ids: Vec::new(), ..past.clone() });
-            } else if let Some(rename) = self.renames.get(id) {
-                endings.extend(of_freed_name(rows, (id, &past), *rename)?);
+            } else {
+                endings.extend(self.of_freed_name(rows, (&rights, &past), id)?);
             }
         }
         for (record, users) in records.iter().flat_map(|record| parts.iter().map(move |part| (record, part)))
@@ -143,6 +150,31 @@ impl MachineReader {
         };
         let again = if endings.iter().any(is_of_current_user) { changes.clone() } else { Vec::new() };
         Ok([changes, endings, again].concat())
+    }
+
+    /// The events that may have freed the id `from`. If another computer has it already, its users must not get these keys.
+    fn of_freed_name<R: Rows>(
+        &self,
+        rows: &R,
+        (rights, past): (&Rights, &MachinePast),
+        from: &MachineId,
+    ) -> Result<Vec<LostChange>, StateError> {
+        let (to, is_taken) = (&past.machine, !past.former_ids.contains(from));
+        let last = |records: &LastRecords| {
+            let ids = [to].into_iter().chain(&rights.former_ids).filter(|id| *id != from);
+            ids.filter_map(|id| records.get(id)).max_by_key(|(_, record)| record.sequence).copied()
+        };
+        let rename = self.renames.get(from).and_then(last);
+        let events = rename.into_iter().chain(last(&self.releases));
+        let mut changes =
+            Vec::from_iter(events.map(|event| renamed((rights, past), (from, to, is_taken), event)));
+        if let Some((at, record)) = rename.filter(|_| is_taken) {
+            for MachineKey { key_id, .. } in rows.rows(&MachineKey::prefix(to), None, KEYS_PER_MACHINE_MAX)? {
+                let change = Change::KeyMoved { key_id, from: from.clone(), to: to.clone() };
+                changes.push(LostChange { origin: Some(record), at, by: None, change, first_seen: None });
+            }
+        }
+        Ok(changes)
     }
 
     /// The ended assignments of users who did not get the machine again, also by a retirement that has ended since.
@@ -259,22 +291,15 @@ fn of_end(
     [&access.machine].into_iter().chain(&access.former_ids).filter_map(under).collect()
 }
 
-/// A rename has freed the id `from`. If another computer has it already, the users of that one must not get these keys.
-fn of_freed_name<R: Rows>(
-    rows: &R,
-    (from, past): (&MachineId, &MachinePast),
+/// The change by which the machine has given up the id `from`.
+fn renamed(
+    (rights, past): (&Rights, &MachinePast),
+    (from, to, is_taken): (&MachineId, &MachineId, bool),
     (at, record): (Timestamp, ChainHead),
-) -> Result<Vec<LostChange>, StateError> {
-    let lost = |change, first_seen| LostChange { origin: Some(record), at, by: None, change, first_seen };
-    let (to, is_taken) = (&past.machine, !past.former_ids.contains(from));
-    let renamed = Change::MachineRenamed { from: from.clone(), to: to.clone(), is_taken };
-    let mut changes = vec![lost(renamed, Some(past.first_seen))];
-    if is_taken {
-        for MachineKey { key_id, .. } in rows.rows(&MachineKey::prefix(to), None, KEYS_PER_MACHINE_MAX)? {
-            changes.push(lost(Change::KeyMoved { key_id, from: from.clone(), to: to.clone() }, None));
-        }
-    }
-    Ok(changes)
+) -> LostChange {
+    let first_seen = rights.usage.name_uses.get(from).map_or(past.first_seen, |own| own.first_seen);
+    let change = Change::MachineRenamed { from: from.clone(), to: to.clone(), is_taken };
+    LostChange { origin: Some(record), at, by: None, change, first_seen: Some(first_seen) }
 }
 
 /// When the machine that `name` means was first heard of.

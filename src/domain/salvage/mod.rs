@@ -158,8 +158,10 @@ pub enum Change {
     CompliancePolicySet { policy: String },
     /// A machine was known, and has had these users. It comes before the other changes that need the machine.
     MachinePast(Box<MachinePast>),
-    /// A rename has freed the id `from` for another computer. See [`FreedName`](crate::access::freed_name::FreedName).
+    /// A rename or a release has freed the id `from` for another computer. See [`FreedName`](crate::access::freed_name::FreedName).
     MachineRenamed { from: MachineId, to: MachineId, is_taken: bool },
+    /// A name of a disabled person was released or erased. See [`FormerHolder`](crate::access::leavers::FormerHolder).
+    CertificatesEnded { digest: RequestId },
 }
 
 impl LostChange {
@@ -249,6 +251,7 @@ impl Change {
             Self::AccountDisabled { .. } => "account-disabled",
             Self::MachinePast(_) => "machine-past",
             Self::MachineRenamed { .. } => "machine-renamed",
+            Self::CertificatesEnded { .. } => "certificates-ended",
         }
     }
 
@@ -298,7 +301,11 @@ impl Change {
                  policy show`, and set the policy again"
                     .to_owned()
             }
-            Self::MachineRenamed { from, to, .. } => format!("run `strongroom machine rename {from} {to}`"),
+            Self::MachineRenamed { from, to, .. } => format!(
+                "if this computer is still called {from}, run `strongroom machine rename {from} {to}`; if it has both names, \
+                 run `strongroom machine release {to}`. If this step stays, check its users, and give each of its keys to \
+                 `strongroom key move` or `strongroom key accept`"
+            ),
             _ => "repeat it".to_owned(),
         }
     }
@@ -342,6 +349,7 @@ impl fmt::Display for Change {
             | Self::KeyMoved { key_id, .. } => key_id.fmt(f),
             Self::PolicySet { .. } => f.write_str("the policy of reveals"),
             Self::CompliancePolicySet { .. } => f.write_str("the compliance policy"),
+            Self::CertificatesEnded { .. } => f.write_str("a name of a leaver"),
             Self::ControlSwitchedOn => f.write_str("two-person control"),
         }
     }

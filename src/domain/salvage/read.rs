@@ -16,7 +16,7 @@ use crate::access::credential::SessionGeneration;
 use crate::access::devices::TrustLevel;
 use crate::access::enrolment::DeviceRecord;
 use crate::access::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
-use crate::access::leavers::{Disabled, has_ended};
+use crate::access::leavers::{Disabled, FormerHolder, has_ended};
 use crate::access::names::resolve;
 use crate::access::people::Person;
 use crate::access::releases::{self, NameDigest};
@@ -54,6 +54,8 @@ enum Place {
     Trail(u64),
     /// At the machines, after this one.
     Machines(Option<MachineId>),
+    /// At the former holders of names, after this one.
+    FormerHolders(Option<RequestId>),
     /// At the sign-outs, after those of this person.
     SignOuts(Option<String>),
     /// At the end.
@@ -85,10 +87,23 @@ impl ChangeReader {
                 let page: Vec<MachineAccess> = rows.rows(&[], key.as_deref(), PAGE_ROWS)?;
                 self.place = page
                     .last()
-                    .map_or(Place::SignOuts(None), |last| Place::Machines(Some(last.machine.clone())));
+                    .map_or(Place::FormerHolders(None), |last| Place::Machines(Some(last.machine.clone())));
                 for access in &page {
                     changes.extend(self.machines.read(rows, access)?);
                 }
+            }
+            Place::FormerHolders(after) => {
+                let (page, origin) =
+                    (FormerHolder::page(rows, *after, PAGE_ROWS)?, Some(lookup::heads(rows)?.audit));
+                self.place =
+                    page.last().map_or(Place::SignOuts(None), |(last, _)| Place::FormerHolders(Some(*last)));
+                changes.extend(page.into_iter().map(|(digest, own)| LostChange {
+                    origin,
+                    at: own.until,
+                    by: None,
+                    change: Change::CertificatesEnded { digest },
+                    first_seen: None,
+                }));
             }
             Place::SignOuts(after) => {
                 let page: Vec<SessionGeneration> =
@@ -149,6 +164,16 @@ pub fn of_unapplied<R: Rows>(
     }
     if has_list {
         changes.extend(of_lists(rows)?);
+    }
+    if changes
+        .iter()
+        .any(|lost| matches!(lost.change, Change::PersonReleased { .. } | Change::PersonForgotten { .. }))
+    {
+        let mut holders = ChangeReader { place: Place::FormerHolders(None), ..ChangeReader::START };
+        while matches!(holders.place, Place::FormerHolders(_)) {
+            // An earlier mark is not lost, so the salvaged release finds it.
+            changes.extend(holders.next(rows)?.into_iter().flatten().filter(|lost| lost.at >= since));
+        }
     }
     changes.retain(|lost| {
         !matches!(lost.change, Change::Reveal(_) | Change::ApprovalUsed { .. } | Change::NodeRemoved { .. })

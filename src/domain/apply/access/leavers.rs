@@ -135,7 +135,7 @@ pub(crate) fn end_stopped_certificates<S: State>(
     let Some(mark) = Disabled::of(context.state, person)? else { return Ok(BTreeSet::new()) };
     let staff = stopped_staff(context, names)?;
     for name in names.iter().map(UserName::folded).chain(staff.iter().cloned()) {
-        FormerHolder { until: mark.since }.put(context.state, &FormerHolder::key(&name));
+        FormerHolder { until: mark.since }.note(context.state, FormerHolder::digest(&name))?;
     }
     staff.iter().try_for_each(|name| people::end_sessions_and_requests(context, name))?;
     Ok(staff)

@@ -11,7 +11,7 @@ use crate::access::names::{MachineName, find_by_name};
 use crate::access::people::UserNames;
 use crate::apply::compliance::others;
 use crate::apply::keys::copies;
-use crate::apply::machines::labels;
+use crate::apply::machines::{freed_names, labels};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
@@ -206,6 +206,7 @@ fn release<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> 
         enrolment::revoke_device(context, device)?;
         context.state.delete::<DeviceRecord>(&key);
     }
+    freed_names::release(context, machine)?;
     // The former ids become free for other machines, but a search still finds this one by them.
     for row in former_ids.iter().flat_map(|former| labels::serial_rows(machine, former)) {
         if row.is_told {

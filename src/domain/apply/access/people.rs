@@ -243,7 +243,7 @@ pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, person: Person
 }
 
 /// The next holder of the name must inherit neither a session nor an approval.
-pub(super) fn end_sessions_and_requests<S: State>(
+pub(crate) fn end_sessions_and_requests<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &str,
 ) -> Result<(), StateError> {

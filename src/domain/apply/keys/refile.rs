@@ -7,7 +7,7 @@ use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::control::need::KeyPast;
 use crate::apply::access::edit_id;
 use crate::apply::control::need;
-use crate::apply::machines::machine;
+use crate::apply::machines::{freed_names, machine};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -120,6 +120,7 @@ fn move_key<S: State>(
     let stays = old.machine == new.machine;
     if !stays {
         need::keep_with_key(context, old, true)?;
+        freed_names::take_key(context, &new.machine)?;
     }
     edit_id(context, &old.machine, |access| {
         if stays { access.rename_key(old.id, new.id) } else { access.forget_proofs_of(old.id) }

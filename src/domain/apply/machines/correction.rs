@@ -1,6 +1,7 @@
 //! The corrections of an officer.
 
 use super::{erase, imports, life, machine, merge, undo};
+use crate::access::freed_name::key_against_rename;
 use crate::access::life::RetiredBy;
 use crate::access::names::{NamedMachine, resolve};
 use crate::apply::access::{AccessEdit, access_of, edit, edit_id, reveal};
@@ -116,10 +117,10 @@ fn rename<S: State>(
     if to.is_stand_in() {
         return Err(Invalid::new("to", "a name of a computer: this one stands for none").into());
     }
-    if let Some([key_id, ..]) = access_of(context, id)?.keys_before_namesake(context.state)?.as_deref() {
+    if let Some(key_id) = key_against_rename(context.state, id)? {
         return Err(Refusal::Conflict(format!(
-            "{id} may hold two computers, because its rename was lost. Key {key_id} is from before that: give it to the earlier \
-             computer with `strongroom key move`, or run `strongroom key accept {key_id}` if there is only one"
+            "{id} may hold two computers, because its rename was lost. Check its users. If key {key_id} is not of their \
+             computer, use `strongroom key move`; if it is, run `strongroom key accept {key_id}`"
         ))
         .into());
     }
@@ -196,15 +197,18 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
         key = stored(context, id)?;
     }
     imports::vouch(context, &key)?;
-    edit(context, &known(context, &key.machine)?, |access| access.release_if_without_sender(key.id))?;
+    edit(context, &known(context, &key.machine)?, |access| {
+        access.usage.accept_key(&key);
+        access.release_if_without_sender(key.id)
+    })?;
     Ok(refile::change_state(context, key.id, Verdict::InUse, "")?)
 }
 
 /// Restores a key that is in use. That changes something only if it is withheld, or [kept apart](crate::access::freed_name).
 fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
-    let KeyRecord { id: key_id, machine, state, escrowed_at, .. } = key;
-    let mut edit = AccessEdit::without_caller(context, &known(context, &machine)?)?;
-    let was_kept_apart = edit.access.usage.freed_name.take_if(|own| escrowed_at <= own.at).is_some();
+    let mut edit = AccessEdit::without_caller(context, &known(context, &key.machine)?)?;
+    let was_kept_apart = edit.access.usage.accept_key(&key);
+    let KeyRecord { id: key_id, machine, state, .. } = key;
     if edit.access.release_if_without_sender(key_id) || was_kept_apart {
         edit.finish(context)?;
         let reason = "it is no longer withheld".to_owned();

@@ -1,9 +1,9 @@
 //! Giving a machine another id, or joining it with another record of the same computer. First its keys move, some in each
 //! entry, and then everything else.
 
-use super::{labels, machine, review};
-use crate::access::enrolment::devices_of;
+use super::{freed_names, labels, machine, review};
 use crate::access::names::MachineName;
+use crate::access::sources::has_no_device;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::control::need;
 use crate::apply::keys::{batch, copies, refile};
@@ -15,7 +15,7 @@ use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
-use crate::values::ids::{MachineId, Role};
+use crate::values::ids::MachineId;
 use crate::values::sealed::sealed_bytes;
 
 /// Renames `from`. Its old name is free for another computer, unless a device has called under it.
@@ -24,9 +24,7 @@ pub(crate) fn rename<S: State>(
     from: &MachineId,
     to: &MachineId,
 ) -> Result<(), ApplyError> {
-    let keeps_name =
-        lookup::last_contact(context.state, from)?.is_some() || !devices_of(context.state, from)?.is_empty();
-    move_all(context, from, to, true, keeps_name)?;
+    move_all(context, from, to, true, !has_no_device(context.state, from)?)?;
     context.audit(AuditEvent::MachineRenamed { machine: to.clone(), name: from.clone() });
     Ok(())
 }
@@ -69,8 +67,6 @@ fn move_all<S: State>(
 ) -> Result<(), ApplyError> {
     batch::flush(context, from)?;
     batch::flush(context, into)?;
-    let ends_freed_name = repeats_lost_rename(context, (from, into), is_rename)?
-        || repeats_lost_rename(context, (into, from), false)?;
     let mut fingerprints = Vec::new();
     // The second round finds no keys, or no sealings for them.
     while let keys = next_keys(context, from)?
@@ -100,36 +96,25 @@ fn move_all<S: State>(
         fingerprints.extend(keys.iter().map(|key| key.fingerprint));
     }
     begin(context, from, into, is_rename)?;
+    let repeated = freed_names::take_repeated(context, (from, into))?;
+    // A merge that makes up for a lost rename frees the name as that did.
+    let is_freed =
+        repeated.as_ref().is_some_and(|own| own.to == *into) && has_no_device(context.state, from)?;
     review::join_rest(context, context.state.required(&from.row_key())?, into, is_rename || keeps_name)?;
-    if ends_freed_name {
-        edit_id(context, into, |access| access.usage.freed_name = None)?;
-    }
     for row in labels::serial_rows(into, from) {
-        if row.is_told == keeps_name {
+        if row.is_told == (keeps_name && !is_freed) {
             context.state.delete::<MachineName>(&row.key());
         } else {
             context.state.put(&row);
         }
     }
+    freed_names::end_move(context, into, repeated)?;
     for id in access_of(context, into)?.released.shared {
         fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
     }
     Ok(fingerprints
         .into_iter()
         .try_for_each(|fingerprint| copies::update_shared_marks(context, fingerprint))?)
-}
-
-/// Whether the id `to` makes up for a [lost rename](crate::access::freed_name) of `from`, before another computer has come.
-fn repeats_lost_rename<S: State>(
-    context: &ApplyContext<'_, S>,
-    (from, to): (&MachineId, &MachineId),
-    is_rename: bool,
-) -> Result<bool, StateError> {
-    let rights = access_of(context, from)?;
-    // A source renames a record too, when a namesake with a domain takes it over.
-    let is_by_officer = is_rename && context.by().role == Role::Officer;
-    Ok(rights.usage.freed_name.as_ref().is_some_and(|own| own.to == *to || is_by_officer)
-        && rights.keys_before_namesake(context.state)?.is_none())
 }
 
 /// Notes that the keys of `from` are on their way to `into`. A rename takes the life of the machine along.
@@ -141,6 +126,9 @@ fn begin<S: State>(
 ) -> Result<(), StateError> {
     // The access of a machine that an older release stored is converted from its keys, so it needs them.
     edit_id(context, from, |_| ())?;
+    if lookup::access(context.state, into)?.is_none_or(|own| own.absorbing.as_ref() != Some(from)) {
+        freed_names::begin_move(context, (from, into))?;
+    }
     let (known, theirs) = (lookup::machine(context.state, into)?, access_of(context, from)?);
     machine::note_machine(context, known, into, Vec::new())?;
     edit_id(context, into, |access| {

@@ -4,6 +4,7 @@ pub(super) mod changes;
 pub(super) mod correction;
 pub(super) mod earlier;
 pub(super) mod erase;
+pub(super) mod freed_names;
 pub(super) mod imports;
 pub(super) mod inventory;
 pub(super) mod labels;

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use super::people::revoke;
 use crate::access::accounts::{ENDED_ACCOUNTS_MAX, Stakes};
-use crate::access::leavers::{Disabled, is_built_in};
+use crate::access::leavers::{Disabled, FormerHolder, is_built_in, is_nobodys};
 use crate::access::people::{PERSON_NAMES_MAX, Person};
 use crate::access::releases::NameDigest;
-use crate::apply::ApplyContext;
 use crate::apply::access::{leavers, people};
+use crate::apply::{ApplyContext, ApplyError};
 use crate::salvage::Cost;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{UserName, person_of};
+use crate::values::ids::{Timestamp, UserName, person_of};
 
 /// Whom a lost mark concerns.
 pub(super) struct LostMark<'a> {
@@ -19,6 +20,8 @@ pub(super) struct LostMark<'a> {
     holders: Vec<(UserName, Person)>,
     /// The names that nobody holds, unless an officer has released or erased them since, or the account is built in.
     unheld: Vec<UserName>,
+    /// The names that were released or erased since, each with that time.
+    freed: Vec<(UserName, Timestamp)>,
 }
 
 impl<'a> LostMark<'a> {
@@ -29,18 +32,22 @@ impl<'a> LostMark<'a> {
         mark: &'a Disabled,
     ) -> Result<Self, StateError> {
         let names = Vec::from_iter([name].into_iter().chain(other_names).take(PERSON_NAMES_MAX).cloned());
-        let mut lost = Self { mark, holders: Vec::new(), unheld: Vec::new() };
+        let mut lost = Self { mark, holders: Vec::new(), unheld: Vec::new(), freed: Vec::new() };
         // No import could end a mark without an account.
         if mark.accounts.is_empty() {
             return Ok(lost);
         }
+        let is_of_person = !names.iter().any(is_built_in);
         for own in &names {
             let digest = NameDigest::of(own);
-            if digest.released_at(rows)?.max(digest.erased_at(rows)?) > Some(mark.since) {
+            if let Some(at) =
+                digest.released_at(rows)?.max(digest.erased_at(rows)?).filter(|at| *at > mark.since)
+            {
+                lost.freed.extend(is_of_person.then(|| (own.clone(), at)));
                 continue;
             }
             let Some(person) = Person::named(rows, own)? else {
-                lost.unheld.extend((!names.iter().any(is_built_in)).then(|| own.clone()));
+                lost.unheld.extend(is_of_person.then(|| own.clone()));
                 continue;
             };
             // A further holder with other names is somebody else, from whom this name has passed to the leaver.
@@ -57,6 +64,7 @@ impl<'a> LostMark<'a> {
     /// Whether its names have no person, machine or profile.
     pub fn is_of_stranger<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
         Ok(self.holders.is_empty()
+            && self.freed.is_empty()
             && !self.unheld.is_empty()
             && Stakes::default().of(rows, &self.unheld)?.is_none())
     }
@@ -66,12 +74,13 @@ impl<'a> LostMark<'a> {
         let account = |name: &UserName| (!name.is_sid()).then(|| person_of(name.name()));
         let held = self.holders.iter().flat_map(|(_, person)| &person.names);
         let held = BTreeSet::from_iter(held.filter_map(|own| account(&own.name)));
-        let further = BTreeSet::from_iter(self.unheld.iter().filter_map(account)).difference(&held).count();
+        let others = self.unheld.iter().chain(self.freed.iter().map(|(name, _)| name));
+        let further = BTreeSet::from_iter(others.filter_map(account)).difference(&held).count();
         Cost::People((self.holders.len() + further).max(1) as u64)
     }
 
-    /// Marks them again, or adds the lost accounts to their marks.
-    pub fn apply<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
+    /// Marks them again, or adds the lost accounts to their marks. Returns whether a former holder is news.
+    pub fn apply<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<bool, ApplyError> {
         if let Some(stand_in) = Person::with_names(&self.unheld, context.at) {
             people::save(context, &stand_in)?;
             self.holders.push((self.unheld[0].clone(), stand_in));
@@ -94,7 +103,24 @@ impl<'a> LostMark<'a> {
                 leavers::end_consents(context, &staff)?;
             }
         }
-        Ok(())
+        self.end_former_holder(context)
+    }
+
+    /// Ends what the release or the erasure would have ended, had it found the mark. A successor's profile is from after it.
+    fn end_former_holder<S: State>(&self, context: &mut ApplyContext<'_, S>) -> Result<bool, ApplyError> {
+        let (former, mut is_news) = (FormerHolder { until: self.mark.since }, false);
+        for (name, at) in &self.freed {
+            let account = person_of(name.name());
+            if !self.mark.spared_staff.contains(&account) && !is_nobodys(context.state, &account)? {
+                revoke(context, &account, &[], *at)?;
+                if former.note(context.state, FormerHolder::digest(&account))? {
+                    people::end_sessions_and_requests(context, &account)?;
+                    is_news = true;
+                }
+            }
+            is_news |= former.note(context.state, FormerHolder::digest(&name.folded()))?;
+        }
+        Ok(is_news)
     }
 }
 

@@ -1,10 +1,11 @@
 //! Applies [lost changes](crate::salvage), each by the code of the command that first made it.
 
 use super::accounts::LostMark;
-use super::{assignments, devices, machines, past, people, policy};
+use super::{assignments, devices, machines, past, people, policy, renames};
 use crate::access::assignments::EndCause;
 use crate::access::control::Control;
 use crate::access::freed_name::FreedName;
+use crate::access::leavers::FormerHolder;
 use crate::access::revocation::ListRecord;
 use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
@@ -61,9 +62,16 @@ fn take<S: State>(
     is_handed_over: bool,
 ) -> Result<SalvageOutcome, ApplyError> {
     let change = &lost.change;
-    let has_key = matches!(change, Change::KeyGuarded { key_id, fingerprint, .. }
-        if super::missing(context.state, *key_id, fingerprint, None)?.is_none());
-    if has_key || is_in_trail(context.state, lost)? || is_overruled(context, lost)? {
+    let is_stored = match change {
+        Change::KeyGuarded { key_id, fingerprint, .. } => {
+            super::missing(context.state, *key_id, fingerprint, None)?.is_none()
+        }
+        Change::CertificatesEnded { digest } => {
+            !FormerHolder { until: lost.at }.is_news(context.state, *digest)?
+        }
+        _ => false,
+    };
+    if is_stored || is_in_trail(context.state, lost)? || is_overruled(context, lost)? {
         return Ok(SalvageOutcome::KnownBefore);
     }
     let is_policy = matches!(change, Change::PolicySet { .. } | Change::CompliancePolicySet { .. });
@@ -114,14 +122,17 @@ fn is_too_much_for_old_node<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &LostChange,
 ) -> Result<bool, ApplyError> {
+    let is_half_used =
+        || HandedOver::current(context.state).map(|own| own.used.people >= HANDED_OVER_MAX.people / 2);
     Ok(match &lost.change {
         Change::RecipientRemoved { .. } | Change::CompliancePolicySet { .. } => is_open(context, lost)?,
         Change::PolicySet { policy } => policy::is_lost(context, policy, lost.at)?,
         // A directory has many disabled accounts that have nothing here. They must leave room for those that do.
         Change::AccountDisabled { name, mark, other_names } => {
-            HandedOver::current(context.state)?.used.people >= HANDED_OVER_MAX.people / 2
+            is_half_used()?
                 && LostMark::of(context.state, (name, other_names), mark)?.is_of_stranger(context.state)?
         }
+        Change::CertificatesEnded { .. } => is_half_used()?,
         Change::SignedOut { cluster, .. } => people::is_own_cluster(context, *cluster)?,
         _ => false,
     })
@@ -185,9 +196,10 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
         Change::Reveal(_) | Change::KeyGuarded { .. } => Cost::Records(1),
         Change::Device { device, .. } => devices::cost_of_device(device),
         Change::EnrolmentKeyRevoked { id, with_devices: true } => devices::cost_of_key(context, *id)?,
-        Change::PersonRevoked { .. } | Change::NodeRevoked { .. } | Change::AuthorityChanged { .. } => {
-            Cost::People(1)
-        }
+        Change::PersonRevoked { .. }
+        | Change::CertificatesEnded { .. }
+        | Change::NodeRevoked { .. }
+        | Change::AuthorityChanged { .. } => Cost::People(1),
         Change::AccountDisabled { name, mark, other_names } => {
             LostMark::of(context.state, (name, other_names), mark)?.cost()
         }
@@ -227,15 +239,17 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         }
         Change::PersonForgotten { name } => people::forget(context, name, at)?,
         Change::AccountDisabled { name, mark, other_names } => {
-            LostMark::of(context.state, (name, other_names), mark)?.apply(context)?;
+            return LostMark::of(context.state, (name, other_names), mark)?.apply(context);
+        }
+        Change::CertificatesEnded { digest } => {
+            return Ok(FormerHolder { until: at }.note(context.state, *digest)?);
         }
         Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
         Change::MachineRetired { machine, cause, reason } => {
             machines::retire(context, machine, *cause, reason, at)?
         }
         Change::MachineRenamed { from, to, is_taken } => {
-            let freed = FreedName { at, to: to.clone(), is_taken: *is_taken };
-            return Ok(machines::note_rename(context, (from, lost.first_seen), freed)?);
+            return Ok(renames::note(context, &FreedName::new((from, to), *is_taken, at), lost.first_seen)?);
         }
         Change::MachinePurged { machine } => machines::retire_purged(context, machine, at)?,
         Change::KeyWithdrawn { key_id, fingerprint, reason } => {
@@ -283,7 +297,7 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
         Change::MachinePurged { machine } => machines::unused_since(context, machine, at)?.is_some(),
         Change::KeyMoved { key_id, from, to } => machines::still_on(context, *key_id, (from, to))?.is_some(),
         Change::MachineRenamed { from, to, is_taken } => {
-            !is_taken && machines::awaits_rename(context, (from, to), lost.first_seen)?
+            renames::is_open(context, &FreedName::new((from, to), *is_taken, at), lost.first_seen)?
         }
         Change::ImportUndone { import } => {
             let last_step = Subject::Undo(*import).decided_at(rows)?;

@@ -2,10 +2,9 @@
 
 use crate::access::MachineAccess;
 use crate::access::control::need::KeyPast;
-use crate::access::freed_name::FreedName;
 use crate::access::life::{Loss, RetiredBy};
 use crate::access::names::{find_by_name, resolve};
-use crate::apply::access::{AccessEdit, access_of, edit, edit_id};
+use crate::apply::access::{AccessEdit, edit, edit_id};
 use crate::apply::keys::copies;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::machines::life;
@@ -59,46 +58,6 @@ pub(super) fn under_new_id<S: State>(
         _ => {}
     }
     Ok(Some(renamed))
-}
-
-/// The machine that was `first_seen` then, if it is still called `from`, and has never been `to`.
-fn not_renamed<S: State>(
-    context: &ApplyContext<'_, S>,
-    (from, to): (&MachineId, &MachineId),
-    first_seen: Option<Timestamp>,
-) -> Result<Option<MachineRecord>, StateError> {
-    let Some(machine) = known(context, from)?.filter(|own| Some(own.first_seen) == first_seen) else {
-        return Ok(None);
-    };
-    Ok((!has_had_id(context, &machine.id, to)?).then_some(machine))
-}
-
-/// Whether that machine still waits for its rename, or for its earlier keys to be moved.
-pub(super) fn awaits_rename<S: State>(
-    context: &ApplyContext<'_, S>,
-    ids: (&MachineId, &MachineId),
-    first_seen: Option<Timestamp>,
-) -> Result<bool, StateError> {
-    let Some(machine) = not_renamed(context, ids, first_seen)? else { return Ok(false) };
-    let rights = access_of(context, &machine.id)?;
-    Ok(rights.usage.freed_name.is_some()
-        && rights.keys_before_namesake(context.state)?.is_none_or(|keys| !keys.is_empty()))
-}
-
-/// Notes a [lost rename](crate::access::freed_name), and returns whether it is news.
-pub(super) fn note_rename<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    (from, first_seen): (&MachineId, Option<Timestamp>),
-    freed: FreedName,
-) -> Result<bool, StateError> {
-    let Some(machine) = not_renamed(context, (from, &freed.to), first_seen)? else { return Ok(false) };
-    let mut edit = AccessEdit::without_caller(context, &machine)?;
-    // A forged rename must not replace a real one.
-    if edit.access.usage.freed_name.is_some() {
-        return Ok(false);
-    }
-    edit.access.usage.freed_name = Some(freed);
-    edit.finish(context).map(|()| true)
 }
 
 /// Whether `id` is the id of `machine`, or a former one.

@@ -22,6 +22,7 @@ mod machines;
 mod past;
 mod people;
 mod policy;
+mod renames;
 
 use super::access::AccessEdit;
 use super::keys::{capacity, copies, escrow, rotation};

@@ -57,9 +57,19 @@ pub trait AddedRow: Serialize + DeserializeOwned {
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Vec<Self>, StateError> {
+        Ok(Self::list_with_keys(rows, prefix, after, limit)?.into_iter().map(|(_, row)| row).collect())
+    }
+
+    /// As [`AddedRow::list`], for rows that do not hold their keys.
+    fn list_with_keys<R: Rows>(
+        rows: &R,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>, Self)>, StateError> {
         let after = after.map(|after| hosted_key(Self::TABLE, after));
         let page: Vec<Hosted<Self>> = rows.rows(&hosted_key(Self::TABLE, prefix), after.as_deref(), limit)?;
-        Ok(page.into_iter().map(|hosted| hosted.row.0).collect())
+        Ok(page.into_iter().map(|hosted| (hosted.key, hosted.row.0)).collect())
     }
 
     /// As [`State::put`].

@@ -8,6 +8,7 @@ mod control;
 mod corrections;
 mod credentials;
 mod devices;
+mod freed_names;
 mod lost_changes;
 mod lost_renames;
 mod lost_users;

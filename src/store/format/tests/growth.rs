@@ -316,6 +316,8 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         listings: Vec::new(),
         lost_users: Vec::new(),
         freed_name: None,
+        name_uses: [].into(),
+        joined_at: None,
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put(&mut written, &[1]);

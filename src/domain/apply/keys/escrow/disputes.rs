@@ -14,7 +14,7 @@
 
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
-use crate::access::freed_name::may_hold_two;
+use crate::access::freed_name::key_against_rename;
 use crate::access::{MachineAccess, control};
 use crate::apply::access::access_of;
 use crate::apply::control::leave::Leave;
@@ -117,16 +117,15 @@ pub(super) fn classify_copy<S: State>(
     if escrow.machine.is_stand_in() {
         return Ok(if is_repeated { repeated(false, offer.notes) } else { CopyCase::Stays });
     }
+    let of_other_machine =
+        || repeated(false, RowNotes { is_disclosed: offer.notes.is_disclosed, ..RowNotes::default() });
     // The source still has the mistake that an officer has corrected, so the row is about another machine.
     if is_repeated
         && copy.id == escrow.key_id
         && !copy.machine.is_stand_in()
         && KeySources::read(context.state, copy.id)?.is_vouched()
     {
-        return Ok(repeated(
-            false,
-            RowNotes { is_disclosed: offer.notes.is_disclosed, ..RowNotes::default() },
-        ));
+        return Ok(of_other_machine());
     }
     if copy.machine.is_stand_in() && is_same_id {
         let moves = offer.import.is_some()
@@ -141,11 +140,13 @@ pub(super) fn classify_copy<S: State>(
     };
     let has_old_name = other.former_ids.iter().any(|former| former.has_host_of(&escrow.machine));
     if has_old_name && is_repeated && !offer.notes.overrules {
-        return Ok(repeated(true, offer.notes));
+        // After a lost rename, the old name may be that of a namesake.
+        let is_in_doubt = other.usage.freed_name.is_some();
+        return Ok(if is_in_doubt { of_other_machine() } else { repeated(true, offer.notes) });
     }
     let may_be_renamed = copy.id == escrow.key_id
         && !other.is_named_by(import)
-        && !may_hold_two(context.state, &copy.machine)?
+        && key_against_rename(context.state, &copy.machine)?.is_none()
         && (imports::is_new_machine(context, &escrow.machine)? || Leave::is_granted(context, &copy.machine, renaming_to(&escrow.machine))?)
         // One misfiled key must not join a computer in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()

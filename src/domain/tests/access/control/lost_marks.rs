@@ -3,7 +3,7 @@
 use super::leavers::{SID, UPN, directory, import_of, row, with_ada};
 use super::*;
 use crate::access::accounts::AccountStatus;
-use crate::access::leavers::{stops_sign_in, stops_staff};
+use crate::access::leavers::{FormerHolder, stops_sign_in, stops_staff};
 
 #[test]
 fn a_lost_mark_comes_back_unless_the_account_was_enabled_since() {
@@ -135,4 +135,40 @@ fn the_lost_end_of_a_second_account_comes_back() {
     assert!(fleet.is_disabled(ADA));
     fleet.import_account(&[second], true);
     assert!(!fleet.is_disabled(ADA));
+}
+
+#[test]
+fn a_disabled_colleague_whose_name_is_freed_keeps_no_profile_or_certificate_whatever_is_lost() {
+    const BOB: &str = r"CORP\bob";
+    let profiles = |fleet: &Fleet| {
+        let all: Vec<ProfileRecord> = fleet.replica.state.rows(&[], None, 99).unwrap();
+        Vec::from_iter(all.into_iter().filter(|own| own.name == "bob").map(|own| own.roles))
+    };
+    for (is_erased, is_freeing_lost) in [(true, true), (true, false), (false, true), (false, false)] {
+        let free = |fleet: &mut Fleet| match is_erased {
+            true => fleet.correct(Correction::Forget { name: user(BOB), machines: Vec::new() }),
+            false => assert_eq!(fleet.release(BOB, false), Reply::AccessChanged),
+        };
+        let mut fleet = Fleet::staffed();
+        fleet.import_account(&[BOB, SID], true);
+        let lost = fleet.losing(|fleet| {
+            fleet.import_account(&[BOB, SID], false);
+            is_freeing_lost.then(|| free(fleet));
+        });
+        (!is_freeing_lost).then(|| free(&mut fleet));
+        fleet.invite(&ann(), 77, person("bob", &[Role::Auditor]));
+        fleet.does(&holder(), redeem(77, 77, ""));
+        assert_eq!(profiles(&fleet).len(), 2);
+        let check = |fleet: &mut Fleet, lost: &[_]| {
+            fleet.merge(lost);
+            assert_eq!(profiles(fleet), [[Role::Auditor]], "{is_erased} {is_freeing_lost}");
+            let has_ended = |(role, name)| {
+                FormerHolder::of(&fleet.replica.state, &identity(role, name)).unwrap().is_some()
+            };
+            let callers = [(Role::Helpdesk, "bob"), (Role::SelfService, "corp/bob"), (Role::Helpdesk, "ann")];
+            assert_eq!(callers.map(has_ended), [true, true, false], "{is_erased} {is_freeing_lost}");
+        };
+        let again = fleet.losing(|fleet| check(fleet, &lost));
+        check(&mut fleet, &again);
+    }
 }

@@ -19,6 +19,7 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "KeyGuarded",
             "SignedOut",
             "AccountDisabled",
+            "CertificatesEnded",
             "ControlSwitchedOn",
         ],
     ),
