@@ -248,7 +248,7 @@ impl Rights {
                         && (Some(old.rights_from) > found || self.has_replaced_own_name(rows, old, at)?)
                 }
                 // A late release has spared it.
-                (_, Some(sid)) => released_at(rows, sid)? != Some(at),
+                (_, Some(_)) => self.successors_sid(rows, old, at)?.is_some(),
                 (_, None) => old.rights_from > at,
             };
             if is_of_successor {
@@ -260,10 +260,21 @@ impl Rights {
         Ok(has_leaver)
     }
 
+    /// The SID of the user of `own`, unless it was part of the release at the time `at`.
+    pub(crate) fn successors_sid<R: Rows>(
+        &self,
+        rows: &R,
+        own: &Assignment,
+        at: Timestamp,
+    ) -> Result<Option<&UserName>, StateError> {
+        let Some(sid) = self.sid_of(own) else { return Ok(None) };
+        Ok((released_at(rows, sid)? != Some(at)).then_some(sid))
+    }
+
     /// Whether `own` is current only because a salvage has stored the release at the time `at`, and has yet to reach this machine.
     fn awaits_release<R: Rows>(&self, rows: &R, own: &Assignment, at: Timestamp) -> Result<bool, StateError> {
-        let has_own_sid = match self.sid_of(own) {
-            Some(sid) => released_at(rows, sid)? != Some(at) && Person::named(rows, sid)?.is_some(),
+        let has_own_sid = match self.successors_sid(rows, own, at)? {
+            Some(sid) => Person::named(rows, sid)?.is_some(),
             None => false,
         };
         let is_successors = has_own_sid || own.rights_from > at || (own.source.is_officer() && own.last > at);

@@ -27,10 +27,7 @@ pub(super) fn without_leaver<S: State>(
     {
         let mut edit = AccessEdit::without_caller(context, &machine)?;
         // Only a successor, who has a SID of her own, outlasts a release. A leaver's import seems to if a replay has moved its end.
-        let has_own_sid = match edit.access.sid_of(ended) {
-            Some(sid) => released_at(context.state, sid)? != Some(release),
-            None => false,
-        };
+        let has_own_sid = edit.access.successors_sid(context.state, ended, release)?.is_some();
         // On a retired machine, the release takes effect only with the reactivation.
         if end > release && cause != EndCause::Released && (has_own_sid || !ended.source.is_import()) {
             return Ok(None);
