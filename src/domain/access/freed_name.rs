@@ -8,19 +8,18 @@
 //! |---|---|
 //! | before the lost rename | the users from before it |
 //! | in the time of doubt after it, which is often empty | only those whose device has sent it |
-//! | later | the users whom a source has named since |
+//! | later, or an officer has accepted it | the users whom a source has named since |
 //!
 //! That ends if the rename is repeated before any key or user comes. Otherwise an officer moves or accepts each key in doubt.
 
 use serde::{Deserialize, Serialize};
 
 use super::assignments::Assignment;
-use super::devices::remember_key;
 use super::reason::Reason;
 use super::rights::Rights;
 use super::usage::Usage;
 use crate::keys::rotation::recent_keys_of;
-use crate::keys::{KeyRecord, KeyState};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
@@ -39,13 +38,13 @@ pub struct FreedName {
     pub at: Timestamp,
     /// The end of the time of doubt: the latest such time, or the salvage of a rename that was repeated too late.
     pub until: Timestamp,
-    /// The record has the old id beside another, so every new key is in doubt.
+    /// The record has the old id beside another, so every new key and listed user is in doubt.
     pub has_both_names: bool,
     /// The keys that an officer has accepted since.
     pub accepted: Vec<KeyId>,
 }
 
-/// One id of a machine, as of the last rename, merge or release while it meant the machine. A later salvage needs that.
+/// What was known under one id of a machine at its last rename, merge or release. A later salvage needs that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NameUse {
@@ -98,7 +97,8 @@ impl Usage {
     pub(crate) fn accept_key(&mut self, key: &KeyRecord) -> bool {
         let is_kept_apart = self.is_kept_apart(key);
         if let Some(own) = self.freed_name.as_mut().filter(|_| is_kept_apart) {
-            remember_key(&mut own.accepted, key.id);
+            own.accepted.insert(0, key.id);
+            own.accepted.truncate(KEYS_PER_MACHINE_MAX);
         }
         is_kept_apart
     }
@@ -120,15 +120,11 @@ pub(crate) fn key_against_rename<R: Rows>(
 impl Rights {
     /// What keeps `key` from the user of `own`, if the two may be of different computers.
     pub(super) fn obstacle_of_freed_name(&self, own: &Assignment, key: &KeyRecord) -> Option<Reason> {
-        let (freed, until) = self.usage.doubt()?;
+        let freed = self.usage.freed_name.as_ref()?;
         let is_earlier_user = own.rights_from <= freed.at;
-        let is_theirs = if freed.accepted.contains(&key.id) {
-            is_earlier_user || self.is_named_after(own, until)
-        } else if self.usage.is_kept_apart(key) {
-            is_earlier_user && self.usage.joined_at.max(Some(key.escrowed_at)) <= Some(freed.at)
-        } else {
-            self.is_named_after(own, until)
-        };
+        let is_earlier_key = self.usage.joined_at.max(Some(key.escrowed_at)) <= Some(freed.at);
+        let is_theirs = (is_earlier_user && is_earlier_key)
+            || !(self.usage.is_kept_apart(key) || self.is_user_in_doubt(own));
         let is_proved = self.has_proved(own.source.device(), key.id)
             && (key.escrowed_at <= freed.at || self.is_named_after(own, freed.at));
         let is_older = key.escrowed_at <= freed.at && !is_earlier_user;
@@ -144,9 +140,12 @@ impl Rights {
             || self.imports.iter().any(|row| row.at > at && row.users.contains(&own.user))
     }
 
-    /// Whether a lost rename keeps later keys from the user of `own`.
-    pub(crate) fn is_before_freed_name(&self, own: &Assignment) -> bool {
-        self.usage.doubt().is_some_and(|(_, until)| !self.is_named_after(own, until))
+    /// Whether a lost rename keeps later and accepted keys from the user of `own`.
+    pub(crate) fn is_user_in_doubt(&self, own: &Assignment) -> bool {
+        self.usage.doubt().is_some_and(|(freed, until)| match freed.has_both_names {
+            true => !own.source.is_officer() || own.last <= until,
+            false => !self.is_named_after(own, until),
+        })
     }
 
     /// When the keys and users have come.
@@ -176,7 +175,7 @@ impl Rights {
     /// Forgets a lost rename that keeps no key from anybody, so that a merge years later does not bring its doubt back.
     pub(crate) fn end_settled_doubt<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
         if self.usage.freed_name.as_ref().is_some_and(|own| !own.has_both_names)
-            && !self.current().any(|own| self.is_before_freed_name(own))
+            && !self.current().any(|own| self.is_user_in_doubt(own))
             && self.key_kept_apart(rows)?.is_none()
         {
             self.usage.freed_name = None;

@@ -83,8 +83,8 @@ impl Disabled {
     }
 }
 
-/// Stays after the name of a disabled person is released. The cluster cannot revoke what another CA has issued under that name, so
-/// it refuses the certificates from before.
+/// Stays after the name of a disabled person is released or erased. The cluster cannot revoke what another CA has issued under that
+/// name, so it refuses the certificates from before.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FormerHolder {
@@ -102,15 +102,30 @@ impl FormerHolder {
         if !is_of_person(by.role) {
             return Ok(None);
         }
-        Self::read(
-            rows,
-            &Self::digest(&by.user().map_or_else(|| by.person(), |user| user.folded())).row_key(),
-        )
+        let digest =
+            by.user().map_or_else(|| Self::digest_of_staff(&by.person()), |user| Self::digest_of_user(&user));
+        Self::read(rows, &digest.row_key())
     }
 
-    /// The key for the account name of staff, or the folded name of a user. It is a hash, because the row outlasts an erasure.
-    pub(crate) fn digest(name: &str) -> RequestId {
-        RequestId::derived(&[b"former holder", name.as_bytes()])
+    /// The key for the `account` name of a member of staff.
+    pub(crate) fn digest_of_staff(account: &str) -> RequestId {
+        Self::digest(account, true)
+    }
+
+    /// The key for the `name` of a user.
+    pub(crate) fn digest_of_user(name: &UserName) -> RequestId {
+        Self::digest(&name.folded(), false)
+    }
+
+    /// A key is a hash, because the row outlasts an erasure. Its last bit tells staff from users, so that no old node can end more
+    /// staff than its quota allows.
+    fn digest(name: &str, is_of_staff: bool) -> RequestId {
+        let hash = RequestId::derived(&[b"former holder", name.as_bytes()]).0.as_u128();
+        RequestId(Uuid::from_u128(hash & !1 | u128::from(is_of_staff)))
+    }
+
+    pub(crate) fn is_of_staff(digest: RequestId) -> bool {
+        digest.0.as_u128() & 1 == 1
     }
 
     /// Whether the cluster lacks it for the name with this `digest`.
@@ -171,14 +186,36 @@ pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError>
 /// Whether the member of staff with this `account` name is a disabled person. Their profiles and certificates have no domain, and keep
 /// their name after a rename. So a disabled account counts that has or had the name, unless an enabled one of another domain has it.
 pub(crate) fn has_ended<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
-    let (mut disabled, mut enabled) = (Vec::new(), Vec::new());
+    has_ended_with(rows, account, Vec::new())
+}
+
+/// As [`stops_staff`], if a further disabled person had that name, and this `sid`.
+pub(crate) fn would_stop_staff<R: Rows>(
+    rows: &R,
+    account: &str,
+    sid: Option<&UserName>,
+) -> Result<bool, StateError> {
+    Ok(has_ended_with(rows, account, vec![sid.and_then(domain_of)])? && !is_nobodys(rows, account)?)
+}
+
+fn domain_of(sid: &UserName) -> Option<String> {
+    Some(sid.to_string().rsplit_once('-')?.0.to_owned())
+}
+
+/// `disabled` has the domains of further disabled accounts.
+fn has_ended_with<R: Rows>(
+    rows: &R,
+    account: &str,
+    mut disabled: Vec<Option<String>>,
+) -> Result<bool, StateError> {
+    let mut enabled = Vec::new();
     for name in Person::first_names_like(rows, &person_of(account), NAMESAKES_MAX)? {
         let Some(person) = Person::named(rows, &name)? else { continue };
         let sid = person.names.iter().map(|own| &own.name).find(|name| name.is_sid());
         if sid.is_some_and(is_built_in) {
             continue;
         }
-        let domain = sid.and_then(|sid| Some(sid.to_string().rsplit_once('-')?.0.to_owned()));
+        let domain = sid.and_then(domain_of);
         if let Some(mark) = Disabled::of(rows, &person)? {
             disabled.extend((!mark.spared_staff.contains(&person_of(account))).then_some(domain));
         } else if person.names.iter().any(|own| own.name == name && own.until.is_none()) {
@@ -189,7 +226,7 @@ pub(crate) fn has_ended<R: Rows>(rows: &R, account: &str) -> Result<bool, StateE
 }
 
 /// Whether `account` is only the profile that `setup` has named by itself. Many domains have a disabled account of that name.
-pub(crate) fn is_nobodys<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+pub(super) fn is_nobodys<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
     if account != UNNAMED_ADMINISTRATOR {
         return Ok(false);
     }

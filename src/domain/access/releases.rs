@@ -21,6 +21,8 @@ use crate::values::ids::{Timestamp, UserName};
 const RELEASED: u64 = 12;
 const FORMER_USER: u64 = 13;
 const ERASED: u64 = 17;
+/// One row for each release or erasure, with its time at the end of the key.
+const FREED: u64 = 18;
 
 /// What has found a release that the cluster had not stored. Each is a further kind of [`Decision`].
 #[derive(Debug, Clone, Copy)]
@@ -56,6 +58,21 @@ impl NameDigest {
         Ok(Decision::read(rows, &self.row_key(ERASED))?.map(|own| own.at))
     }
 
+    /// The first known release or erasure of any kind after the time `after`.
+    pub(crate) fn freed_after<R: Rows>(
+        self,
+        rows: &R,
+        after: Timestamp,
+    ) -> Result<Option<Timestamp>, StateError> {
+        Ok(Decision::list(rows, &self.row_key(FREED), Some(&self.freed_key(after)), 1)?
+            .pop()
+            .map(|own| own.at))
+    }
+
+    fn freed_key(self, at: Timestamp) -> Vec<u8> {
+        [&self.row_key(FREED)[..], &at.0.to_be_bytes()].concat()
+    }
+
     fn row_key(self, kind: u64) -> [u8; 32] {
         Decision::key_of_kind(kind).bytes(&self.0).sha256()
     }
@@ -77,7 +94,15 @@ pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -
     for name in names {
         is_news |= advance(state, &row_key(RELEASED, name), at)?;
     }
+    if is_news {
+        note_freed(state, names, at);
+    }
     Ok(is_news)
+}
+
+/// Stores that `names` have lost their holder at the time `at`, though they may keep machines.
+pub(crate) fn note_freed<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
+    names.iter().for_each(|name| Decision { at }.put(state, &NameDigest::of(name).freed_key(at)));
 }
 
 /// As [`note`], for a release that an upgrade or a salvage finds only `now`.
@@ -130,6 +155,7 @@ pub fn may_return<'a, R: Rows>(
 
 /// Forgets that `names` have had machines before the time `at`. No salvage brings that back.
 pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
+    note_freed(state, names, at);
     for name in names.iter().map(NameDigest::of) {
         Decision { at }.put(state, &name.row_key(ERASED));
         Decision::delete(state, &name.row_key(FORMER_USER));

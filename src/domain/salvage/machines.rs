@@ -60,7 +60,7 @@ pub(super) struct MachineReader {
     pub leavers: Leavers,
     losses: LastRecords,
     retirements: LastRecords,
-    releases: LastRecords,
+    releases: BTreeMap<MachineId, Vec<(Timestamp, ChainHead)>>,
     /// By the former id.
     merges: LastRecords,
     /// Renames and merges, by the former id, and then by the new one.
@@ -88,7 +88,9 @@ impl MachineReader {
                 self.merges.insert(name.clone(), (record.at, record.head()));
                 (self.renames.entry(name.clone()).or_default(), machine)
             }
-            Some(AuditEvent::MachineReleased { machine }) => (&mut self.releases, machine),
+            Some(AuditEvent::MachineReleased { machine }) => {
+                return self.releases.entry(machine.clone()).or_default().push((record.at, record.head()));
+            }
             Some(AuditEvent::MachineRenamed { name, machine }) => {
                 (self.renames.entry(name.clone()).or_default(), machine)
             }
@@ -160,12 +162,15 @@ impl MachineReader {
         from: &MachineId,
     ) -> Result<Vec<LostChange>, StateError> {
         let (to, is_taken) = (&past.machine, !past.former_ids.contains(from));
-        let last = |records: &LastRecords| {
-            let ids = [to].into_iter().chain(&rights.former_ids).filter(|id| *id != from);
-            ids.filter_map(|id| records.get(id)).max_by_key(|(_, record)| record.sequence).copied()
-        };
-        let rename = self.renames.get(from).and_then(last);
-        let events = rename.into_iter().chain(last(&self.releases));
+        let ids = || [to].into_iter().chain(&rights.former_ids).filter(|id| *id != from);
+        let order = |(_, record): &(Timestamp, ChainHead)| record.sequence;
+        let rename = ids().filter_map(|id| self.renames.get(from)?.get(id)).copied().max_by_key(order);
+        // The next release has freed it. If no record says when it became a former id, that may be any release.
+        let mut releases = Vec::from_iter(ids().filter_map(|id| self.releases.get(id)).flatten().copied());
+        releases.retain(|own| Some(order(own)) > rename.as_ref().map(order));
+        releases.sort_by_key(order);
+        releases.truncate(if rename.is_some() { 1 } else { usize::MAX });
+        let events = rename.into_iter().chain(releases);
         let mut changes =
             Vec::from_iter(events.map(|event| renamed((rights, past), (from, to, is_taken), event)));
         if let Some((at, record)) = rename.filter(|_| is_taken) {

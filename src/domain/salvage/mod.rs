@@ -160,7 +160,8 @@ pub enum Change {
     MachinePast(Box<MachinePast>),
     /// A rename or a release has freed the id `from` for another computer. See [`FreedName`](crate::access::freed_name::FreedName).
     MachineRenamed { from: MachineId, to: MachineId, is_taken: bool },
-    /// A name of a disabled person was released or erased. See [`FormerHolder`](crate::access::leavers::FormerHolder).
+    /// A name of a disabled person was released or erased. Its time is that of the mark.
+    /// See [`FormerHolder`](crate::access::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
 }
 
@@ -303,8 +304,8 @@ impl Change {
             }
             Self::MachineRenamed { from, to, .. } => format!(
                 "if this computer is still called {from}, run `strongroom machine rename {from} {to}`; if it has both names, \
-                 run `strongroom machine release {to}`. If this step stays, check its users, and give each of its keys to \
-                 `strongroom key move` or `strongroom key accept`"
+                 run `strongroom machine release {to}`. If the salvage still lists this, check each key: run `strongroom key accept` \
+                 if it is filed under its computer's present name, and `strongroom key move` if not. Then assign the users again"
             ),
             _ => "repeat it".to_owned(),
         }
@@ -349,7 +350,7 @@ impl fmt::Display for Change {
             | Self::KeyMoved { key_id, .. } => key_id.fmt(f),
             Self::PolicySet { .. } => f.write_str("the policy of reveals"),
             Self::CompliancePolicySet { .. } => f.write_str("the compliance policy"),
-            Self::CertificatesEnded { .. } => f.write_str("a name of a leaver"),
+            Self::CertificatesEnded { digest } => write!(f, "the name with digest {digest}"),
             Self::ControlSwitchedOn => f.write_str("two-person control"),
         }
     }

@@ -171,7 +171,7 @@ pub fn of_unapplied<R: Rows>(
     {
         let mut holders = ChangeReader { place: Place::FormerHolders(None), ..ChangeReader::START };
         while matches!(holders.place, Place::FormerHolders(_)) {
-            // An earlier mark is not lost, so the salvaged release finds it.
+            // The cluster still has an earlier mark.
             changes.extend(holders.next(rows)?.into_iter().flatten().filter(|lost| lost.at >= since));
         }
     }

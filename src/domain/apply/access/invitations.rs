@@ -344,12 +344,17 @@ pub(crate) fn end_self_service<S: State>(
 ) -> Result<bool, ApplyError> {
     let mut was_known = false;
     for user in names {
-        let name = format!("{}/{}", user.domain(), user.name()).to_lowercase();
+        let name = self_service_name(user);
         was_known |= end_access(context, &name, &|profile| is_meant(&profile.name, &name), &|own| {
             own.invitee.is_person(&name)
         })?;
     }
     Ok(was_known)
+}
+
+/// The name of the self-service profiles of `user`.
+pub(crate) fn self_service_name(user: &UserName) -> String {
+    format!("{}/{}", user.domain(), user.name()).to_lowercase()
 }
 
 /// Ends the selected profiles and invitations, and audits that under `name`. Returns whether any was selected, even an

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::invitations::{end_access, is_token_of};
+use super::invitations::{end_access, end_self_service, is_token_of};
 use super::people::{self, PEOPLE_PER_ENTRY_MAX};
 use crate::access::accounts::{DirectoryRun, ImportedAccount, Stakes};
 use crate::access::control::request::UserChange;
@@ -118,6 +118,9 @@ pub(crate) fn end_stopped_access<S: State>(
     person: &Person,
     names: &[UserName],
 ) -> Result<(), ApplyError> {
+    if Disabled::of(context.state, person)?.is_some() {
+        end_self_service(context, names)?;
+    }
     for name in end_stopped_certificates(context, person, names)? {
         end_access(context, &name, &|profile| person_of(&profile.name) == name, &|own| {
             is_token_of(own, &name)
@@ -134,8 +137,17 @@ pub(crate) fn end_stopped_certificates<S: State>(
 ) -> Result<BTreeSet<String>, StateError> {
     let Some(mark) = Disabled::of(context.state, person)? else { return Ok(BTreeSet::new()) };
     let staff = stopped_staff(context, names)?;
-    for name in names.iter().map(UserName::folded).chain(staff.iter().cloned()) {
-        FormerHolder { until: mark.since }.note(context.state, FormerHolder::digest(&name))?;
+    for digest in names
+        .iter()
+        .map(FormerHolder::digest_of_user)
+        .chain(staff.iter().map(|name| FormerHolder::digest_of_staff(name)))
+    {
+        FormerHolder { until: mark.since }.note(context.state, digest)?;
+    }
+    // A salvage finds the mark by the name in such a record.
+    if let Some(kept) = person.names.iter().find(|own| !names.contains(&own.name)) {
+        context
+            .audit(Grown::Added(AddedEvent::AccountSwitched { name: kept.name.clone(), is_enabled: false }));
     }
     staff.iter().try_for_each(|name| people::end_sessions_and_requests(context, name))?;
     Ok(staff)
@@ -147,7 +159,7 @@ fn stopped_staff<S: State>(
     names: &[UserName],
 ) -> Result<BTreeSet<String>, StateError> {
     let mut stopped = BTreeSet::new();
-    for account in names.iter().map(|name| person_of(name.name())) {
+    for account in names.iter().filter(|name| !name.is_sid()).map(|name| person_of(name.name())) {
         stopped.extend(stops_staff(context.state, &account)?.then_some(account));
     }
     Ok(stopped)

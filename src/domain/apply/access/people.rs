@@ -140,6 +140,9 @@ pub(crate) fn release<S: State>(
         None => {}
         Some(person) => remove_names(context, person, &names, remaining)?,
     }
+    if keeps_machines && !legacy::RIGHTS_BY_NAME.holds(context.state)? {
+        releases::note_freed(context.state, &names, context.at);
+    }
     if !keeps_machines
         && !legacy::RIGHTS_BY_NAME.holds(context.state)?
         && !Mutation::KeepLeaversMachines.is_active()

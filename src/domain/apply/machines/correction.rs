@@ -119,8 +119,9 @@ fn rename<S: State>(
     }
     if let Some(key_id) = key_against_rename(context.state, id)? {
         return Err(Refusal::Conflict(format!(
-            "{id} may hold two computers, because its rename was lost. Check its users. If key {key_id} is not of their \
-             computer, use `strongroom key move`; if it is, run `strongroom key accept {key_id}`"
+            "{id} may hold two computers, because its rename was lost. If key {key_id} is not of the computer \
+             that is called {id} today, use `strongroom key move`. If it is, or all keys and users are of one computer, run \
+             `strongroom key accept {key_id}`"
         ))
         .into());
     }

@@ -12,18 +12,23 @@ use crate::reports::lookup;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{MachineId, Timestamp};
 
-/// Comes before the first key moves from the record `from` to `into`.
+/// Notes what the records `from` and `into` hold, before keys move between them.
 pub(super) fn begin_move<S: State>(
     context: &mut ApplyContext<'_, S>,
     (from, into): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
     let now = context.at;
+    let is_first_step =
+        lookup::access(context.state, into)?.is_none_or(|own| own.absorbing.as_ref() != Some(from));
     change(context, from, |rows, rights| {
-        if rights.usage.freed_name.as_ref().is_some_and(|own| own.to != *into) {
+        if is_first_step && rights.usage.freed_name.as_ref().is_some_and(|own| own.to != *into) {
             rights.end_settled_doubt(rows)?;
         }
         note_names(rows, rights, now)
     })?;
+    if !is_first_step {
+        return Ok(());
+    }
     change(context, into, |rows, rights| {
         // The computer takes its old name again.
         if !rights.may_hold_two(rows)? {
@@ -34,10 +39,11 @@ pub(super) fn begin_move<S: State>(
     })
 }
 
-/// Comes after the last key has moved. Takes the lost rename from `from` if this move is in time to make up for it.
+/// After the last key has moved, takes the lost rename from `from` if this move is in time to make up for it.
 pub(super) fn take_repeated<S: State>(
     context: &mut ApplyContext<'_, S>,
     (from, into): (&MachineId, &MachineId),
+    keeps_name: bool,
 ) -> Result<Option<FreedName>, StateError> {
     let (now, mut repeated) = (context.at, None);
     change(context, from, |rows, rights| {
@@ -47,15 +53,24 @@ pub(super) fn take_repeated<S: State>(
             Some(own) if !is_late && (own.to == *into || !into.has_host_of(from)) => {
                 repeated = rights.usage.freed_name.take();
             }
-            Some(own) if own.to == *into && own.accepted.is_empty() => own.until = now,
-            _ => {}
+            Some(own) => {
+                own.has_both_names |= keeps_name && !into.has_host_of(from);
+                if own.to == *into {
+                    // Only a key from before the rename is sure to be of the computer with the new id.
+                    if own.has_both_names || rights.usage.joined_at.max(Some(own.until)) > Some(own.at) {
+                        own.accepted.clear();
+                    }
+                    own.until = now;
+                }
+            }
+            None => {}
         }
         note_names(rows, rights, now)
     })?;
     Ok(repeated)
 }
 
-/// Comes after the move. While a former id still means the record, a namesake can come under it.
+/// After the move, notes whether both ids of a lost rename mean the record. Then a namesake can still come.
 pub(super) fn end_move<S: State>(
     context: &mut ApplyContext<'_, S>,
     into: &MachineId,
@@ -66,16 +81,20 @@ pub(super) fn end_move<S: State>(
         if repeated.is_none() && rights.usage.freed_name.is_none() {
             return Ok(());
         }
-        let has_other_name = names_in_use(rows, rights)?.iter().any(|id| !id.has_host_of(into));
-        if let Some(own) = repeated.filter(|_| has_other_name) {
-            rights.usage.note_freed_name(FreedName { at: now, until: now, ..own });
+        let mut others = names_in_use(rows, rights)?;
+        others.retain(|id| !id.has_host_of(into));
+        let has_both = |own: &FreedName| {
+            others.iter().any(|id| own.has_both_names || [&own.from, &own.to].contains(&id))
+        };
+        if let Some(own) = repeated.filter(has_both) {
+            rights.usage.note_freed_name(FreedName { at: now, until: now, has_both_names: true, ..own });
         }
-        rights.usage.freed_name.iter_mut().for_each(|own| own.has_both_names = has_other_name);
+        rights.usage.freed_name.iter_mut().for_each(|own| own.has_both_names = has_both(own));
         Ok(())
     })
 }
 
-/// Comes before `machine` gets a key of another machine.
+/// Notes that `machine` is about to get a key of another machine.
 pub(crate) fn take_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -84,7 +103,7 @@ pub(crate) fn take_key<S: State>(
     change(context, machine, |rows, rights| note_join(rows, rights, now))
 }
 
-/// Comes before the former ids of `machine` become free.
+/// Notes that the former ids of `machine` are about to become free. That may make up for a lost release.
 pub(crate) fn release<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,

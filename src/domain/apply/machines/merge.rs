@@ -2,6 +2,7 @@
 //! entry, and then everything else.
 
 use super::{freed_names, labels, machine, review};
+use crate::access::freed_name::FreedName;
 use crate::access::names::MachineName;
 use crate::access::sources::has_no_device;
 use crate::apply::access::{access_of, edit_id};
@@ -67,16 +68,18 @@ fn move_all<S: State>(
 ) -> Result<(), ApplyError> {
     batch::flush(context, from)?;
     batch::flush(context, into)?;
-    let mut fingerprints = Vec::new();
+    let (now, mut fingerprints) = (context.at, Vec::new());
     // The second round finds no keys, or no sealings for them.
     while let keys = next_keys(context, from)?
         && !keys.is_empty()
     {
         let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
         let (moved, theirs) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
+        let mut doubt = None;
         // The rest may never follow.
         if first_keys_of(context.state, from, keys.len() + 1)?.len() > keys.len() {
             keys.iter().try_for_each(|key| need::keep_with_key(context, key, false))?;
+            doubt = theirs.may_hold_two(context.state)?.then(|| theirs.usage.freed_name.clone()).flatten();
         }
         begin(context, from, into, is_rename)?;
         for (old, new) in keys.iter().zip(&moved) {
@@ -91,12 +94,15 @@ fn move_all<S: State>(
             context.state.put(&sources);
         }
         edit_id(context, into, |access| {
-            keys.iter().for_each(|key| access.copy_restrictions(&theirs, key.id))
+            keys.iter().for_each(|key| access.copy_restrictions(&theirs, key.id));
+            if let Some(doubt) = doubt {
+                access.usage.note_freed_name(FreedName { until: now, accepted: Vec::new(), ..doubt });
+            }
         })?;
         fingerprints.extend(keys.iter().map(|key| key.fingerprint));
     }
     begin(context, from, into, is_rename)?;
-    let repeated = freed_names::take_repeated(context, (from, into))?;
+    let repeated = freed_names::take_repeated(context, (from, into), keeps_name)?;
     // A merge that makes up for a lost rename frees the name as that did.
     let is_freed =
         repeated.as_ref().is_some_and(|own| own.to == *into) && has_no_device(context.state, from)?;
@@ -126,9 +132,7 @@ fn begin<S: State>(
 ) -> Result<(), StateError> {
     // The access of a machine that an older release stored is converted from its keys, so it needs them.
     edit_id(context, from, |_| ())?;
-    if lookup::access(context.state, into)?.is_none_or(|own| own.absorbing.as_ref() != Some(from)) {
-        freed_names::begin_move(context, (from, into))?;
-    }
+    freed_names::begin_move(context, (from, into))?;
     let (known, theirs) = (lookup::machine(context.state, into)?, access_of(context, from)?);
     machine::note_machine(context, known, into, Vec::new())?;
     edit_id(context, into, |access| {

@@ -4,18 +4,21 @@ use std::collections::BTreeSet;
 
 use super::people::revoke;
 use crate::access::accounts::{ENDED_ACCOUNTS_MAX, Stakes};
-use crate::access::leavers::{Disabled, FormerHolder, is_built_in, is_nobodys};
+use crate::access::approval::{APPROVALS_MAX, Approval};
+use crate::access::leavers::{Disabled, FormerHolder, is_built_in, would_stop_staff};
 use crate::access::people::{PERSON_NAMES_MAX, Person};
 use crate::access::releases::NameDigest;
-use crate::apply::access::{leavers, people};
+use crate::apply::access::{invitations, leavers, people};
+use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::salvage::Cost;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{Timestamp, UserName, person_of};
+use crate::values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
 
 /// Whom a lost mark concerns.
 pub(super) struct LostMark<'a> {
     mark: &'a Disabled,
+    sid: Option<UserName>,
     /// The people, each with the name that has found them.
     holders: Vec<(UserName, Person)>,
     /// The names that nobody holds, unless an officer has released or erased them since, or the account is built in.
@@ -32,17 +35,15 @@ impl<'a> LostMark<'a> {
         mark: &'a Disabled,
     ) -> Result<Self, StateError> {
         let names = Vec::from_iter([name].into_iter().chain(other_names).take(PERSON_NAMES_MAX).cloned());
-        let mut lost = Self { mark, holders: Vec::new(), unheld: Vec::new(), freed: Vec::new() };
+        let sid = names.iter().find(|own| own.is_sid()).cloned();
+        let mut lost = Self { mark, sid, holders: Vec::new(), unheld: Vec::new(), freed: Vec::new() };
         // No import could end a mark without an account.
         if mark.accounts.is_empty() {
             return Ok(lost);
         }
         let is_of_person = !names.iter().any(is_built_in);
         for own in &names {
-            let digest = NameDigest::of(own);
-            if let Some(at) =
-                digest.released_at(rows)?.max(digest.erased_at(rows)?).filter(|at| *at > mark.since)
-            {
+            if let Some(at) = NameDigest::of(own).freed_after(rows, mark.since)? {
                 lost.freed.extend(is_of_person.then(|| (own.clone(), at)));
                 continue;
             }
@@ -79,7 +80,7 @@ impl<'a> LostMark<'a> {
         Cost::People((self.holders.len() + further).max(1) as u64)
     }
 
-    /// Marks them again, or adds the lost accounts to their marks. Returns whether a former holder is news.
+    /// Marks them again, or adds the lost accounts to their marks. Returns whether it has ended further certificates.
     pub fn apply<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<bool, ApplyError> {
         if let Some(stand_in) = Person::with_names(&self.unheld, context.at) {
             people::save(context, &stand_in)?;
@@ -106,22 +107,46 @@ impl<'a> LostMark<'a> {
         self.end_former_holder(context)
     }
 
-    /// Ends what the release or the erasure would have ended, had it found the mark. A successor's profile is from after it.
+    /// Ends what the release or the erasure would have ended, had it found the mark. Later profiles are a successor's, and stay.
     fn end_former_holder<S: State>(&self, context: &mut ApplyContext<'_, S>) -> Result<bool, ApplyError> {
-        let (former, mut is_news) = (FormerHolder { until: self.mark.since }, false);
+        let mut is_news = false;
         for (name, at) in &self.freed {
             let account = person_of(name.name());
-            if !self.mark.spared_staff.contains(&account) && !is_nobodys(context.state, &account)? {
+            if !name.is_sid()
+                && !self.mark.spared_staff.contains(&account)
+                && would_stop_staff(context.state, &account, self.sid.as_ref())?
+            {
                 revoke(context, &account, &[], *at)?;
-                if former.note(context.state, FormerHolder::digest(&account))? {
+                if end_certificates(context, FormerHolder::digest_of_staff(&account), self.mark.since)? {
                     people::end_sessions_and_requests(context, &account)?;
                     is_news = true;
                 }
             }
-            is_news |= former.note(context.state, FormerHolder::digest(&name.folded()))?;
+            revoke(context, &invitations::self_service_name(name), &[], *at)?;
+            is_news |= end_certificates(context, FormerHolder::digest_of_user(name), self.mark.since)?;
         }
         Ok(is_news)
     }
+}
+
+/// Ends the certificates from before the time `until` under the name with this `digest`, and what staff have asked for or agreed to
+/// under it. Returns whether that is news.
+pub(super) fn end_certificates<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    digest: RequestId,
+    until: Timestamp,
+) -> Result<bool, StateError> {
+    let is_news = FormerHolder { until }.note(context.state, digest)?;
+    if is_news && FormerHolder::is_of_staff(digest) {
+        let is_meant =
+            |by: &Identity| by.role != Role::Node && FormerHolder::digest_of_staff(&by.person()) == digest;
+        let approvals: Vec<Approval> = context.state.rows(&[], None, APPROVALS_MAX)?;
+        if let Some(own) = approvals.iter().find(|own| is_meant(&own.asked_by)) {
+            people::end_sessions_and_requests(context, &own.asked_by.person())?;
+        }
+        endings::end_consents(context, &is_meant)?;
+    }
+    Ok(is_news)
 }
 
 /// Adds those of `more` that `all` lacks, until it has `max`.

@@ -1,11 +1,12 @@
 //! Applies [lost changes](crate::salvage), each by the code of the command that first made it.
 
-use super::accounts::LostMark;
+use super::accounts::{LostMark, end_certificates};
 use super::{assignments, devices, machines, past, people, policy, renames};
 use crate::access::assignments::EndCause;
 use crate::access::control::Control;
 use crate::access::freed_name::FreedName;
 use crate::access::leavers::FormerHolder;
+use crate::access::releases::NameDigest;
 use crate::access::revocation::ListRecord;
 use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
@@ -132,7 +133,7 @@ fn is_too_much_for_old_node<S: State>(
             is_half_used()?
                 && LostMark::of(context.state, (name, other_names), mark)?.is_of_stranger(context.state)?
         }
-        Change::CertificatesEnded { .. } => is_half_used()?,
+        Change::CertificatesEnded { digest } => FormerHolder::is_of_staff(*digest) && is_half_used()?,
         Change::SignedOut { cluster, .. } => people::is_own_cluster(context, *cluster)?,
         _ => false,
     })
@@ -180,7 +181,12 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
             subjects
         }
         (Change::PersonForgotten { name }, _) => vec![Subject::Person(name)],
-        (Change::AccountDisabled { name, .. }, _) => vec![Subject::Account(name)],
+        (Change::AccountDisabled { name, mark, .. }, _) => {
+            // An account that was enabled after the name became free is a successor's.
+            let freed = NameDigest::of(name).freed_after(context.state, mark.since)?;
+            let enabled = Subject::Account(name).decided_at(context.state)?;
+            return Ok(enabled > Some(lost.at) && freed.is_none_or(|at| enabled < Some(at)));
+        }
         _ => Vec::new(),
     };
     for subject in subjects {
@@ -196,13 +202,13 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
         Change::Reveal(_) | Change::KeyGuarded { .. } => Cost::Records(1),
         Change::Device { device, .. } => devices::cost_of_device(device),
         Change::EnrolmentKeyRevoked { id, with_devices: true } => devices::cost_of_key(context, *id)?,
-        Change::PersonRevoked { .. }
-        | Change::CertificatesEnded { .. }
-        | Change::NodeRevoked { .. }
-        | Change::AuthorityChanged { .. } => Cost::People(1),
+        Change::PersonRevoked { .. } | Change::NodeRevoked { .. } | Change::AuthorityChanged { .. } => {
+            Cost::People(1)
+        }
         Change::AccountDisabled { name, mark, other_names } => {
             LostMark::of(context.state, (name, other_names), mark)?.cost()
         }
+        Change::CertificatesEnded { digest } if FormerHolder::is_of_staff(*digest) => Cost::People(1),
         Change::ProfileReplaced(new) if people::reduced(context, new)?.is_some() => Cost::People(1),
         Change::PersonForgotten { name } => people::cost_of_erasure(context, name)?,
         Change::RotationDue { keys, .. } => Cost::Records(keys.len() as u64),
@@ -242,7 +248,7 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
             return LostMark::of(context.state, (name, other_names), mark)?.apply(context);
         }
         Change::CertificatesEnded { digest } => {
-            return Ok(FormerHolder { until: at }.note(context.state, *digest)?);
+            return Ok(end_certificates(context, *digest, at)?);
         }
         Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
         Change::MachineRetired { machine, cause, reason } => {

@@ -164,6 +164,7 @@ pub(super) fn release<S: State>(
     if let Some(person) = Person::named(context.state, name)?.filter(is_bound) {
         let remaining = people::remaining_name(Some(&person), name);
         leavers::end_stopped_certificates(context, &person, names)?;
+        releases::note_freed(context.state, names, at);
         people::remove_names(context, person, names, remaining)?;
     } else if !is_news {
         return Ok(());
@@ -201,6 +202,7 @@ pub(super) fn forget<S: State>(
     }
     let Some(person) = person else { return Ok(()) };
     leavers::end_stopped_certificates(context, &person, &names)?;
+    releases::note_freed(context.state, &names, at);
     people::delete(context, person)
 }
 

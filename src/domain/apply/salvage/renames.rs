@@ -27,7 +27,7 @@ pub(super) fn note<S: State>(
     Ok(is_news)
 }
 
-/// Whether that machine still waits for its rename, or for an officer to sort its keys.
+/// Whether that machine still waits for its rename or release, or for an officer to sort its keys.
 pub(super) fn is_open<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &FreedName,
@@ -42,7 +42,7 @@ pub(super) fn is_open<S: State>(
             }
             None => !lost.is_taken && freed.accepted.is_empty() && !rights.may_hold_two(context.state)?,
         };
-        if is_open {
+        if is_open || freed.has_both_names {
             return Ok(true);
         }
     }
@@ -86,16 +86,14 @@ fn doubt<S: State>(
             (until, rights.arrivals(context.state)?.iter().any(|at| lost.at < *at && *at <= until))
         }
     };
-    if !means_it(&lost.from)? {
-        // Until the first salvage, the rows of a namesake's key have brought its users here.
-        let is_noted = rights.usage.freed_name.as_ref().is_some_and(|own| own.until >= until);
-        let until = if is_noted { until } else { context.at };
-        return Ok(is_late.then(|| FreedName { until, ..lost.clone() }));
+    let keeps_name = means_it(&lost.from)?;
+    let is_renamed = !(keeps_name && rights.machine.has_host_of(&lost.from));
+    if !is_renamed && (lost.to.has_host_of(&lost.from) || !means_it(&lost.to)?) {
+        return Ok(Some(lost.clone()));
     }
-    if !rights.machine.has_host_of(&lost.from) {
-        let at = if is_late { lost.at } else { until };
-        return Ok(Some(FreedName { at, until, has_both_names: true, ..lost.clone() }));
-    }
-    let has_both_names = !lost.to.has_host_of(&lost.from) && means_it(&lost.to)?;
-    Ok(Some(FreedName { has_both_names, ..lost.clone() }))
+    let at = if is_renamed && !is_late { until } else { lost.at };
+    // Until the first salvage, a namesake's users could come by its name or by the rows of its key.
+    let is_noted = rights.usage.freed_name.as_ref().is_some_and(|own| own.until >= until);
+    let until = if is_noted { until } else { context.at };
+    Ok((is_late || keeps_name).then(|| FreedName { at, until, has_both_names: keeps_name, ..lost.clone() }))
 }

@@ -20,6 +20,8 @@ enum Step {
     /// Key 3 is older than the rename, and was misfiled.
     MoveKeyIn,
     MergeIn,
+    /// Key 1 comes, and an officer assigns Ben to PC-1.
+    Assign,
     OldKey,
     OldList(&'static str),
     Rename(&'static str),
@@ -29,6 +31,8 @@ enum Step {
     Salvage,
     /// The salvage is lost too, and comes back from that state.
     SalvageTwice,
+    /// An officer accepts the key if its record has the name of its computer, and moves it there otherwise.
+    Sort(u128),
 }
 
 struct Story {
@@ -52,7 +56,7 @@ impl Story {
 
     fn then(&mut self, steps: &[Step]) -> [Vec<u128>; 3] {
         steps.iter().for_each(|step| take(&mut self.fleet, *step, &self.lost));
-        [ADA, CARL, BEN].map(|name| self.fleet.gets(name))
+        [ADA, CARL, BEN].map(|name| self.fleet.keys_for(name, [1, 2, 3, 8, 9]))
     }
 
     fn has_open_step(&mut self) -> bool {
@@ -66,11 +70,18 @@ impl Story {
 
 /// The cluster may refuse an officer's step.
 fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
+    let is_on = |key, name| {
+        lookup::key(&fleet.replica.state, key_id(key)).unwrap().is_some_and(|own| own.machine == id(name))
+    };
+    let home = |key| if key < 8 { "PC-1" } else { "OLD" };
+    let is_at_home = matches!(step, Sort(key) if is_on(key, home(key)));
     let mut correct = |correction| {
         fleet.try_to(&caller(Role::Officer, "olga"), Action::Filing(Filing::Correct(correction), Vec::new()));
     };
     match step {
         NamesakeKey(key, owner) => fleet.import("PC-1", &[(key, owner, None)]),
+        Sort(key) if is_at_home => correct(Correction::RestoreKey { key_id: key_id(key) }),
+        Sort(key) => correct(Correction::MoveKey { key_id: key_id(key), to: id(home(key)) }),
         NamesakeList => fleet.import_users("PC-1", &[BEN]),
         MoveKeyIn => correct(Correction::MoveKey { key_id: key_id(3), to: id("PC-1") }),
         MergeIn => correct(Correction::Merge { machine: id("SPARE"), into: id("PC-1") }),
@@ -93,6 +104,10 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
             );
         }
         Release => drop(fleet.try_as_officer(AccessAction::Change(id("OLD"), MachineChange::Release))),
+        Assign => {
+            take(fleet, NamesakeKey(1, None), lost);
+            fleet.try_as_officer(AccessAction::Change(id("PC-1"), MachineChange::AddUser(user(BEN))));
+        }
         Salvage => drop(fleet.merge(lost)),
         SalvageTwice => {
             let again = fleet.losing(|fleet| drop(fleet.merge(lost)));
@@ -102,7 +117,13 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    const ALL: [Step; 15] = [
+    const ALL: [Step; 21] = [
+        Assign,
+        Sort(1),
+        Sort(2),
+        Sort(3),
+        Sort(8),
+        Sort(9),
         NamesakeKey(1, None),
         NamesakeKey(2, Some(BEN)),
         NamesakeList,
@@ -119,7 +140,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         Salvage,
         SalvageTwice,
     ];
-    proptest::collection::vec(proptest::sample::select(&ALL[..]), 1..10)
+    proptest::collection::vec(proptest::sample::select(&ALL[..]), 1..16)
 }
 
 /// What the backup has, and what is lost.
@@ -189,6 +210,7 @@ fn a_rename_that_is_repeated_in_time_leaves_no_doubt() {
 #[test]
 fn a_lost_release_of_a_former_name_is_listed_until_it_is_repeated() {
     let mut story = Story::new(&[OldKey, Merge], &[Release]);
+    story.then(&[Salvage, Sort(8), Sort(9)]);
     assert!(story.has_open_step());
     assert_eq!(story.then(&[Release, NamesakeKey(1, Some(BEN))]), [vec![8, 9], vec![], vec![1]]);
     assert!(!story.has_open_step());
@@ -225,4 +247,39 @@ fn a_later_merge_brings_back_no_doubt_that_was_settled() {
     story.then(&[Salvage, NamesakeKey(1, Some(BEN))]);
     story.fleet.correct(Correction::MoveKey { key_id: key_id(9), to: id("OLD") });
     assert_eq!(story.then(&[MoveKeyIn, Salvage])[2], [1, 3]);
+}
+
+#[test]
+fn accepting_the_old_key_lets_no_rename_take_a_later_one_along() {
+    let mut story = Story::new(&[], &[Rename("OLD")]);
+    story.then(&[Salvage, NamesakeKey(1, None)]);
+    story.accept(9);
+    assert_eq!(story.then(&[Rename("OLD"), OldList(ADA)])[0], [9]);
+    assert!(story.has_open_step());
+    assert_eq!(story.then(&[Sort(1), Salvage])[0], [9]);
+    assert!(!story.has_open_step());
+}
+
+#[test]
+fn another_former_name_keeps_no_doubt_alive() {
+    let mut story = Story::new(&[MergeIn], &[Rename("OLD")]);
+    assert_eq!(story.then(&[Salvage, Rename("OLD"), OldKey])[0], [3, 8, 9]);
+    assert!(!story.has_open_step());
+}
+
+#[test]
+fn a_second_release_does_not_move_the_time_at_which_a_name_became_free() {
+    let times = |lost: &[Step]| {
+        let all = Story::new(&[OldKey, Merge], lost).lost.into_iter();
+        all.filter(|own| own.change.kind() == "machine-renamed").map(|own| own.at).max().unwrap()
+    };
+    assert_eq!(times(&[Release, NamesakeList, Release]), times(&[Release]));
+}
+
+#[test]
+fn an_accepted_key_reaches_the_other_computer_neither_by_a_merge_nor_by_its_name() {
+    let steps = [MoveKeyIn, Salvage, Sort(3), OldKey, Merge, Release, Sort(8), OldList(ADA)];
+    assert_eq!(Story::new(&[], &[Rename("OLD")]).then(&steps)[0], [8]);
+    let steps = [Assign, Salvage, Sort(8), Sort(9), Assign];
+    assert_eq!(Story::new(&[OldKey, Merge], &[Release]).then(&steps)[2], NOTHING);
 }

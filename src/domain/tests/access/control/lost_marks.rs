@@ -137,38 +137,122 @@ fn the_lost_end_of_a_second_account_comes_back() {
     assert!(!fleet.is_disabled(ADA));
 }
 
+const BOB: &str = r"CORP\bob";
+
+/// The roles of each profile that is called bob.
+fn bobs(fleet: &Fleet) -> Vec<Vec<Role>> {
+    let all: Vec<ProfileRecord> = fleet.replica.state.rows(&[], None, 99).unwrap();
+    all.into_iter().filter(|own| own.name == "bob").map(|own| own.roles).collect()
+}
+
+fn forget_bob(fleet: &mut Fleet) {
+    fleet.correct(Correction::Forget { name: user(BOB), machines: Vec::new() });
+}
+
+fn admit_next_bob(fleet: &mut Fleet) {
+    fleet.invite(&ann(), 77, person("bob", &[Role::Auditor]));
+    fleet.does(&holder(), redeem(77, 77, ""));
+}
+
 #[test]
 fn a_disabled_colleague_whose_name_is_freed_keeps_no_profile_or_certificate_whatever_is_lost() {
-    const BOB: &str = r"CORP\bob";
-    let profiles = |fleet: &Fleet| {
-        let all: Vec<ProfileRecord> = fleet.replica.state.rows(&[], None, 99).unwrap();
-        Vec::from_iter(all.into_iter().filter(|own| own.name == "bob").map(|own| own.roles))
-    };
-    for (is_erased, is_freeing_lost) in [(true, true), (true, false), (false, true), (false, false)] {
-        let free = |fleet: &mut Fleet| match is_erased {
-            true => fleet.correct(Correction::Forget { name: user(BOB), machines: Vec::new() }),
-            false => assert_eq!(fleet.release(BOB, false), Reply::AccessChanged),
+    for (way, is_freeing_lost) in (0..3).flat_map(|way| [(way, true), (way, false)]) {
+        let free = |fleet: &mut Fleet| match way {
+            0 => forget_bob(fleet),
+            _ => assert_eq!(fleet.release(BOB, way == 1), Reply::AccessChanged),
         };
         let mut fleet = Fleet::staffed();
-        fleet.import_account(&[BOB, SID], true);
+        fleet.import_account(&[BOB, "robert@corp.example", SID], true);
         let lost = fleet.losing(|fleet| {
-            fleet.import_account(&[BOB, SID], false);
+            fleet.import_account(&[BOB, "robert@corp.example", SID], false);
             is_freeing_lost.then(|| free(fleet));
         });
         (!is_freeing_lost).then(|| free(&mut fleet));
-        fleet.invite(&ann(), 77, person("bob", &[Role::Auditor]));
-        fleet.does(&holder(), redeem(77, 77, ""));
-        assert_eq!(profiles(&fleet).len(), 2);
+        admit_next_bob(&mut fleet);
+        assert_eq!(bobs(&fleet).len(), 2);
         let check = |fleet: &mut Fleet, lost: &[_]| {
+            let kinds = fleet.offer_changes(lost, true);
+            assert!(!kinds.contains(&"certificates-ended!".to_owned()), "{kinds:?}");
+            assert_eq!(bobs(fleet), [[Role::Auditor]], "{way} {is_freeing_lost}");
             fleet.merge(lost);
-            assert_eq!(profiles(fleet), [[Role::Auditor]], "{is_erased} {is_freeing_lost}");
+            assert!(!stops_staff(&fleet.replica.state, "bob").unwrap());
             let has_ended = |(role, name)| {
                 FormerHolder::of(&fleet.replica.state, &identity(role, name)).unwrap().is_some()
             };
             let callers = [(Role::Helpdesk, "bob"), (Role::SelfService, "corp/bob"), (Role::Helpdesk, "ann")];
-            assert_eq!(callers.map(has_ended), [true, true, false], "{is_erased} {is_freeing_lost}");
+            assert_eq!(callers.map(has_ended), [true, true, false], "{way} {is_freeing_lost}");
         };
         let again = fleet.losing(|fleet| check(fleet, &lost));
         check(&mut fleet, &again);
+    }
+}
+
+#[test]
+fn what_happens_to_a_successor_neither_hides_a_lost_mark_nor_costs_her_the_profile() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_account(&[BOB, SID], true);
+    let lost = fleet.losing(|fleet| fleet.import_account(&[BOB, SID], false));
+    fleet.release(BOB, false);
+    admit_next_bob(&mut fleet);
+    [false, true].into_iter().for_each(|is_on| fleet.import_account(&[BOB, "S-1-5-21-1-2-3-2002"], is_on));
+    fleet.release(BOB, false);
+    forget_bob(&mut fleet);
+    fleet.merge(&lost);
+    assert_eq!(bobs(&fleet), [[Role::Auditor]]);
+}
+
+#[test]
+fn a_lost_mark_on_a_freed_name_spares_a_namesake_of_another_domain() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_account(&[BOB, SID], true);
+    let lost = fleet.losing(|fleet| fleet.import_account(&[BOB, SID], false));
+    fleet.import_account(&[r"LAB\bob", "S-1-5-21-4-5-6-1001"], true);
+    fleet.release(BOB, false);
+    fleet.merge(&lost);
+    assert_eq!(bobs(&fleet).len(), 1);
+}
+
+#[test]
+fn a_disk_from_before_an_erasure_does_not_stop_the_successor() {
+    let mut fleet = Fleet::staffed();
+    fleet.import_account(&[BOB, SID], true);
+    let mut later = Vec::new();
+    let earlier = fleet.losing(|fleet| {
+        fleet.import_account(&[BOB, SID], false);
+        later = fleet.losing(forget_bob);
+    });
+    admit_next_bob(&mut fleet);
+    [later, earlier].iter().for_each(|lost| drop(fleet.merge(lost)));
+    assert_eq!((bobs(&fleet), fleet.is_disabled(BOB)), (vec![vec![Role::Auditor]], false));
+}
+
+#[test]
+fn a_lost_mark_outlasts_the_release_of_one_name() {
+    let mut fleet = Fleet::staffed();
+    assert!(fleet.signs_in("a", &[UPN]));
+    fleet.import_account(&[ADA, UPN, SID], true);
+    let lost = fleet.losing(|fleet| {
+        fleet.import_account(&[ADA, UPN, SID], false);
+        fleet.release(ADA, false);
+        assert!(fleet.is_disabled(UPN));
+    });
+    fleet.merge(&lost);
+    assert_eq!([UPN, ADA].map(|name| fleet.is_disabled(name)), [true, false]);
+}
+
+#[test]
+fn a_release_that_keeps_the_computers_revives_no_self_service_profile_of_a_disabled_user() {
+    for is_lost in [true, false] {
+        let mut fleet = Fleet::staffed();
+        fleet.import_account(&[ADA, SID], true);
+        fleet.import_account(&[r"LAB\ada", "S-1-5-21-4-5-6-1001"], true);
+        fleet.invite(&ann(), 77, person("corp/ada", &[Role::SelfService]));
+        fleet.does(&holder(), redeem(77, 77, ""));
+        let lost = fleet.losing(|fleet| fleet.import_account(&[ADA, SID], false));
+        (!is_lost).then(|| fleet.import_account(&[ADA, SID], false));
+        fleet.release(ADA, true);
+        is_lost.then(|| fleet.merge(&lost));
+        let profiles: Vec<ProfileRecord> = fleet.replica.state.rows(&[], None, 99).unwrap();
+        assert!(profiles.iter().all(|own| own.name != "corp/ada"), "{is_lost}");
     }
 }
