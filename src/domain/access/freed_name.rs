@@ -23,6 +23,7 @@ use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
+use crate::values::refusal::Refusal;
 
 /// A lost rename, or a lost release of a former id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +87,23 @@ impl Usage {
         self.freed_name.as_ref().map(|own| (own, own.until.max(self.joined_at.unwrap_or_default())))
     }
 
+    /// Checks that an officer who assigns a user under the name `typed` means this machine.
+    ///
+    /// # Errors
+    /// [`Refusal::Conflict`] if that may be the name of a namesake.
+    pub fn check_is_meant(&self, typed: &MachineId) -> Result<(), Refusal> {
+        let is_in_doubt =
+            self.freed_name.as_ref().is_some_and(|own| own.has_both_names || typed.has_host_of(&own.from));
+        if !is_in_doubt || typed.has_host_of(&self.machine) {
+            return Ok(());
+        }
+        Err(Refusal::Conflict(format!(
+            "{typed} may be another computer than {0}, because a rename was lost: give the name {0} if you mean that one. \
+             Otherwise first finish the step that `strongroom salvage` lists",
+            self.machine
+        )))
+    }
+
     /// Whether `key` waits for an officer to move or accept it.
     fn is_kept_apart(&self, key: &KeyRecord) -> bool {
         self.doubt().is_some_and(|(own, until)| {
@@ -120,6 +138,9 @@ pub(crate) fn key_against_rename<R: Rows>(
 impl Rights {
     /// What keeps `key` from the user of `own`, if the two may be of different computers.
     pub(super) fn obstacle_of_freed_name(&self, own: &Assignment, key: &KeyRecord) -> Option<Reason> {
+        if self.is_of_settled_doubt(own) && !self.has_proved(own.source.device(), key.id) {
+            return Some(Reason::OtherInstallation);
+        }
         let freed = self.usage.freed_name.as_ref()?;
         let is_earlier_user = own.rights_from <= freed.at;
         let is_earlier_key = self.usage.joined_at.max(Some(key.escrowed_at)) <= Some(freed.at);
@@ -135,6 +156,10 @@ impl Rights {
         })
     }
 
+    fn is_of_settled_doubt(&self, own: &Assignment) -> bool {
+        self.usage.users_doubted_until.is_some_and(|until| !self.is_named_after(own, until))
+    }
+
     fn is_named_after(&self, own: &Assignment, at: Timestamp) -> bool {
         own.rights_from.max(own.last) > at
             || self.imports.iter().any(|row| row.at > at && row.users.contains(&own.user))
@@ -142,10 +167,11 @@ impl Rights {
 
     /// Whether a lost rename keeps later and accepted keys from the user of `own`.
     pub(crate) fn is_user_in_doubt(&self, own: &Assignment) -> bool {
-        self.usage.doubt().is_some_and(|(freed, until)| match freed.has_both_names {
-            true => !own.source.is_officer() || own.last <= until,
-            false => !self.is_named_after(own, until),
-        })
+        self.is_of_settled_doubt(own)
+            || self.usage.doubt().is_some_and(|(freed, until)| match freed.has_both_names {
+                true => !own.source.is_officer() || own.last <= until,
+                false => !self.is_named_after(own, until),
+            })
     }
 
     /// When the keys and users have come.
@@ -174,10 +200,15 @@ impl Rights {
 
     /// Forgets a lost rename that keeps no key from anybody, so that a merge years later does not bring its doubt back.
     pub(crate) fn end_settled_doubt<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
-        if self.usage.freed_name.as_ref().is_some_and(|own| !own.has_both_names)
+        if let Some((_, until)) = self.usage.doubt().filter(|(own, _)| !own.has_both_names)
             && !self.current().any(|own| self.is_user_in_doubt(own))
             && self.key_kept_apart(rows)?.is_none()
         {
+            // An undo or a reactivation can bring back a user of the other computer.
+            if self.assignments.iter().any(|own| own.reversible_end().is_some() && self.is_user_in_doubt(own))
+            {
+                self.usage.users_doubted_until = self.usage.users_doubted_until.max(Some(until));
+            }
             self.usage.freed_name = None;
         }
         Ok(())

@@ -62,6 +62,9 @@ pub struct Usage {
     /// When it last got keys or users from another record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined_at: Option<Timestamp>,
+    /// What remains of a lost rename after its keys are sorted: a user who comes back must be named after this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users_doubted_until: Option<Timestamp>,
 }
 
 /// The time in which imports wait for a second person.
@@ -176,6 +179,7 @@ impl Usage {
             freed_name: None,
             name_uses: BTreeMap::new(),
             joined_at: None,
+            users_doubted_until: None,
         }
     }
 
@@ -216,6 +220,7 @@ impl Usage {
         self.source_imports.extend(other.source_imports.into_iter().take(room));
         self.listings.extend(other.listings);
         self.joined_at = self.joined_at.max(other.joined_at);
+        self.users_doubted_until = self.users_doubted_until.max(other.users_doubted_until);
         if let Some(theirs) = other.freed_name {
             self.note_freed_name(theirs);
         }

@@ -86,13 +86,7 @@ fn add_user<S: State>(
         ))
         .into());
     }
-    if access.usage.freed_name.as_ref().is_some_and(|own| own.has_both_names || typed.has_host_of(&own.from))
-        && !typed.has_host_of(&machine.id)
-    {
-        return Err(Refusal::Conflict(format!(
-            "{typed} may be another computer than {0}, because a rename was lost: give the name {0} if you mean that one. \
-             Otherwise first finish the step that `strongroom salvage` lists", machine.id)).into());
-    }
+    access.usage.check_is_meant(typed)?;
     let has_other_devices = !access.is_by_name && access.note_order(user, typed);
     if let Some(place) = access.assignments.iter().position(|own| is_added(own) && own.user == *user) {
         // The name may mean a successor by now.

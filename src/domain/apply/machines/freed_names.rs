@@ -55,9 +55,13 @@ pub(super) fn take_repeated<S: State>(
             }
             Some(own) => {
                 own.has_both_names |= keeps_name && !into.has_host_of(from);
-                if own.to == *into {
+                let may_be_old = own.has_both_names || own.to.has_host_of(into) || !own.accepted.is_empty();
+                if own.to == *into || (may_be_old && !into.has_host_of(from)) {
                     // Only a key from before the rename is sure to be of the computer with the new id.
-                    if own.has_both_names || rights.usage.joined_at.max(Some(own.until)) > Some(own.at) {
+                    if own.has_both_names
+                        || !own.to.has_host_of(into)
+                        || rights.usage.joined_at.max(Some(own.until)) > Some(own.at)
+                    {
                         own.accepted.clear();
                     }
                     own.until = now;

@@ -6,8 +6,10 @@ use proptest::prelude::*;
 use self::Step::*;
 use super::*;
 use crate::access::freed_name::key_against_rename;
-use crate::command::filing::{Correction, Filing, Renaming, RowNotes};
+use crate::command::filing::{Correction, Filing, REFILED_PER_ENTRY_MAX, Renaming, RowNotes};
 use crate::salvage::LostChange;
+use crate::state::LogPosition;
+use crate::testing::sealings;
 
 /// Ada's successor on the old computer. Ben has the namesake.
 const CARL: &str = r"CORP\carl";
@@ -282,4 +284,46 @@ fn an_accepted_key_reaches_the_other_computer_neither_by_a_merge_nor_by_its_name
     assert_eq!(Story::new(&[], &[Rename("OLD")]).then(&steps)[0], [8]);
     let steps = [Assign, Salvage, Sort(8), Sort(9), Assign];
     assert_eq!(Story::new(&[OldKey, Merge], &[Release]).then(&steps)[2], NOTHING);
+}
+
+#[test]
+fn nor_does_it_under_a_third_name() {
+    let mut story = Story::new(&[], &[Rename("OLD")]);
+    story.then(&[MoveKeyIn, Salvage, Sort(3)]);
+    story.fleet.import("THIRD", &[(8, None, None)]);
+    story.fleet.correct(Correction::Merge { machine: id("PC-1"), into: id("THIRD") });
+    story.fleet.change("THIRD", MachineChange::Release);
+    story.accept(8);
+    story.fleet.import_users("THIRD", &[ADA]);
+    assert_eq!(story.then(&[])[0], [8]);
+}
+
+#[test]
+fn an_undo_gives_the_old_user_no_key_of_the_namesake_after_the_keys_are_sorted() {
+    let mut story = Story::new(&[], &[Rename("OLD")]);
+    story.then(&[Salvage, NamesakeKey(1, None), NamesakeList]);
+    let list = story.fleet.access("PC-1").imports.last().unwrap().import;
+    story.then(&[Sort(9), MoveKeyIn]);
+    story.fleet.undo(list);
+    assert!(story.fleet.access("PC-1").current().any(|own| own.user == user(ADA)));
+    assert_eq!(story.then(&[])[0], NOTHING);
+    story.fleet.change("PC-1", MachineChange::AddUser(user(ADA)));
+    assert_eq!(story.then(&[])[0], [1, 3]);
+}
+
+#[test]
+fn a_merge_that_stops_halfway_keeps_the_doubt() {
+    let mut story = Story::new(&[], &[Rename("OLD")]);
+    story.then(&[Salvage, NamesakeKey(1, None), OldList(CARL)]);
+    let fleet = &mut story.fleet;
+    (0..REFILED_PER_ENTRY_MAX as u128).for_each(|key| fleet.import("PC-1", &[(100 + key, None, None)]));
+    let merge = Filing::Correct(Correction::Merge { machine: id("PC-1"), into: id("OLD") });
+    let mut command = fleet.command(&caller(Role::Officer, "olga"), Action::Filing(merge, Vec::new()));
+    for _ in 0..2 {
+        let reply = crate::apply::apply(&mut fleet.replica.state, LogPosition::default(), &command);
+        let Ok(Reply::NeedsSealing(requests)) = reply else { panic!("{reply:?}") };
+        command.action = command.action.with_sealings(sealings(requests));
+    }
+    assert_eq!(lookup::key(&fleet.replica.state, key_id(1)).unwrap().unwrap().machine, id("OLD"));
+    assert_eq!(story.then(&[])[1], NOTHING);
 }

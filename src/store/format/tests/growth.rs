@@ -318,6 +318,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         freed_name: None,
         name_uses: [].into(),
         joined_at: None,
+        users_doubted_until: None,
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put(&mut written, &[1]);
