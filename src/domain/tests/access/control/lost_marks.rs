@@ -172,9 +172,10 @@ fn a_disabled_colleague_whose_name_is_freed_keeps_no_profile_or_certificate_what
         assert_eq!(bobs(&fleet).len(), 2);
         let check = |fleet: &mut Fleet, lost: &[_]| {
             let kinds = fleet.offer_changes(lost, true);
-            assert!(!kinds.contains(&"certificates-ended!".to_owned()), "{kinds:?}");
+            assert!(kinds.iter().all(|kind| !kind.ends_with('!') || kind == "signed-out!"), "{kinds:?}");
             assert_eq!(bobs(fleet), [[Role::Auditor]], "{way} {is_freeing_lost}");
-            fleet.merge(lost);
+            let kinds = fleet.merge(lost);
+            assert!(kinds.iter().all(|kind| kind.ends_with('?') || kind == "signed-out"), "{kinds:?}");
             assert!(!stops_staff(&fleet.replica.state, "bob").unwrap());
             let has_ended = |(role, name)| {
                 FormerHolder::of(&fleet.replica.state, &identity(role, name)).unwrap().is_some()
