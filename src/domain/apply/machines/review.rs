@@ -151,7 +151,14 @@ pub(crate) fn join_rest<S: State>(
     let domain = delete_names(context, &from.id)?;
     let machine: MachineRecord = context.state.required(&into.row_key())?;
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    let theirs = Rights::read(context.state, &from, context.at)?;
+    let mut theirs = Rights::read(context.state, &from, context.at)?;
+    // A record has one serial number. If another goes on meaning it, a release or a purge must know of that.
+    if let Some((own, other)) = edit.access.serial.as_ref().zip(theirs.serial.clone())
+        && !(edit.access.is_by_name || own.has_host_of(&other) || from.id.has_host_of(&other))
+        && names::resolve(context.state, &other, "")?.id() == from.id
+    {
+        theirs.former_ids.push(other);
+    }
     move_labels(context, &theirs, into)?;
     // One computer is in use if either of its records is.
     if shows_use && theirs.life.retirement().is_none() {
