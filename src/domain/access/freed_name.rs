@@ -2,215 +2,239 @@
 //! two.
 //!
 //! A salvage does not repeat the rename, because a forged one would give the keys to the users of the new name. Instead, the record
-//! is divided by time:
+//! is *in doubt*: a user gets a key only if both were there before the rename, or if the user's device has sent it.
+//! The doubt follows the record through renames and merges, and ends in one of two ways:
 //!
-//! | a key has come | it goes to |
-//! |---|---|
-//! | before the lost rename | the users from before it |
-//! | in the time of doubt after it, which is often empty | only those whose device has sent it |
-//! | later, or an officer has accepted it | the users whom a source has named since |
-//!
-//! That ends if the rename is repeated before any key or user comes. Otherwise an officer moves or accepts each key in doubt.
+//! - The same rename is repeated before anything new has come.
+//! - The record is *sorted*: it has one name, and an officer has accepted each of its keys under that name. Its users, its serial
+//!   number and the ids of sources may be those of the other computer, so they no longer lead to its keys.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::FORMER_IDS_MAX;
 use super::assignments::Assignment;
 use super::reason::Reason;
 use super::rights::Rights;
 use super::usage::Usage;
 use crate::keys::rotation::recent_keys_of;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
-use crate::values::refusal::Refusal;
 
-/// A lost rename, or a lost release of a former id.
+/// Most lost renames that one record keeps. With that many, only sorting ends its doubt.
+pub(crate) const FREED_NAMES_MAX: usize = 2 * FORMER_IDS_MAX;
+/// When a purged machine was first heard of. With this time, any holder of its id may be meant.
+pub(crate) const UNKNOWN_AGE: Timestamp = Timestamp(0);
+
+/// The lost renames of a record, and the times that a salvage needs to judge one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Renames {
+    /// Those that a salvage has told of.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<FreedName>,
+    /// The keys that an officer has accepted during the doubt, under the present id.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accepted: Vec<KeyId>,
+    /// When it was last sorted. A user must be named after that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sorted_at: Option<Timestamp>,
+    /// The keys that were withdrawn then. They stay in doubt, because an import can bring one back.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unsorted: Vec<KeyId>,
+    /// Those of its present and former ids that a rename, a merge or a release has concerned.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub uses: BTreeMap<MachineId, NameUse>,
+    /// When it last got keys or users from another record or a salvage. Those bring their old times along.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub joined_at: Option<Timestamp>,
+    /// When a source's id or a serial number last came to mean it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub labelled_at: Option<Timestamp>,
+}
+
+/// A lost rename, purge, or release of a former id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FreedName {
     /// The old id.
     pub from: MachineId,
-    /// The new id.
+    /// The new id; after a purge, the old one.
     pub to: MachineId,
-    /// Another computer had the old id already. It keeps the record, and a person moves the old keys away.
+    /// Another computer had the old id already, so no younger record is meant.
     pub is_taken: bool,
-    /// Its time; the earliest, if sources differ.
+    /// Until this time, the record was of one computer.
     pub at: Timestamp,
-    /// The end of the time of doubt: the latest such time, or the salvage of a rename that was repeated too late.
-    pub until: Timestamp,
-    /// The record has the old id beside another, so every new key and listed user is in doubt.
-    pub has_both_names: bool,
-    /// The keys that an officer has accepted since.
-    pub accepted: Vec<KeyId>,
+    /// The record has been sorted since, or has never had the old id.
+    pub is_sorted: bool,
 }
 
-/// What was known under one id of a machine at its last rename, merge or release. A later salvage needs that.
+/// What was known under one id of a machine at its last rename, merge or release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NameUse {
     /// The time of that event.
     pub at: Timestamp,
-    /// When its record was first heard of, before any merge.
+    /// When the oldest record with this id was first heard of, before any merge.
     pub first_seen: Timestamp,
-    /// When the last key or user had come.
+    /// When the last key, user or label had come.
     pub last_arrival: Timestamp,
 }
 
 impl FreedName {
     pub(crate) fn new((from, to): (&MachineId, &MachineId), is_taken: bool, at: Timestamp) -> Self {
-        let (from, to) = (from.clone(), to.clone());
-        Self { from, to, is_taken, at, until: at, has_both_names: false, accepted: Vec::new() }
+        Self { from: from.clone(), to: to.clone(), is_taken, at, is_sorted: false }
     }
 }
 
-impl Usage {
-    /// Widens the doubt by `new`, and returns whether that is news. So a forged rename hides no real one.
-    pub(crate) fn note_freed_name(&mut self, new: FreedName) -> bool {
-        let Some(own) = &mut self.freed_name else { return self.freed_name.replace(new).is_none() };
-        let wider = (own.at.min(new.at), own.until.max(new.until), own.has_both_names || new.has_both_names);
-        let is_news = wider != (own.at, own.until, own.has_both_names);
-        if is_news {
-            (own.at, own.until, own.has_both_names) = wider;
-            own.accepted.clear();
-        }
-        is_news
+impl Renames {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
     }
 
-    pub(crate) fn note_name_use(&mut self, id: MachineId, new: NameUse) {
-        let own = self.name_uses.entry(id).or_insert(new);
+    /// The lost renames that keep the record in doubt.
+    pub(crate) fn open(&self) -> impl Iterator<Item = &FreedName> {
+        self.lost.iter().filter(|own| !own.is_sorted)
+    }
+
+    /// The start of the doubt. It is the earliest time, so that a forged rename hides no real one.
+    pub(crate) fn in_doubt_since(&self) -> Option<Timestamp> {
+        self.open().map(|own| own.at).min()
+    }
+
+    /// Adds a lost rename, and returns whether it is news.
+    pub(crate) fn note(&mut self, new: FreedName) -> bool {
+        let before = self.lost.clone();
+        let is_same =
+            |own: &FreedName| (&own.from, &own.to, own.is_sorted) == (&new.from, &new.to, new.is_sorted);
+        match self.lost.iter_mut().find(|own| is_same(own)) {
+            Some(own) => own.at = own.at.min(new.at),
+            None => self.lost.push(new),
+        }
+        self.lost.sort_by_key(|own| (own.is_sorted, own.at));
+        self.lost.truncate(FREED_NAMES_MAX);
+        self.lost != before
+    }
+
+    pub(crate) fn note_use(&mut self, id: MachineId, new: NameUse) -> &mut NameUse {
+        let own = self.uses.entry(id).or_insert(new);
         (own.at, own.last_arrival) = (own.at.max(new.at), own.last_arrival.max(new.last_arrival));
+        own
     }
 
-    /// The lost rename, and the end of its time of doubt. Keys and users from another record bring their old times along.
-    fn doubt(&self) -> Option<(&FreedName, Timestamp)> {
-        self.freed_name.as_ref().map(|own| (own, own.until.max(self.joined_at.unwrap_or_default())))
-    }
-
-    /// Checks that an officer who assigns a user under the name `typed` means this machine.
-    ///
-    /// # Errors
-    /// [`Refusal::Conflict`] if that may be the name of a namesake.
-    pub fn check_is_meant(&self, typed: &MachineId) -> Result<(), Refusal> {
-        let is_in_doubt =
-            self.freed_name.as_ref().is_some_and(|own| own.has_both_names || typed.has_host_of(&own.from));
-        if !is_in_doubt || typed.has_host_of(&self.machine) {
-            return Ok(());
+    /// Takes over the doubt of `other`, whose keys come to this record. They were accepted for another id.
+    pub(crate) fn share_doubt_of(&mut self, other: &Self) {
+        for theirs in &other.lost {
+            self.note(theirs.clone());
         }
-        Err(Refusal::Conflict(format!(
-            "{typed} may be another computer than {0}, because a rename was lost: give the name {0} if you mean that one. \
-             Otherwise first finish the step that `strongroom salvage` lists",
-            self.machine
-        )))
+        self.unsorted.retain(|key| !other.unsorted.contains(key));
+        self.unsorted.extend(&other.unsorted);
+        self.unsorted.truncate(KEYS_PER_MACHINE_MAX);
     }
 
-    /// Whether `key` waits for an officer to move or accept it.
-    fn is_kept_apart(&self, key: &KeyRecord) -> bool {
-        self.doubt().is_some_and(|(own, until)| {
-            (key.escrowed_at <= until || own.has_both_names) && !own.accepted.contains(&key.id)
-        })
-    }
-
-    /// Notes that `key` is of the computer that keeps this record. Returns whether it was kept apart.
-    pub(crate) fn accept_key(&mut self, key: &KeyRecord) -> bool {
-        let is_kept_apart = self.is_kept_apart(key);
-        if let Some(own) = self.freed_name.as_mut().filter(|_| is_kept_apart) {
-            own.accepted.insert(0, key.id);
-            own.accepted.truncate(KEYS_PER_MACHINE_MAX);
+    pub(super) fn absorb(&mut self, other: Self) {
+        self.share_doubt_of(&other);
+        self.sorted_at = self.sorted_at.max(other.sorted_at);
+        self.joined_at = self.joined_at.max(other.joined_at);
+        self.labelled_at = self.labelled_at.max(other.labelled_at);
+        for (id, theirs) in other.uses {
+            let own = self.note_use(id, theirs);
+            own.first_seen = own.first_seen.min(theirs.first_seen);
         }
-        is_kept_apart
+    }
+
+    /// Notes that `key` is of the computer that has this record's id. Returns whether it was in doubt.
+    pub(crate) fn accept(&mut self, key: KeyId) -> bool {
+        let is_new = self.in_doubt_since().is_some() && !self.accepted.contains(&key);
+        if is_new {
+            self.accepted.insert(0, key);
+            self.accepted.truncate(KEYS_PER_MACHINE_MAX);
+        }
+        self.unsorted.extract_if(.., |own| *own == key).count() > 0 || is_new
     }
 }
 
-/// A key that is kept apart, if a rename of `machine` could take the keys and users of a namesake along.
-pub(crate) fn key_against_rename<R: Rows>(
-    rows: &R,
-    machine: &MachineId,
-) -> Result<Option<KeyId>, StateError> {
-    let key = machine.row_key();
-    let Some(usage) = Usage::read(rows, &key)?.filter(|own| own.freed_name.is_some()) else {
-        return Ok(None);
+/// How an officer ends the doubt.
+pub(crate) fn advice(from: &MachineId, to: &MachineId) -> String {
+    let repeat = if from == to {
+        format!(
+            "if a computer called {from} is in use, run `strongroom machine reactivate {from}`. Otherwise two officers run \
+             `strongroom machine purge {from}`"
+        )
+    } else {
+        format!(
+            "unless another computer is called {from} by now, run `strongroom machine rename {from} {to}`"
+        )
     };
-    let rights = Rights::of(rows, rows.required(&key)?, Some(usage))?;
-    if rights.may_hold_two(rows)? { rights.key_kept_apart(rows) } else { Ok(None) }
+    format!(
+        "{repeat}. If the salvage still lists this, and the record has several names or no key, run \
+         `strongroom machine release`, which revokes its devices. \
+         Then check each key that is not withdrawn: run `strongroom key accept` if it is filed under its computer's present \
+         name, and `strongroom key move` or `strongroom key withdraw` if not. Last, assign the users again"
+    )
+}
+
+/// Whether `machine` waits for a lost rename to be repeated, or to be sorted.
+pub(crate) fn is_in_doubt<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+    Ok(Usage::read(rows, &machine.row_key())?.is_some_and(|own| own.renames.in_doubt_since().is_some()))
+}
+
+/// Whether a rename of `machine` could take what belongs to a namesake along. Then no import renames it.
+pub(crate) fn may_hold_two<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+    let key = machine.row_key();
+    Ok(is_in_doubt(rows, machine)?
+        && Rights::of(rows, rows.required(&key)?, Usage::read(rows, &key)?)?.may_hold_two(rows)?)
 }
 
 impl Rights {
     /// What keeps `key` from the user of `own`, if the two may be of different computers.
     pub(super) fn obstacle_of_freed_name(&self, own: &Assignment, key: &KeyRecord) -> Option<Reason> {
-        if self.is_of_settled_doubt(own) && !self.has_proved(own.source.device(), key.id) {
-            return Some(Reason::OtherInstallation);
-        }
-        let freed = self.usage.freed_name.as_ref()?;
-        let is_earlier_user = own.rights_from <= freed.at;
-        let is_earlier_key = self.usage.joined_at.max(Some(key.escrowed_at)) <= Some(freed.at);
-        let is_theirs = (is_earlier_user && is_earlier_key)
-            || !(self.usage.is_kept_apart(key) || self.is_user_in_doubt(own));
-        let is_proved = self.has_proved(own.source.device(), key.id)
-            && (key.escrowed_at <= freed.at || self.is_named_after(own, freed.at));
-        let is_older = key.escrowed_at <= freed.at && !is_earlier_user;
-        (!is_theirs && !is_proved).then_some(if is_older {
-            Reason::BeforeTheirTime
-        } else {
-            Reason::OtherInstallation
+        let renames = &self.usage.renames;
+        let together_since = own.rights_from.max(key.escrowed_at).max(renames.joined_at.unwrap_or_default());
+        let is_in_doubt = renames.in_doubt_since().is_some_and(|since| since < together_since)
+            || renames.unsorted.contains(&key.id)
+            || self.must_be_named_again(own);
+        (is_in_doubt && !self.has_proved(own.source.device(), key.id)).then_some(Reason::OtherInstallation)
+    }
+
+    /// Whether nobody has named the user of `own` since the record was sorted.
+    pub(crate) fn must_be_named_again(&self, own: &Assignment) -> bool {
+        self.usage.renames.sorted_at.is_some_and(|at| {
+            own.rights_from.max(own.last) <= at
+                && !self.imports.iter().any(|row| row.at > at && row.users.contains(&own.user))
         })
     }
 
-    fn is_of_settled_doubt(&self, own: &Assignment) -> bool {
-        self.usage.users_doubted_until.is_some_and(|until| !self.is_named_after(own, until))
-    }
-
-    fn is_named_after(&self, own: &Assignment, at: Timestamp) -> bool {
-        own.rights_from.max(own.last) > at
-            || self.imports.iter().any(|row| row.at > at && row.users.contains(&own.user))
-    }
-
-    /// Whether a lost rename keeps later and accepted keys from the user of `own`.
-    pub(crate) fn is_user_in_doubt(&self, own: &Assignment) -> bool {
-        self.is_of_settled_doubt(own)
-            || self.usage.doubt().is_some_and(|(freed, until)| match freed.has_both_names {
-                true => !own.source.is_officer() || own.last <= until,
-                false => !self.is_named_after(own, until),
-            })
-    }
-
-    /// When the keys and users have come.
+    /// When the keys, users and labels have come.
     pub(crate) fn arrivals<R: Rows>(&self, rows: &R) -> Result<Vec<Timestamp>, StateError> {
         let keys = recent_keys_of(rows, &self.machine)?.into_iter().map(|known| known.key.escrowed_at);
-        Ok(keys
-            .chain(self.assignments.iter().map(|own| own.rights_from))
-            .chain(self.usage.joined_at)
-            .collect())
+        let Renames { joined_at, labelled_at, .. } = self.usage.renames;
+        let users = self.assignments.iter().map(|own| own.rights_from);
+        Ok(keys.chain(users).chain(joined_at).chain(labelled_at).collect())
     }
 
-    /// Whether a key or a user has come since the lost rename. A merge in several steps may have taken that key already.
+    /// Whether anything has come during the doubt. A merge in several steps may have taken that key already.
     pub(crate) fn may_hold_two<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
-        let Some(freed) = &self.usage.freed_name else { return Ok(false) };
-        let earlier = self.usage.name_uses.get(&self.machine).map(|own| own.last_arrival);
-        Ok(self.arrivals(rows)?.into_iter().chain(earlier).any(|at| at > freed.at))
+        let renames = &self.usage.renames;
+        let Some(since) = renames.in_doubt_since() else { return Ok(false) };
+        let earlier = renames.uses.get(&self.machine).map(|own| own.last_arrival);
+        Ok(self.arrivals(rows)?.into_iter().chain(earlier).any(|at| at > since))
     }
 
-    /// The first key that waits for an officer to move or accept it.
-    pub(crate) fn key_kept_apart<R: Rows>(&self, rows: &R) -> Result<Option<KeyId>, StateError> {
-        let mut keys = recent_keys_of(rows, &self.machine)?.into_iter().map(|known| known.key);
-        Ok(keys
-            .find(|key| key.state != KeyState::Withdrawn && self.usage.is_kept_apart(key))
-            .map(|key| key.id))
+    /// Whether the record is in doubt, and can still make up for its lost renames by taking the id `to`.
+    pub(crate) fn is_in_time_for<R: Rows>(&self, rows: &R, to: &MachineId) -> Result<bool, StateError> {
+        let renames = &self.usage.renames;
+        Ok((1..FREED_NAMES_MAX).contains(&renames.open().count())
+            && renames.open().all(|own| own.from != own.to && is_same_id(&own.to, to))
+            && !self.may_hold_two(rows)?)
     }
+}
 
-    /// Forgets a lost rename that keeps no key from anybody, so that a merge years later does not bring its doubt back.
-    pub(crate) fn end_settled_doubt<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
-        if let Some((_, until)) = self.usage.doubt().filter(|(own, _)| !own.has_both_names)
-            && !self.current().any(|own| self.is_user_in_doubt(own))
-            && self.key_kept_apart(rows)?.is_none()
-        {
-            // An undo or a reactivation can bring back a user of the other computer.
-            if self.assignments.iter().any(|own| own.reversible_end().is_some() && self.is_user_in_doubt(own))
-            {
-                self.usage.users_doubted_until = self.usage.users_doubted_until.max(Some(until));
-            }
-            self.usage.freed_name = None;
-        }
-        Ok(())
-    }
+/// Whether two ids have the same host, and no different domains.
+pub(crate) fn is_same_id(one: &MachineId, other: &MachineId) -> bool {
+    let (own, theirs) = (one.parts().1, other.parts().1);
+    one.has_host_of(other) && (own.is_empty() || theirs.is_empty() || own.eq_ignore_ascii_case(theirs))
 }

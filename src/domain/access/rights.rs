@@ -460,7 +460,8 @@ impl Rights {
         self.released.absorb(other.released);
         self.usage.absorb(other.usage);
         self.usage
-            .name_uses
+            .renames
+            .uses
             .retain(|id, _| *id == self.released.machine || self.released.former_ids.contains(id));
     }
 

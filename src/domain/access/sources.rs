@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::control::need::KeyPast;
 use super::enrolment::devices_of;
-use super::freed_name::key_against_rename;
+use super::freed_name::may_hold_two;
 use super::labels::MachineLabel;
 use super::listings::{DeviceFact, Listing, Listings, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
@@ -166,7 +166,7 @@ impl SourceLink {
         };
         let stated = stated_ids_of(rows, &id)?;
         let mut others =
-            named.former_ids.iter().chain(stated.keys().filter(|own| !own.has_host_of(&self.source)));
+            named.former_ids.iter().chain(stated.keys()).filter(|own| !own.has_host_of(&self.source));
         let is_of_other_device = others.any(is_alike) && meant.as_ref() != Some(&id);
         let is_own_serial = |stated| named.serial.iter().chain([&id]).any(|known| known.has_host_of(stated));
         let has_serial = self.label.serial.iter().any(is_own_serial);
@@ -372,7 +372,7 @@ impl SourceLink {
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {
             () if is_only_imported && has_only_keys => Some(LinkChange::Join(meant)),
-            () if is_only_imported && is_renamed && key_against_rename(rows, &meant)?.is_none() => {
+            () if is_only_imported && is_renamed && !may_hold_two(rows, &meant)? => {
                 Some(LinkChange::Rename(meant))
             }
             () if self.source.is_source_number() => {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::freed_name::{FreedName, NameUse};
+use super::freed_name::Renames;
 use super::installations::host_of;
 use super::listings::{Listing, Stated};
 use super::lost_users::LostUser;
@@ -53,18 +53,9 @@ pub struct Usage {
     /// The users that only a salvage has told of.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_users: Vec<LostUser>,
-    /// The rename that only a salvage has told of.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub freed_name: Option<FreedName>,
-    /// Those of its present and former ids that a rename, a merge or a release has concerned.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub name_uses: BTreeMap<MachineId, NameUse>,
-    /// When it last got keys or users from another record.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub joined_at: Option<Timestamp>,
-    /// What remains of a lost rename after its keys are sorted: a user who comes back must be named after this time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub users_doubted_until: Option<Timestamp>,
+    /// Its lost renames.
+    #[serde(default, skip_serializing_if = "Renames::is_empty")]
+    pub renames: Renames,
 }
 
 /// The time in which imports wait for a second person.
@@ -176,10 +167,7 @@ impl Usage {
             unit_import: None,
             listings: Vec::new(),
             lost_users: Vec::new(),
-            freed_name: None,
-            name_uses: BTreeMap::new(),
-            joined_at: None,
-            users_doubted_until: None,
+            renames: Renames::default(),
         }
     }
 
@@ -219,12 +207,7 @@ impl Usage {
         let room = super::FORMER_IDS_MAX.saturating_sub(self.source_imports.len());
         self.source_imports.extend(other.source_imports.into_iter().take(room));
         self.listings.extend(other.listings);
-        self.joined_at = self.joined_at.max(other.joined_at);
-        self.users_doubted_until = self.users_doubted_until.max(other.users_doubted_until);
-        if let Some(theirs) = other.freed_name {
-            self.note_freed_name(theirs);
-        }
-        other.name_uses.into_iter().for_each(|(id, theirs)| self.note_name_use(id, theirs));
+        self.renames.absorb(other.renames);
         other.lost_users.into_iter().for_each(|theirs| self.note_lost_user(theirs));
         for (user, theirs) in other.waiting_ends {
             let own = self.waiting_ends.entry(user).or_insert(theirs);
@@ -290,8 +273,8 @@ impl Usage {
     pub(super) fn rename_key(&mut self, old: KeyId, new: KeyId) {
         let learnt = self.installations.iter_mut().flat_map(|own| &mut own.learnt);
         let locked = self.locked.iter_mut().map(|locked| &mut locked.key_id);
-        let accepted = self.freed_name.iter_mut().flat_map(|own| &mut own.accepted);
-        learnt.chain(locked).chain(accepted).filter(|key| **key == old).for_each(|key| *key = new);
+        let doubted = self.renames.accepted.iter_mut().chain(&mut self.renames.unsorted);
+        learnt.chain(locked).chain(doubted).filter(|key| **key == old).for_each(|key| *key = new);
     }
 }
 

@@ -112,6 +112,8 @@ pub(crate) enum Subject<'a> {
     Loss(&'a MachineId),
     /// The machine has come back into use.
     Retirement(&'a MachineId),
+    /// A machine was purged.
+    Purge(&'a MachineId),
     /// The user was assigned to the machine.
     Assignment(&'a MachineId, &'a UserName),
     /// The users of the machine were restored.
@@ -152,7 +154,8 @@ impl<'a> Subject<'a> {
             return vec![Self::Account(name)];
         }
         match event.released() {
-            Some(DeviceRevoked { machine } | MachineReleased { machine } | MachinePurged { machine, .. }) => {
+            Some(MachinePurged { machine, .. }) => vec![Self::Enrolment(machine), Self::Purge(machine)],
+            Some(DeviceRevoked { machine } | MachineReleased { machine }) => {
                 vec![Self::Enrolment(machine)]
             }
             Some(DeviceSettled { device, accepted: true, .. }) => vec![Self::Device(*device)],
@@ -195,6 +198,7 @@ impl<'a> Subject<'a> {
             Self::Person(user) => start(9).text(&user.folded()),
             Self::Account(user) => start(10).text(&user.folded()),
             Self::Undo(import) => start(11).uuid(import.0),
+            Self::Purge(machine) => of(19, machine),
         };
         canonical.sha256()
     }

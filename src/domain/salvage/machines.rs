@@ -1,13 +1,13 @@
 //! Finds the changes in the rows of one machine. The cluster may have lost a rename too, so they name its former ids as well.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Change, LostChange};
+use super::{Change, KEYS_PER_CHANGE_MAX, LostChange};
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
-use crate::access::freed_name::FreedName;
+use crate::access::freed_name::{FreedName, UNKNOWN_AGE};
 use crate::access::life::RetiredBy;
 use crate::access::lost_users::LostUser;
 use crate::access::names::{NamedMachine, domain_of, resolve};
@@ -21,7 +21,7 @@ use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, Timestamp};
+use crate::values::ids::{KeyId, MachineId, Timestamp};
 
 /// Most users in one [`MachinePast`], so that it fits into [`CHANGE_MAX_BYTES`](super::CHANGE_MAX_BYTES).
 const USERS_PER_CHANGE_MAX: usize = 24;
@@ -65,6 +65,8 @@ pub(super) struct MachineReader {
     merges: LastRecords,
     /// Renames and merges, by the former id, and then by the new one.
     renames: BTreeMap<MachineId, LastRecords>,
+    /// The same by the present id, and then by each former one. A purge leaves no other trace of those.
+    former_ids: BTreeMap<MachineId, LastRecords>,
 }
 
 impl MachineReader {
@@ -76,11 +78,20 @@ impl MachineReader {
             releases: BTreeMap::new(),
             merges: BTreeMap::new(),
             renames: BTreeMap::new(),
+            former_ids: BTreeMap::new(),
         }
     }
 
     /// Notes the next `record` of the trail.
     pub fn note(&mut self, record: &AuditRecord) {
+        if let Some(
+            AuditEvent::MachinesJoined { name, machine } | AuditEvent::MachineRenamed { name, machine },
+        ) = record.event.released()
+        {
+            let mut ids = self.former_ids.remove(name).unwrap_or_default();
+            ids.insert(name.clone(), (record.at, record.head()));
+            self.former_ids.entry(machine.clone()).or_default().extend(ids);
+        }
         let (records, id) = match record.event.released() {
             Some(AuditEvent::MachineLost { machine, .. }) => (&mut self.losses, machine),
             Some(AuditEvent::MachineRetired { machine, .. }) => (&mut self.retirements, machine),
@@ -99,6 +110,22 @@ impl MachineReader {
         records.insert(id.clone(), (record.at, record.head()));
     }
 
+    /// The renames of the machine `to`, which is purged with these `keys`.
+    pub fn renames_of_purged(&mut self, to: &MachineId, keys: &[KeyId]) -> Vec<LostChange> {
+        let renamed = |(from, (at, record))| {
+            let keys = keys.iter().copied().take(KEYS_PER_CHANGE_MAX).collect();
+            let change = Change::MachineRenamed { from, to: to.clone(), is_taken: false, keys };
+            LostChange { origin: Some(record), at, by: None, change, first_seen: Some(UNKNOWN_AGE) }
+        };
+        self.former_ids
+            .remove(to)
+            .into_iter()
+            .flatten()
+            .filter(|(from, _)| from != to && !from.is_source_id())
+            .map(renamed)
+            .collect()
+    }
+
     /// The changes of one machine.
     pub fn read<R: Rows>(&self, rows: &R, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
         let (heads, past) = (lookup::heads(rows)?, past_of(rows, access)?);
@@ -115,10 +142,8 @@ impl MachineReader {
         let mut rights = Rights::by_name(access.clone());
         rights.usage = Usage::read(rows, &access.machine.row_key())?.unwrap_or(rights.usage);
         // The source may itself have salvaged a rename.
-        if let Some(FreedName { from, to, is_taken, at, until, .. }) = &rights.usage.freed_name {
-            let times = BTreeSet::from([*at, *until]).into_iter();
-            endings
-                .extend(times.map(|at| renamed((&rights, &past), (from, to, *is_taken), (at, heads.audit))));
+        for FreedName { from, to, is_taken, at, .. } in &rights.usage.renames.lost {
+            endings.push(renamed(rows, (&rights, &past), (from, to, *is_taken), (*at, heads.audit))?);
         }
         let users = rights.all_users_ever(rows, heads.last_stamp)?;
         let mut parts = Vec::from_iter(users.chunks(USERS_PER_CHANGE_MAX));
@@ -170,9 +195,13 @@ impl MachineReader {
         releases.retain(|own| Some(order(own)) > rename.as_ref().map(order));
         releases.sort_by_key(order);
         releases.truncate(if rename.is_some() { 1 } else { usize::MAX });
-        let events = rename.into_iter().chain(releases);
-        let mut changes =
-            Vec::from_iter(events.map(|event| renamed((rights, past), (from, to, is_taken), event)));
+        // A merge may have changed the age by which the cluster would tell the record from the next holder of the id.
+        let is_merged = rights.former_ids.iter().any(|id| self.merges.contains_key(id));
+        let mut changes = Vec::new();
+        for event in rename.into_iter().chain(releases) {
+            let is_taken = is_taken && !(is_merged && Some(event) == rename);
+            changes.push(renamed(rows, (rights, past), (from, to, is_taken), event)?);
+        }
         if let Some((at, record)) = rename.filter(|_| is_taken) {
             for MachineKey { key_id, .. } in rows.rows(&MachineKey::prefix(to), None, KEYS_PER_MACHINE_MAX)? {
                 let change = Change::KeyMoved { key_id, from: from.clone(), to: to.clone() };
@@ -297,14 +326,17 @@ fn of_end(
 }
 
 /// The change by which the machine has given up the id `from`.
-fn renamed(
+fn renamed<R: Rows>(
+    rows: &R,
     (rights, past): (&Rights, &MachinePast),
     (from, to, is_taken): (&MachineId, &MachineId, bool),
     (at, record): (Timestamp, ChainHead),
-) -> LostChange {
-    let first_seen = rights.usage.name_uses.get(from).map_or(past.first_seen, |own| own.first_seen);
-    let change = Change::MachineRenamed { from: from.clone(), to: to.clone(), is_taken };
-    LostChange { origin: Some(record), at, by: None, change, first_seen: Some(first_seen) }
+) -> Result<LostChange, StateError> {
+    let first_seen = rights.usage.renames.uses.get(from).map_or(past.first_seen, |own| own.first_seen);
+    let keys: Vec<MachineKey> = rows.rows(&MachineKey::prefix(&past.machine), None, KEYS_PER_CHANGE_MAX)?;
+    let keys = keys.iter().map(|own| own.key_id).collect();
+    let change = Change::MachineRenamed { from: from.clone(), to: to.clone(), is_taken, keys };
+    Ok(LostChange { origin: Some(record), at, by: None, change, first_seen: Some(first_seen) })
 }
 
 /// When the machine that `name` means was first heard of.

@@ -35,6 +35,7 @@ pub use self::revealers::{Revealer, Revealers};
 use crate::access::assignments::Assignment;
 use crate::access::control::need::KeyPast;
 use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord};
+use crate::access::freed_name;
 use crate::access::invitations::ProfileRecord;
 use crate::access::leavers::Disabled;
 use crate::access::life::{Loss, RetiredBy};
@@ -52,6 +53,8 @@ use crate::values::sealed::Fingerprint;
 pub const CHANGES_PER_ENTRY_MAX: usize = 128;
 /// Most bytes of one change in a command, beside a policy.
 pub const CHANGE_MAX_BYTES: usize = 8 * 1024;
+/// Most keys by which a lost rename or purge identifies its machine.
+const KEYS_PER_CHANGE_MAX: usize = 64;
 /// A revocation list comes back in parts of this size.
 pub const RETURNED_PART_BYTES: usize = 128 * 1024;
 /// Most bytes of the changes in one message. The API takes a little more.
@@ -130,7 +133,11 @@ pub enum Change {
     /// A machine was retired.
     MachineRetired { machine: MachineId, cause: RetiredBy, reason: String },
     /// Two officers purged a machine.
-    MachinePurged { machine: MachineId },
+    MachinePurged {
+        machine: MachineId,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        keys: Vec<KeyId>,
+    },
     /// An officer withdrew a key.
     KeyWithdrawn { key_id: KeyId, fingerprint: Fingerprint, reason: String },
     /// An officer filed a key under another machine.
@@ -158,8 +165,9 @@ pub enum Change {
     CompliancePolicySet { policy: String },
     /// A machine was known, and has had these users. It comes before the other changes that need the machine.
     MachinePast(Box<MachinePast>),
-    /// A rename or a release has freed the id `from` for another computer. See [`FreedName`](crate::access::freed_name::FreedName).
-    MachineRenamed { from: MachineId, to: MachineId, is_taken: bool },
+    /// A rename or a release has freed the id `from` for another computer. See [`freed_name`].
+    /// Some of its `keys` identify the record, if a repeated import has made that anew.
+    MachineRenamed { from: MachineId, to: MachineId, is_taken: bool, keys: Vec<KeyId> },
     /// A name of a disabled person was released or erased. Its time is that of the mark.
     /// See [`FormerHolder`](crate::access::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
@@ -266,7 +274,7 @@ impl Change {
             | Self::AssignmentEnded { machine, .. }
             | Self::MachineLost { machine, .. }
             | Self::MachineRetired { machine, .. }
-            | Self::MachinePurged { machine }
+            | Self::MachinePurged { machine, .. }
             | Self::MachineRenamed { from: machine, .. }
             | Self::KeyMoved { from: machine, .. } => Some(machine),
             Self::MachinePast(past) => Some(&past.machine),
@@ -283,9 +291,7 @@ impl Change {
                 format!("add another, and run `strongroom keyring recipient remove {recipient}`")
             }
             Self::PersonForgotten { name } => format!("run `strongroom person forget {name}`"),
-            Self::MachinePurged { machine } => {
-                format!("it is retired; two officers run `strongroom machine purge {machine}`")
-            }
+            Self::MachinePurged { machine, .. } => freed_name::advice(machine, machine),
             Self::KeyMoved { key_id, to, .. } => {
                 format!("it is withheld; run `strongroom key move {key_id} --to {to}`")
             }
@@ -302,11 +308,7 @@ impl Change {
                  policy show`, and set the policy again"
                     .to_owned()
             }
-            Self::MachineRenamed { from, to, .. } => format!(
-                "if this computer is still called {from}, run `strongroom machine rename {from} {to}`; if it has both names, \
-                 run `strongroom machine release {to}`. If the salvage still lists this, check each key: run `strongroom key accept` \
-                 if it is filed under its computer's present name, and `strongroom key move` if not. Then assign the users again"
-            ),
+            Self::MachineRenamed { from, to, .. } => freed_name::advice(from, to),
             _ => "repeat it".to_owned(),
         }
     }
@@ -329,7 +331,7 @@ impl fmt::Display for Change {
             | Self::MachineLost { machine, .. }
             | Self::MachineRetired { machine, .. }
             | Self::MachineRenamed { from: machine, .. }
-            | Self::MachinePurged { machine } => machine.fmt(f),
+            | Self::MachinePurged { machine, .. } => machine.fmt(f),
             Self::MachinePast(past) => past.machine.fmt(f),
             Self::DeviceRejected { machine, device } => write!(f, "{device} as {machine}"),
             Self::EnrolmentKeyRevoked { id, .. } => id.fmt(f),

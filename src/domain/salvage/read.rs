@@ -260,6 +260,9 @@ fn of_records<R: Rows>(
     let mut changes = Vec::new();
     for record in records {
         reader.note(&record);
+        if let Some(AuditEvent::MachinePurged { machine, keys, .. }) = record.event.released() {
+            changes.extend(reader.renames_of_purged(machine, keys));
+        }
         let change = match record.event.released() {
             Some(AuditEvent::Reveal { .. } | AuditEvent::RevealReconciled { .. }) => {
                 journal_entry(record.clone()).map(|entry| Change::Reveal(Box::new(entry)))
@@ -391,7 +394,10 @@ fn of_event<R: Rows>(
         MachineRetired { machine, cause, reason } => access(&machine)?
             .filter(|access| access.life.retirement().is_some())
             .map(|_| Change::MachineRetired { machine, cause, reason }),
-        MachinePurged { machine, .. } => Some(Change::MachinePurged { machine }),
+        MachinePurged { machine, mut keys, .. } => {
+            keys.truncate(super::KEYS_PER_CHANGE_MAX);
+            Some(Change::MachinePurged { machine, keys })
+        }
         KeyStateChanged { key_id, state: KeyState::Withdrawn, reason, .. } => {
             match KeySources::read(rows, key_id)?.withdrawal {
                 Some(Withdrawal::ByOfficer) => keys::lookup::key(rows, key_id)?

@@ -7,8 +7,10 @@ use crate::access::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCau
 use crate::access::changes::MachineChange;
 use crate::access::devices::TrustLevel;
 use crate::access::enrolment::{DeviceRecord, devices_of};
-use crate::access::names::{MachineName, find_by_name};
+use crate::access::freed_name::{advice, is_in_doubt};
+use crate::access::names::{find_by_name, resolve};
 use crate::access::people::UserNames;
+use crate::access::rights::Rights;
 use crate::apply::compliance::others;
 use crate::apply::keys::copies;
 use crate::apply::machines::{freed_names, labels};
@@ -86,13 +88,13 @@ fn add_user<S: State>(
         ))
         .into());
     }
-    access.usage.check_is_meant(typed)?;
+    check_is_one_computer(context.state, access, typed)?;
     let has_other_devices = !access.is_by_name && access.note_order(user, typed);
     if let Some(place) = access.assignments.iter().position(|own| is_added(own) && own.user == *user) {
         // The name may mean a successor by now.
         let names = UserNames::in_force(context.state, user)?;
         if has_other_devices
-            || access.is_user_in_doubt(&access.assignments[place])
+            || access.must_be_named_again(&access.assignments[place])
             || access.sid_of(&access.assignments[place]).is_some_and(|sid| names.lack_sid(sid))
         {
             access.assignments[place].last = at;
@@ -195,11 +197,30 @@ pub(crate) fn set_trust_level<S: State>(
     Ok(())
 }
 
+/// Refuses a new user who may be of another computer than the keys, after a [lost rename](crate::access::freed_name).
+fn check_is_one_computer<S: State>(state: &S, rights: &Rights, typed: &MachineId) -> Result<(), ApplyError> {
+    let (machine, renames) = (&rights.machine, &rights.usage.renames);
+    if let Some(advice) = renames.open().next().map(|own| advice(&own.from, &own.to)) {
+        return Err(Refusal::Conflict(format!(
+            "{machine} may hold two computers, because a rename or purge was lost: {advice}"
+        ))
+        .into());
+    }
+    if renames.sorted_at.is_some() && resolve(state, typed, "")?.id() != *machine {
+        return Err(Refusal::Conflict(format!(
+            "{typed} may be another computer than {machine}, because a rename or purge was lost: \
+             give the name {machine} if you mean that one"
+        ))
+        .into());
+    }
+    Ok(())
+}
+
 fn release<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
     let devices = devices_of(context.state, machine)?;
     let former_ids =
         lookup::access(context.state, machine)?.map(|access| access.former_ids).unwrap_or_default();
-    if devices.is_empty() && former_ids.is_empty() {
+    if devices.is_empty() && former_ids.is_empty() && !is_in_doubt(context.state, machine)? {
         return Err(Refusal::NotFound(format!("no device has enrolled as {machine}")).into());
     }
     for device in devices {
@@ -208,14 +229,8 @@ fn release<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> 
         context.state.delete::<DeviceRecord>(&key);
     }
     freed_names::release(context, machine)?;
-    // The former ids become free for other machines, but a search still finds this one by them.
-    for row in former_ids.iter().flat_map(|former| labels::serial_rows(machine, former)) {
-        if row.is_told {
-            context.state.put(&row);
-        } else {
-            context.state.delete::<MachineName>(&row.key());
-        }
-    }
+    former_ids.iter().for_each(|former| labels::free_id(context, machine, former));
+    freed_names::settle(context, machine)?;
     context.audit(AuditEvent::MachineReleased { machine: machine.clone() });
     Ok(())
 }

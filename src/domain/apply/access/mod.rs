@@ -225,9 +225,7 @@ impl AccessEdit {
         if stored.is_none()
             && access.released == MachineAccess::none(id.clone())
             && access.usage.lost_users.is_empty()
-            && access.usage.freed_name.is_none()
-            && access.usage.name_uses.is_empty()
-            && access.usage.joined_at.is_none()
+            && access.usage.renames.is_empty()
         {
             return Ok(());
         }

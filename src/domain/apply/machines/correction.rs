@@ -1,7 +1,6 @@
 //! The corrections of an officer.
 
-use super::{erase, imports, life, machine, merge, undo};
-use crate::access::freed_name::key_against_rename;
+use super::{erase, freed_names, imports, life, machine, merge, undo};
 use crate::access::life::RetiredBy;
 use crate::access::names::{NamedMachine, resolve};
 use crate::apply::access::{AccessEdit, access_of, edit, edit_id, reveal};
@@ -40,16 +39,13 @@ pub(crate) fn apply<S: State>(
         Correction::Merge { machine, into } => {
             merge::join(context, &known(context, machine)?.id, &known(context, into)?.id)?
         }
-        Correction::MoveKey { key_id, to } => move_key(context, &stored(context, *key_id)?, to)?,
-        Correction::WithdrawKey { key_id, reason } => {
-            refile::change_state(
-                context,
-                stored(context, *key_id)?.id,
-                Verdict::Withdrawn(Withdrawal::ByOfficer),
-                reason,
-            )?;
+        Correction::MoveKey { key_id, to } => {
+            change_key(context, *key_id, |context, key| move_key(context, &key, to))?
         }
-        Correction::RestoreKey { key_id } => restore(context, stored(context, *key_id)?)?,
+        Correction::WithdrawKey { key_id, reason } => change_key(context, *key_id, |context, key| {
+            Ok(refile::change_state(context, key.id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?)
+        })?,
+        Correction::RestoreKey { key_id } => change_key(context, *key_id, restore)?,
         Correction::Retire { machine, reason } => {
             change(context, machine, |context, edit| {
                 Ok(life::retire(context, edit, RetiredBy::Officer, reason)?)
@@ -107,6 +103,18 @@ fn change<S: State>(
     Ok(edit.finish(context)?)
 }
 
+/// Corrects a key. It may be the last one that keeps its machine [in doubt](crate::access::freed_name).
+fn change_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    change: impl FnOnce(&mut ApplyContext<'_, S>, KeyRecord) -> Result<(), ApplyError>,
+) -> Result<(), ApplyError> {
+    let key = stored(context, id)?;
+    let machine = key.machine.clone();
+    change(context, key)?;
+    Ok(freed_names::settle(context, &machine)?)
+}
+
 fn rename<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -116,14 +124,6 @@ fn rename<S: State>(
     to.check_is_one()?;
     if to.is_stand_in() {
         return Err(Invalid::new("to", "a name of a computer: this one stands for none").into());
-    }
-    if let Some(key_id) = key_against_rename(context.state, id)? {
-        return Err(Refusal::Conflict(format!(
-            "{id} may hold two computers, because its rename was lost. If key {key_id} is not of the computer \
-             that is called {id} today, use `strongroom key move`. If it is, or all keys and users are of one computer, run \
-             `strongroom key accept {key_id}`"
-        ))
-        .into());
     }
     let other = match resolve(context.state, to, "")? {
         NamedMachine::Known(other) | NamedMachine::OfNewDomain(other) => {
@@ -199,18 +199,18 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
     }
     imports::vouch(context, &key)?;
     edit(context, &known(context, &key.machine)?, |access| {
-        access.usage.accept_key(&key);
+        access.usage.renames.accept(key.id);
         access.release_if_without_sender(key.id)
     })?;
     Ok(refile::change_state(context, key.id, Verdict::InUse, "")?)
 }
 
-/// Restores a key that is in use. That changes something only if it is withheld, or [kept apart](crate::access::freed_name).
+/// Restores a key that is in use. That changes something only if it is withheld, or [in doubt](crate::access::freed_name).
 fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
     let mut edit = AccessEdit::without_caller(context, &known(context, &key.machine)?)?;
-    let was_kept_apart = edit.access.usage.accept_key(&key);
+    let was_in_doubt = edit.access.usage.renames.accept(key.id);
     let KeyRecord { id: key_id, machine, state, .. } = key;
-    if edit.access.release_if_without_sender(key_id) || was_kept_apart {
+    if edit.access.release_if_without_sender(key_id) || was_in_doubt {
         edit.finish(context)?;
         let reason = "it is no longer withheld".to_owned();
         context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });

@@ -1,11 +1,15 @@
 //! What a rename, a merge, a moved key or a release means for a [lost rename](crate::access::freed_name). The salvage may be over, or
 //! still to come.
 
-use crate::access::freed_name::{FreedName, NameUse};
+use super::labels;
+use crate::access::freed_name::{NameUse, is_in_doubt, is_same_id};
 use crate::access::names::resolve;
 use crate::access::rights::Rights;
+use crate::access::usage::Usage;
 use crate::apply::ApplyContext;
-use crate::apply::access::AccessEdit;
+use crate::apply::access::{AccessEdit, access_of};
+use crate::keys::rotation::first_keys_of;
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
@@ -18,84 +22,55 @@ pub(super) fn begin_move<S: State>(
     (from, into): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
     let now = context.at;
-    let is_first_step =
-        lookup::access(context.state, into)?.is_none_or(|own| own.absorbing.as_ref() != Some(from));
-    change(context, from, |rows, rights| {
-        if is_first_step && rights.usage.freed_name.as_ref().is_some_and(|own| own.to != *into) {
-            rights.end_settled_doubt(rows)?;
+    let meet = |rows: &S, rights: &mut Rights, other: &MachineId| {
+        // An officer may repeat the rename although the record is the namesake's by now, and a stale source may reverse it.
+        if !from.has_host_of(into) {
+            for own in &mut rights.usage.renames.lost {
+                let has_had_name =
+                    rights.released.former_ids.iter().chain([from, into]).any(|id| id.has_host_of(&own.from));
+                own.is_sorted &=
+                    !(has_had_name && (own.to.has_host_of(other) || own.from.has_host_of(other)));
+            }
         }
         note_names(rows, rights, now)
-    })?;
-    if !is_first_step {
+    };
+    change(context, from, |rows, rights| meet(rows, rights, into))?;
+    if lookup::access(context.state, into)?.is_some_and(|own| own.absorbing.as_ref() == Some(from)) {
         return Ok(());
     }
     change(context, into, |rows, rights| {
-        // The computer takes its old name again.
-        if !rights.may_hold_two(rows)? {
-            rights.usage.freed_name.take_if(|own| own.to == *from);
-        }
-        note_join(rows, rights, now)?;
-        note_names(rows, rights, now)
+        rights.usage.renames.joined_at = Some(now);
+        meet(rows, rights, from)
     })
 }
 
-/// After the last key has moved, takes the lost rename from `from` if this move is in time to make up for it.
-pub(super) fn take_repeated<S: State>(
+/// Gives `into` the doubt of `from` together with a part of its keys.
+pub(crate) fn share_doubt<S: State>(
     context: &mut ApplyContext<'_, S>,
     (from, into): (&MachineId, &MachineId),
-    keeps_name: bool,
-) -> Result<Option<FreedName>, StateError> {
-    let (now, mut repeated) = (context.at, None);
-    change(context, from, |rows, rights| {
-        let is_late = rights.may_hold_two(rows)?;
-        match &mut rights.usage.freed_name {
-            // A source renames a record too, when a namesake with a domain takes it over.
-            Some(own) if !is_late && (own.to == *into || !into.has_host_of(from)) => {
-                repeated = rights.usage.freed_name.take();
-            }
-            Some(own) => {
-                own.has_both_names |= keeps_name && !into.has_host_of(from);
-                let may_be_old = own.has_both_names || own.to.has_host_of(into) || !own.accepted.is_empty();
-                if own.to == *into || (may_be_old && !into.has_host_of(from)) {
-                    // Only a key from before the rename is sure to be of the computer with the new id.
-                    if own.has_both_names
-                        || !own.to.has_host_of(into)
-                        || rights.usage.joined_at.max(Some(own.until)) > Some(own.at)
-                    {
-                        own.accepted.clear();
-                    }
-                    own.until = now;
-                }
-            }
-            None => {}
-        }
-        note_names(rows, rights, now)
-    })?;
-    Ok(repeated)
-}
-
-/// After the move, notes whether both ids of a lost rename mean the record. Then a namesake can still come.
-pub(super) fn end_move<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    into: &MachineId,
-    repeated: Option<FreedName>,
 ) -> Result<(), StateError> {
-    let now = context.at;
+    let theirs = access_of(context, from)?;
     change(context, into, |rows, rights| {
-        if repeated.is_none() && rights.usage.freed_name.is_none() {
-            return Ok(());
+        if !theirs.is_in_time_for(rows, into)? {
+            rights.usage.renames.share_doubt_of(&theirs.usage.renames);
         }
-        let mut others = names_in_use(rows, rights)?;
-        others.retain(|id| !id.has_host_of(into));
-        let has_both = |own: &FreedName| {
-            others.iter().any(|id| own.has_both_names || [&own.from, &own.to].contains(&id))
-        };
-        if let Some(own) = repeated.filter(has_both) {
-            rights.usage.note_freed_name(FreedName { at: now, until: now, has_both_names: true, ..own });
-        }
-        rights.usage.freed_name.iter_mut().for_each(|own| own.has_both_names = has_both(own));
         Ok(())
     })
+}
+
+/// Whether the move, whose last key has gone, repeats a lost rename in time. Then all that has come until now is of one computer.
+pub(super) fn note_repeat<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (from, into): (&MachineId, &MachineId),
+) -> Result<bool, StateError> {
+    let (now, is_in_time) = (context.at, access_of(context, from)?.is_in_time_for(context.state, into)?);
+    if is_in_time {
+        change(context, from, |_, rights| {
+            rights.usage.renames.lost.iter_mut().filter(|own| !own.is_sorted).for_each(|own| own.at = now);
+            Ok(())
+        })?;
+    }
+    Ok(is_in_time)
 }
 
 /// Notes that `machine` is about to get a key of another machine.
@@ -104,33 +79,54 @@ pub(crate) fn take_key<S: State>(
     machine: &MachineId,
 ) -> Result<(), StateError> {
     let now = context.at;
-    change(context, machine, |rows, rights| note_join(rows, rights, now))
+    change(context, machine, |_, rights| {
+        rights.usage.renames.joined_at = Some(now);
+        Ok(())
+    })
 }
 
-/// Notes that the former ids of `machine` are about to become free. That may make up for a lost release.
+/// Notes that the former ids of `machine` are about to become free.
 pub(crate) fn release<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
 ) -> Result<(), StateError> {
     let now = context.at;
     change(context, machine, |rows, rights| {
-        if names_in_use(rows, rights)?.iter().all(|id| id == machine) {
-            return Ok(());
-        }
-        let is_late = rights.may_hold_two(rows)?;
-        if let Some(own) = rights.usage.freed_name.take_if(|own| own.has_both_names)
-            && (is_late || !own.to.has_host_of(machine))
-        {
-            rights.usage.freed_name = Some(FreedName { until: now, has_both_names: false, ..own });
-        }
-        note_names(rows, rights, now)
+        let has_others = names_in_use(rows, rights)?.iter().any(|id| id != machine);
+        if has_others { note_names(rows, rights, now) } else { Ok(()) }
     })
 }
 
-fn note_join<R: Rows>(rows: &R, rights: &mut Rights, now: Timestamp) -> Result<(), StateError> {
-    rights.end_settled_doubt(rows)?;
-    rights.usage.joined_at = Some(now);
-    Ok(())
+/// Ends the doubt about `machine`, if its lost renames are repeated in time, or if it is sorted. Nothing else ends one.
+pub(crate) fn settle<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+) -> Result<(), StateError> {
+    if !is_in_doubt(context.state, machine)? {
+        return Ok(());
+    }
+    let mut edit = AccessEdit::without_caller(context, &context.state.required(&machine.row_key())?)?;
+    let names = names_in_use(context.state, &edit.access)?;
+    let is_in_time = edit.access.is_in_time_for(context.state, machine)?;
+    let Rights { released: access, usage: Usage { renames, .. }, .. } = &mut edit.access;
+    // With more keys than can be accepted, some must move.
+    let mut others = first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX + 1)?;
+    others.retain(|key| !renames.accepted.contains(&key.id));
+    if is_in_time && !renames.open().any(|own| names.iter().any(|id| is_same_id(id, &own.from))) {
+        renames.lost.retain(|own| own.is_sorted);
+    } else if names.iter().all(|id| id.has_host_of(machine))
+        && others.iter().all(|key| key.state == KeyState::Withdrawn)
+    {
+        renames.lost.iter_mut().for_each(|own| own.is_sorted = true);
+        (renames.sorted_at, renames.unsorted) = (Some(context.at), others.iter().map(|key| key.id).collect());
+        for id in access.former_ids.iter().chain(&access.serial).filter(|id| !id.has_host_of(machine)) {
+            labels::free_id(context, machine, id);
+        }
+    } else {
+        return Ok(());
+    }
+    renames.accepted.clear();
+    edit.finish(context)
 }
 
 fn note_names<R: Rows>(rows: &R, rights: &mut Rights, at: Timestamp) -> Result<(), StateError> {
@@ -138,9 +134,9 @@ fn note_names<R: Rows>(rows: &R, rights: &mut Rights, at: Timestamp) -> Result<(
     let last = rights.arrivals(rows)?.into_iter().max();
     for id in names_in_use(rows, rights)? {
         // What the other record had before a merge has not come under this id.
-        let noted_at = rights.usage.name_uses.get(&id).filter(|_| id != rights.machine).map(|own| own.at);
+        let noted_at = rights.usage.renames.uses.get(&id).filter(|_| id != rights.machine).map(|own| own.at);
         let last_arrival = last.filter(|_| last > noted_at).unwrap_or_default();
-        rights.usage.note_name_use(id, NameUse { at, first_seen, last_arrival });
+        rights.usage.renames.note_use(id, NameUse { at, first_seen, last_arrival });
     }
     Ok(())
 }

@@ -88,6 +88,9 @@ pub(super) fn store<S: State>(
         // Only an importer's serial number is a name under which keys are stored, and only if it means nothing yet.
         let is_name = is_import && matches!(resolve(context.state, serial, "")?, NamedMachine::New(_));
         put_name(context, serial_rows(&id, serial).find(|row| row.is_told != is_name));
+        if is_name && known.is_some() && !edit.access.is_by_name {
+            edit.access.usage.renames.labelled_at = Some(context.at);
+        }
     }
     if edit.access.accepts_tpm(edit.device, label.tpm) {
         edit.access.tpm = label.tpm;
@@ -121,6 +124,17 @@ fn adopt_name<S: State>(
         put_name(context, serial_rows(id, name).find(|row| !row.is_told));
     }
     Ok(edit.finish(context)?)
+}
+
+/// Frees a former id or the serial number of `machine` for others. A search still finds the machine by it.
+pub(crate) fn free_id<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId, id: &MachineId) {
+    for row in serial_rows(machine, id) {
+        if row.is_told {
+            context.state.put(&row);
+        } else {
+            context.state.delete::<MachineName>(&row.key());
+        }
+    }
 }
 
 /// The two rows by which a serial number or a former id may find its machine: as a name of its own, or in a search alone.

@@ -2,7 +2,6 @@
 //! entry, and then everything else.
 
 use super::{freed_names, labels, machine, review};
-use crate::access::freed_name::FreedName;
 use crate::access::names::MachineName;
 use crate::access::sources::has_no_device;
 use crate::apply::access::{access_of, edit_id};
@@ -68,20 +67,22 @@ fn move_all<S: State>(
 ) -> Result<(), ApplyError> {
     batch::flush(context, from)?;
     batch::flush(context, into)?;
-    let (now, mut fingerprints) = (context.at, Vec::new());
+    let mut fingerprints = Vec::new();
     // The second round finds no keys, or no sealings for them.
     while let keys = next_keys(context, from)?
         && !keys.is_empty()
     {
         let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
         let (moved, theirs) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
-        let mut doubt = None;
         // The rest may never follow.
-        if first_keys_of(context.state, from, keys.len() + 1)?.len() > keys.len() {
+        let is_partial = first_keys_of(context.state, from, keys.len() + 1)?.len() > keys.len();
+        if is_partial {
             keys.iter().try_for_each(|key| need::keep_with_key(context, key, false))?;
-            doubt = theirs.may_hold_two(context.state)?.then(|| theirs.usage.freed_name.clone()).flatten();
         }
         begin(context, from, into, is_rename)?;
+        if is_partial {
+            freed_names::share_doubt(context, (from, into))?;
+        }
         for (old, new) in keys.iter().zip(&moved) {
             need::note_former_machine(context, old)?;
             refile::store(context, old, new)?;
@@ -95,17 +96,12 @@ fn move_all<S: State>(
         }
         edit_id(context, into, |access| {
             keys.iter().for_each(|key| access.copy_restrictions(&theirs, key.id));
-            if let Some(doubt) = doubt {
-                access.usage.note_freed_name(FreedName { until: now, accepted: Vec::new(), ..doubt });
-            }
         })?;
         fingerprints.extend(keys.iter().map(|key| key.fingerprint));
     }
     begin(context, from, into, is_rename)?;
-    let repeated = freed_names::take_repeated(context, (from, into), keeps_name)?;
     // A merge that makes up for a lost rename frees the name as that did.
-    let is_freed =
-        repeated.as_ref().is_some_and(|own| own.to == *into) && has_no_device(context.state, from)?;
+    let is_freed = freed_names::note_repeat(context, (from, into))? && has_no_device(context.state, from)?;
     review::join_rest(context, context.state.required(&from.row_key())?, into, is_rename || keeps_name)?;
     for row in labels::serial_rows(into, from) {
         if row.is_told == (keeps_name && !is_freed) {
@@ -114,7 +110,7 @@ fn move_all<S: State>(
             context.state.put(&row);
         }
     }
-    freed_names::end_move(context, into, repeated)?;
+    freed_names::settle(context, into)?;
     for id in access_of(context, into)?.released.shared {
         fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
     }

@@ -114,12 +114,13 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             leave.use_up(context)?;
         }
     }
-    let mut has_room = false;
+    let (now, mut has_room) = (context.at, false);
     edit_id(context, &id, |access| {
         access.former_ids.retain(|known| !known.has_host_of(&link.source));
         has_room = access.former_ids.len() < FORMER_IDS_MAX;
         if has_room {
             access.former_ids.push(link.source.clone());
+            access.usage.renames.labelled_at = Some(now);
             if access.usage.source_imports.len() >= FORMER_IDS_MAX {
                 let known = access.former_ids.clone();
                 access.usage.source_imports.retain(|id, _| known.iter().any(|own| own.has_host_of(id)));

@@ -117,9 +117,10 @@ fn undo_key<S: State>(
             let machine = machine::addressed(context, &ruling.machine, "")?;
             // The name may have gone to another computer since.
             let known = access_of(context, &machine)?;
-            let is_gone = machine != key.machine
-                && !ruling.import.is_some_and(|import| known.is_named_by(import))
+            let is_newer = !ruling.import.is_some_and(|import| known.is_named_by(import))
                 && lookup::machine(context.state, &machine)?.is_none_or(|known| known.first_seen > began_at);
+            let is_gone = machine != key.machine
+                && (is_newer || known.usage.renames.sorted_at >= Some(key.escrowed_at));
             if is_gone && !key.state.is_disputed_or_withdrawn() {
                 refile::change_state(
                     context,

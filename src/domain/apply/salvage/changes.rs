@@ -163,7 +163,8 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
             vec![Subject::Key(*key_id)]
         }
         (Change::MachineLost { .. }, Some(id)) => vec![Subject::Loss(id)],
-        (Change::MachineRetired { .. } | Change::MachinePurged { .. }, Some(id)) => {
+        (Change::MachinePurged { machine, .. }, _) => vec![Subject::Purge(machine)],
+        (Change::MachineRetired { .. }, Some(id)) => {
             vec![Subject::Retirement(id)]
         }
         (Change::AssignmentEnded { assignment, .. }, Some(id)) => {
@@ -254,10 +255,13 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         Change::MachineRetired { machine, cause, reason } => {
             machines::retire(context, machine, *cause, reason, at)?
         }
-        Change::MachineRenamed { from, to, is_taken } => {
-            return Ok(renames::note(context, &FreedName::new((from, to), *is_taken, at), lost.first_seen)?);
+        Change::MachineRenamed { from, to, is_taken, keys } => {
+            let rename = FreedName::new((from, to), *is_taken, at);
+            return Ok(renames::note(context, &rename, (lost.first_seen, keys))?);
         }
-        Change::MachinePurged { machine } => machines::retire_purged(context, machine, at)?,
+        Change::MachinePurged { machine, keys } => {
+            return machines::retire_purged(context, machine, keys, at);
+        }
         Change::KeyWithdrawn { key_id, fingerprint, reason } => {
             machines::withdraw_key(context, *key_id, *fingerprint, reason)?;
         }
@@ -300,11 +304,11 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
         }
         // Ended assignments have the name too, and only a scan of all machines finds those.
         Change::PersonForgotten { .. } => true,
-        Change::MachinePurged { machine } => machines::unused_since(context, machine, at)?.is_some(),
-        Change::KeyMoved { key_id, from, to } => machines::still_on(context, *key_id, (from, to))?.is_some(),
-        Change::MachineRenamed { from, to, is_taken } => {
-            renames::is_open(context, &FreedName::new((from, to), *is_taken, at), lost.first_seen)?
+        Change::MachinePurged { machine, .. } => {
+            machines::awaits_purge(context, machine, at)? || renames::is_open(context, machine, machine)?
         }
+        Change::KeyMoved { key_id, from, to } => machines::still_on(context, *key_id, (from, to))?.is_some(),
+        Change::MachineRenamed { from, to, .. } => renames::is_open(context, from, to)?,
         Change::ImportUndone { import } => {
             let last_step = Subject::Undo(*import).decided_at(rows)?;
             rows.row::<ImportLog>(&import.row_key())?

@@ -1,7 +1,10 @@
 //! Lost changes of machines and their keys. They skip an unknown machine, and come again after [its past](super::past).
 
+use std::collections::BTreeSet;
+
 use crate::access::MachineAccess;
 use crate::access::control::need::KeyPast;
+use crate::access::freed_name::{FreedName, UNKNOWN_AGE};
 use crate::access::life::{Loss, RetiredBy};
 use crate::access::names::{find_by_name, resolve};
 use crate::apply::access::{AccessEdit, edit, edit_id};
@@ -14,7 +17,7 @@ use crate::keys::sources::Withdrawal;
 use crate::keys::{KeyRecord, KeyState};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
-use crate::salvage::{AwaitedPast, Change, LostChange};
+use crate::salvage::{AwaitedPast, Change, LostChange, Subject};
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
 use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp};
@@ -26,6 +29,20 @@ pub(super) fn known<S: State>(
     name: &MachineId,
 ) -> Result<Option<MachineRecord>, StateError> {
     lookup::machine(context.state, &resolve(context.state, name, "")?.id())
+}
+
+/// The machines that may have had the id `name`. A search with its domain would stop at the present holder.
+pub(super) fn once_called<S: State>(
+    context: &ApplyContext<'_, S>,
+    name: &MachineId,
+) -> Result<BTreeSet<MachineId>, StateError> {
+    let mut found = BTreeSet::from_iter(find_by_name(context.state, name)?);
+    if let Ok(host) = MachineId::called(name.parts().0)
+        && host != *name
+    {
+        found.extend(find_by_name(context.state, &host)?);
+    }
+    Ok(found)
 }
 
 /// `lost` under the present id of its machine, if the cluster has renamed that. Another computer may have the old id by now.
@@ -42,7 +59,7 @@ pub(super) fn under_new_id<S: State>(
     let is_meant =
         |own: &MachineRecord| own.first_seen == first_seen || (holder.is_none() && own.first_seen > lost.at);
     let mut found = Vec::new();
-    for new in find_by_name(context.state, old)? {
+    for new in once_called(context, old)? {
         if new != *old && has_had_id(context, &new, old)? {
             found.extend(lookup::machine(context.state, &new)?.filter(is_meant));
         }
@@ -107,7 +124,7 @@ pub(super) fn lose<S: State>(
 }
 
 /// The machine, unless its device has called since the time `at`. That would have ended its retirement.
-pub(super) fn unused_since<S: State>(
+fn unused_since<S: State>(
     context: &ApplyContext<'_, S>,
     name: &MachineId,
     at: Timestamp,
@@ -133,12 +150,33 @@ pub(super) fn retire<S: State>(
 }
 
 /// No disk proves that two officers agreed, so the keys stay. Its device was revoked by a change of its own.
+/// The purge has freed its name, as a rename does. Returns whether that is news.
 pub(super) fn retire_purged<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
+    keys: &[KeyId],
     at: Timestamp,
-) -> Result<(), ApplyError> {
-    retire(context, name, RetiredBy::Officer, "it was purged in a history that the cluster has lost", at)
+) -> Result<bool, ApplyError> {
+    if awaits_purge(context, name, at)? {
+        retire(
+            context,
+            name,
+            RetiredBy::Officer,
+            "it was purged in a history that the cluster has lost",
+            at,
+        )?;
+    }
+    Ok(super::renames::note(context, &FreedName::new((name, name), false, at), (Some(UNKNOWN_AGE), keys))?)
+}
+
+/// Whether the machine that was purged at the time `at` is still there, and has not come back into use.
+pub(super) fn awaits_purge<S: State>(
+    context: &ApplyContext<'_, S>,
+    name: &MachineId,
+    at: Timestamp,
+) -> Result<bool, StateError> {
+    let Some(machine) = unused_since(context, name, at)? else { return Ok(false) };
+    Ok(Subject::Retirement(&machine.id).decided_at(context.state)? <= Some(at))
 }
 
 pub(super) fn withdraw_key<S: State>(

@@ -290,6 +290,10 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
     if is_new {
         note_domain(context, key)?;
     }
+    if !is_new && !edit.access.is_by_name {
+        // Its time does not show whether a lost rename has brought it under this id.
+        edit.access.usage.renames.joined_at = Some(now);
+    }
     edit.access.withhold(&[key.id]);
     // On a known machine they would get its other keys too.
     let takes_users = is_new || edit.access.is_by_name;

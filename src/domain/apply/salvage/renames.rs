@@ -1,99 +1,135 @@
 //! Notes a [lost rename](crate::access::freed_name) on the record that had the old id then, whatever the cluster calls it by now.
 
-use super::machines::known;
-use crate::access::freed_name::FreedName;
-use crate::access::names::find_by_name;
+use super::machines::{known, once_called};
+use crate::access::freed_name::{FREED_NAMES_MAX, FreedName, NameUse, is_same_id};
 use crate::access::releases::recorded_since;
 use crate::access::rights::Rights;
+use crate::access::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
+use crate::apply::machines::freed_names;
+use crate::machines::MachineRecord;
 use crate::reports::lookup;
+use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
-use crate::values::ids::Timestamp;
+use crate::values::ids::{KeyId, MachineId, Timestamp};
 
-/// Notes `lost`, which is of the machine that was `first_seen` then. Returns whether it is news.
+/// Notes `lost`, which is of the machine that was `first_seen` then, or has one of `keys`. Returns whether it is news.
 pub(super) fn note<S: State>(
     context: &mut ApplyContext<'_, S>,
     lost: &FreedName,
-    first_seen: Option<Timestamp>,
+    (first_seen, keys): (Option<Timestamp>, &[KeyId]),
 ) -> Result<bool, StateError> {
-    let mut is_news = false;
-    for mut edit in records(context, lost, first_seen)? {
-        if doubt(context, &edit.access, lost)?.is_some_and(|new| edit.access.usage.note_freed_name(new)) {
+    let (holder, mut places, mut is_news) =
+        (known(context, &lost.from)?.map(|own| own.id), Vec::new(), false);
+    for key in keys {
+        places.extend(lookup::key(context.state, *key)?.map(|key| key.machine));
+    }
+    for id in once_called(context, &lost.from)? {
+        let Some(machine) = lookup::machine(context.state, &id)? else { continue };
+        let mut edit = AccessEdit::without_caller(context, &machine)?;
+        let rights = &mut edit.access;
+        if (holder.as_ref() == Some(&id) || rights.former_ids.iter().any(|own| is_same_id(own, &lost.from)))
+            && (places.contains(&id) || first_seen.is_some_and(|at| has_age((&machine, rights), lost, at)))
+            && doubt(context, rights, lost)?.is_some_and(|new| rights.usage.renames.note(new))
+        {
             edit.finish(context)?;
             is_news = true;
+            // A merge may have stopped halfway.
+            if lookup::access(context.state, &lost.to)?.is_some_and(|own| own.absorbing.as_ref() == Some(&id))
+            {
+                freed_names::share_doubt(context, (&id, &lost.to))?;
+            }
         }
+    }
+    Ok(is_news || (!is_open(context, &lost.from, &lost.to)? && note_under_new_id(context, lost)?))
+}
+
+/// A record that has come back only under its new id is not in doubt, until a stale source renames it back.
+fn note_under_new_id<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    lost: &FreedName,
+) -> Result<bool, StateError> {
+    let Some(machine) = known(context, &lost.to)? else { return Ok(false) };
+    let mut edit = AccessEdit::without_caller(context, &machine)?;
+    let is_news = !edit.access.former_ids.iter().chain([&machine.id]).any(|id| id.has_host_of(&lost.from))
+        && edit.access.usage.renames.note(FreedName { is_sorted: true, ..lost.clone() });
+    if is_news {
+        edit.finish(context)?;
     }
     Ok(is_news)
 }
 
-/// Whether that machine still waits for its rename or release, or for an officer to sort its keys.
+/// Whether this rename keeps a record in doubt.
 pub(super) fn is_open<S: State>(
     context: &ApplyContext<'_, S>,
-    lost: &FreedName,
-    first_seen: Option<Timestamp>,
+    from: &MachineId,
+    to: &MachineId,
 ) -> Result<bool, StateError> {
-    for AccessEdit { access: rights, .. } in records(context, lost, first_seen)? {
-        let Some(freed) = &rights.usage.freed_name else { continue };
-        let is_open = match rights.key_kept_apart(context.state)? {
-            // The keys that must leave a taken name are withheld and listed by changes of their own.
-            Some(_) => {
-                !lost.is_taken || rights.machine != lost.from || rights.usage.joined_at > Some(freed.at)
-            }
-            None => !lost.is_taken && freed.accepted.is_empty() && !rights.may_hold_two(context.state)?,
-        };
-        if is_open || freed.has_both_names {
+    for id in once_called(context, from)? {
+        let renames = Usage::read(context.state, &id.row_key())?.map(|own| own.renames).unwrap_or_default();
+        if renames.open().count() == FREED_NAMES_MAX
+            || renames.open().any(|own| (&own.from, &own.to) == (from, to))
+        {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// The records that may be that machine.
-fn records<S: State>(
-    context: &ApplyContext<'_, S>,
-    lost: &FreedName,
-    first_seen: Option<Timestamp>,
-) -> Result<Vec<AccessEdit>, StateError> {
-    let (mut found, Some(first_seen)) = (Vec::new(), first_seen) else { return Ok(Vec::new()) };
-    let holder = known(context, &lost.from)?.map(|own| own.id);
-    for id in find_by_name(context.state, &lost.from)? {
-        let Some(machine) = lookup::machine(context.state, &id)? else { continue };
-        let edit = AccessEdit::without_caller(context, &machine)?;
-        let own =
-            edit.access.usage.name_uses.get(&lost.from).map_or(machine.first_seen, |own| own.first_seen);
+/// Whether the record may be that of the machine of `lost`, which was `first_seen` then.
+fn has_age((machine, rights): (&MachineRecord, &Rights), lost: &FreedName, first_seen: Timestamp) -> bool {
+    let used = use_of(rights, &lost.from);
+    let own = used.map_or(machine.first_seen, |own| own.first_seen);
+    let is_same = [own, machine.first_seen].contains(&first_seen)
         // After a merge, a source of level 12 has only the time of the older record.
-        let is_same = [own, machine.first_seen].contains(&first_seen) || (!lost.is_taken && first_seen < own);
-        if is_same && own <= lost.at && (holder == Some(id) || edit.access.former_ids.contains(&lost.from)) {
-            found.push(edit);
-        }
-    }
-    Ok(found)
+        || (!lost.is_taken && first_seen < own)
+        // The cluster may have merged it with an earlier holder of the id.
+        || (own < first_seen && used.is_some_and(|own| own.at > lost.at));
+    is_same && own <= lost.at
 }
 
-/// What is in doubt on this record; `None` if the cluster has repeated the rename in time.
+/// The last use of the id `name`, in any spelling.
+fn use_of<'r>(rights: &'r Rights, name: &MachineId) -> Option<&'r NameUse> {
+    let uses = rights.usage.renames.uses.iter().filter(|(id, _)| is_same_id(id, name));
+    uses.map(|(_, own)| own).max_by_key(|own| own.at)
+}
+
+/// What is in doubt on this record; `None` if the cluster has repeated the rename in time, or has sorted the record.
 fn doubt<S: State>(
     context: &ApplyContext<'_, S>,
     rights: &Rights,
     lost: &FreedName,
 ) -> Result<Option<FreedName>, StateError> {
-    let means_it = |id| Ok::<_, StateError>(known(context, id)?.is_some_and(|own| own.id == rights.machine));
-    let (until, is_late) = match rights.usage.name_uses.get(&lost.from) {
-        Some(own) => (own.at.max(lost.at), own.last_arrival > lost.at),
+    let renames = &rights.usage.renames;
+    if renames.sorted_at >= Some(lost.at)
+        && renames.lost.iter().any(|own| own.is_sorted && own.from == lost.from)
+    {
+        return Ok(None);
+    }
+    let (at, is_late) = match use_of(rights, &lost.from) {
+        Some(own) => {
+            let mut others =
+                renames.uses.iter().filter(|(id, _)| **id == lost.from || !is_same_id(id, &lost.to));
+            (own.at.max(lost.at), others.any(|(_, own)| own.last_arrival > lost.at))
+        }
         // Level 12 has not stored when it renamed a machine.
         None => {
             let until = recorded_since(context.state)?.max(lost.at);
             (until, rights.arrivals(context.state)?.iter().any(|at| lost.at < *at && *at <= until))
         }
     };
-    let keeps_name = means_it(&lost.from)?;
-    let is_renamed = !(keeps_name && rights.machine.has_host_of(&lost.from));
-    if !is_renamed && (lost.to.has_host_of(&lost.from) || !means_it(&lost.to)?) {
-        return Ok(Some(lost.clone()));
+    let keeps_name = known(context, &lost.from)?.is_some_and(|own| own.id == rights.machine);
+    // It had given up the name before.
+    if !keeps_name && at == lost.at {
+        return Ok(None);
     }
-    let at = if is_renamed && !is_late { until } else { lost.at };
-    // Until the first salvage, a namesake's users could come by its name or by the rows of its key.
-    let is_noted = rights.usage.freed_name.as_ref().is_some_and(|own| own.until >= until);
-    let until = if is_noted { until } else { context.at };
-    Ok((is_late || keeps_name).then(|| FreedName { at, until, has_both_names: keeps_name, ..lost.clone() }))
+    let is_repeated = lost.from != lost.to
+        && !(keeps_name && rights.machine.has_host_of(&lost.from))
+        && rights.former_ids.iter().chain([&rights.machine]).any(|id| is_same_id(id, &lost.to));
+    Ok(if is_late || !is_repeated {
+        Some(lost.clone())
+    } else {
+        keeps_name.then(|| FreedName { at, ..lost.clone() })
+    })
 }

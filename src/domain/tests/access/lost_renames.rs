@@ -6,7 +6,6 @@ use super::undone_releases::follow;
 use super::*;
 use crate::command::filing::{Correction, Filing, Renaming, RowNotes};
 use crate::salvage::Change;
-use crate::values::refusal::Refusal;
 
 #[test]
 fn a_removal_a_release_and_a_retirement_hold_although_the_user_and_a_rename_are_lost_too() {
@@ -129,7 +128,7 @@ fn the_next_computer_with_a_name_that_a_lost_rename_has_freed_gets_no_key_of_the
         rename(fleet);
         follow(fleet, &[List(1)], false);
     });
-    assert_eq!(fleet.merge(&lost), ["machine-renamed", "key-moved?", "machine-past"]);
+    assert_eq!(fleet.merge(&lost), ["machine-renamed?", "key-moved?", "machine-past"]);
     follow(&mut fleet, &[List(1)], false);
     assert_eq!(fleet.gets(BEN), NOTHING);
     fleet.correct(Correction::MoveKey { key_id: key_id(9), to: id("OLD") });
@@ -151,11 +150,9 @@ fn two_computers_stay_apart_although_the_rename_that_has_freed_their_name_is_los
         }
         fleet.import("PC-1", &[(2, user, None)]);
         fleet.merge(&lost);
-        let expected = if user.is_some() { [vec![], vec![2]] } else { [vec![9], vec![]] };
+        let expected = if user.is_some() { [vec![], vec![]] } else { [vec![9], vec![]] };
         assert_eq!([fleet.gets(ADA), fleet.gets(BEN)], expected);
-        let repeated = Filing::Correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") });
-        let reply = fleet.try_to(&caller(Role::Officer, "olga"), Action::Filing(repeated, Vec::new()));
-        assert!(matches!(reply, Reply::Refused(Refusal::Conflict(why)) if why.contains("two computers")));
+        fleet.correct(Correction::RestoreKey { key_id: key_id(2) });
         fleet.correct(Correction::MoveKey { key_id: key_id(9), to: id("OLD") });
         assert_eq!(fleet.merge(&lost), [""; 0]);
         fleet.import_users("OLD", &[ADA]);
@@ -166,11 +163,11 @@ fn two_computers_stay_apart_although_the_rename_that_has_freed_their_name_is_los
 
 #[test]
 fn one_computer_is_whole_again_once_an_officer_repeats_its_lost_rename_or_accepts_its_key() {
-    for (correction, name) in [
-        (Correction::Rename { machine: id("PC-1"), to: id("THIRD") }, "THIRD"),
-        (Correction::Merge { machine: id("PC-1"), into: id("OLD") }, "OLD"),
-        (Correction::Merge { machine: id("OLD"), into: id("PC-1") }, "PC-1"),
-        (Correction::RestoreKey { key_id: key_id(9) }, "PC-1"),
+    for (correction, name, needs_sorting) in [
+        (Correction::Rename { machine: id("PC-1"), to: id("THIRD") }, "THIRD", true),
+        (Correction::Merge { machine: id("PC-1"), into: id("OLD") }, "OLD", false),
+        (Correction::Merge { machine: id("OLD"), into: id("PC-1") }, "PC-1", true),
+        (Correction::RestoreKey { key_id: key_id(9) }, "PC-1", false),
     ] {
         let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
         let lost =
@@ -178,6 +175,11 @@ fn one_computer_is_whole_again_once_an_officer_repeats_its_lost_rename_or_accept
         fleet.merge(&lost);
         fleet.import_users("OLD", &[]);
         fleet.correct(correction);
+        if needs_sorting {
+            assert_eq!(fleet.merge(&lost), ["machine-renamed?"]);
+            fleet.change(name, MachineChange::Release);
+            fleet.correct(Correction::RestoreKey { key_id: key_id(9) });
+        }
         fleet.import_users(name, &[ADA]);
         assert_eq!((fleet.merge(&lost).len(), fleet.gets(ADA)), (0, vec![9]), "{name}");
     }
@@ -210,6 +212,10 @@ fn a_user_who_is_named_again_gets_the_key_of_her_next_computer_with_that_name() 
             fleet.losing(|fleet| fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") }));
         fleet.merge(&lost);
         fleet.import("PC-1", &[(2, None, None)]);
+        assert_eq!(fleet.gets(ADA), [9]);
+        fleet.correct(Correction::MoveKey { key_id: key_id(9), to: id("OLD") });
+        fleet.correct(Correction::RestoreKey { key_id: key_id(2) });
+        fleet.import_users("OLD", &[ADA]);
         assert_eq!(fleet.gets(ADA), [9]);
         name_her(&mut fleet);
         assert_eq!(fleet.gets(ADA), [2, 9]);

@@ -253,9 +253,6 @@ impl Service {
         let (typed, view) = (MachineId::called(typed)?, self.node.view()?);
         let is_found = lookup::feature_level(&view)? >= FeatureLevel::VERSION_0_3
             && matches!(find_by_name(&view, &typed)?.as_slice(), [only] if only == id);
-        if !is_found && let Some(machine) = lookup::machine(&view, id)? {
-            Rights::read(&view, &machine, now())?.usage.check_is_meant(&typed)?;
-        }
         Ok(if is_found { typed } else { id.clone() })
     }
 

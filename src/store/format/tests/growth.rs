@@ -205,7 +205,7 @@ fn requests_for_many_keys_keep_their_bytes() {
 
 #[test]
 fn lost_changes_keep_their_bytes() {
-    let change = Change::MachinePurged { machine: machine() };
+    let change = Change::MachinePurged { machine: machine(), keys: Vec::new() };
     let changes = vec![LostChange { origin: None, at: Timestamp(3), by: None, change, first_seen: None }];
     let action: latest::AnyAction =
         Grown::Added(latest::AddedAction::SalvageChanges { changes, is_handed_over: true });
@@ -315,10 +315,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         unit_import: None,
         listings: Vec::new(),
         lost_users: Vec::new(),
-        freed_name: None,
-        name_uses: [].into(),
-        joined_at: None,
-        users_doubted_until: None,
+        renames: Default::default(),
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }
     .put(&mut written, &[1]);

@@ -14,7 +14,7 @@
 
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
-use crate::access::freed_name::key_against_rename;
+use crate::access::freed_name::may_hold_two;
 use crate::access::{MachineAccess, control};
 use crate::apply::access::access_of;
 use crate::apply::control::leave::Leave;
@@ -141,12 +141,12 @@ pub(super) fn classify_copy<S: State>(
     let has_old_name = other.former_ids.iter().any(|former| former.has_host_of(&escrow.machine));
     if has_old_name && is_repeated && !offer.notes.overrules {
         // After a lost rename, the old name may be that of a namesake.
-        let is_in_doubt = other.usage.freed_name.is_some();
+        let is_in_doubt = !other.usage.renames.lost.is_empty();
         return Ok(if is_in_doubt { of_other_machine() } else { repeated(true, offer.notes) });
     }
     let may_be_renamed = copy.id == escrow.key_id
         && !other.is_named_by(import)
-        && key_against_rename(context.state, &copy.machine)?.is_none()
+        && !may_hold_two(context.state, &copy.machine)?
         && (imports::is_new_machine(context, &escrow.machine)? || Leave::is_granted(context, &copy.machine, renaming_to(&escrow.machine))?)
         // One misfiled key must not join a computer in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()

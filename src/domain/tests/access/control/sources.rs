@@ -48,7 +48,7 @@ impl Fleet {
     }
 
     /// A file with one key, whose machine is called `name`. Returns its import.
-    pub(super) fn import_key(&mut self, source: &str, name: &str, number: u128) -> RequestId {
+    pub(crate) fn import_key(&mut self, source: &str, name: &str, number: u128) -> RequestId {
         let (import, own) =
             (self.next_import(), SourceLink { key: Some(key_id(number)), ..link(source, name) });
         let machine = self.join_row(import, own.clone(), &RowDetails::default());
@@ -82,7 +82,7 @@ impl Fleet {
         )
     }
 
-    pub(super) fn import_device(&mut self, mut own: SourceLink, details: &RowDetails) -> RequestId {
+    pub(crate) fn import_device(&mut self, mut own: SourceLink, details: &RowDetails) -> RequestId {
         let import = self.next_import();
         own.label.machine = self.join_row(import, own.clone(), details);
         let (machine, users) = (own.label.machine.clone(), details.users.clone());

@@ -10,7 +10,7 @@ impl Fleet {
         self.try_correct(&officer(by), Correction::Purge { machine: id(machine) })
     }
 
-    pub(super) fn retire_and_purge(&mut self, machine: &str) {
+    pub(crate) fn retire_and_purge(&mut self, machine: &str) {
         self.retire(machine);
         self.wait(30);
         assert_eq!(self.purge("olga", machine), Reply::Corrected);

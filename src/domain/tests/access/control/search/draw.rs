@@ -128,7 +128,7 @@ impl Search {
                 keeps_machines: false,
             },
             Change::KeyWithdrawn { key_id, fingerprint: key.fingerprint, reason: String::new() },
-            Change::MachinePurged { machine: machine.clone() },
+            Change::MachinePurged { machine: machine.clone(), keys: Vec::new() },
             Change::AssignmentEnded { machine: machine.clone(), assignment },
             Change::PersonRevoked { name: "admin".to_owned(), spared: Vec::new() },
             Change::NodeRevoked { id: 1 },
