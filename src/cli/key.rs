@@ -11,7 +11,7 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {
-    /// Put a disputed, withdrawn or salvaged key back into use.
+    /// Put a disputed, withdrawn or withheld key back into use.
     ///
     /// It gets the id that it came with. The key that had this id is withdrawn.
     #[command(alias = "restore")]
