@@ -165,6 +165,10 @@ fn note_machine<S: State>(
         (None, None) => machine::note_contact(context, known, id, seen, None)?,
     }
     let Some(mut edit) = edit else { return Ok(()) };
+    // The row may be about the other computer of a lost rename or purge.
+    if offer.import.is_some() && edit.access.usage.renames.unsorted.contains(&key.id) {
+        return edit.finish(context);
+    }
     let stands = if offer.import.is_some() {
         let made_at = offer.made_at.map(|made_at| made_at.min(now));
         imports::state_users(context, &mut edit, (users, offer.notes), (made_at, has_new_key))?

@@ -387,7 +387,7 @@ fn a_lost_purge_frees_a_name_too() {
         assert_eq!(story.then(&[List("PC-1", BEN)])[2], NOTHING);
         assert!(story.has_open_step());
         story.fleet.correct(Correction::WithdrawKey { key_id: key_id(9), reason: String::new() });
-        assert_eq!(story.then(&[Sort(1), Assign("PC-1", BEN)]), [vec![], vec![], vec![1]]);
+        assert_eq!(story.then(&[Sort(1), Assign("PC-1", BEN), ADAS_KEY]), [vec![], vec![], vec![1]]);
         assert!(!story.has_open_step());
     }
 }
@@ -412,4 +412,12 @@ fn a_lost_purge_finds_a_record_that_a_repeated_import_has_made_anew() {
     story.then(&[ADAS_KEY, Salvage]);
     story.fleet.correct(Correction::Reactivate { machine: id("PC-1") });
     assert_eq!(story.then(&[List("PC-1", BEN)])[2], NOTHING);
+}
+
+#[test]
+fn the_row_of_a_key_that_was_withdrawn_at_the_sorting_names_no_user() {
+    let mut story = Story::new(&[], &[Rename("OLD")]);
+    story.then(&[Salvage]);
+    story.fleet.correct(Correction::WithdrawKey { key_id: key_id(9), reason: String::new() });
+    assert_eq!(story.then(&[Key("PC-1", 1, None), ADAS_KEY])[0], NOTHING);
 }
