@@ -421,3 +421,12 @@ fn the_row_of_a_key_that_was_withdrawn_at_the_sorting_names_no_user() {
     story.fleet.correct(Correction::WithdrawKey { key_id: key_id(9), reason: String::new() });
     assert_eq!(story.then(&[Key("PC-1", 1, None), ADAS_KEY])[0], NOTHING);
 }
+
+#[test]
+fn nor_does_a_stale_row_of_a_key_that_was_salvaged_under_the_new_name() {
+    let gets = [&[][..], &[Key("PC-1", 8, None)]].map(|saved| {
+        let mut story = Story::at_level(FeatureLevel::SUPPORTED, saved, &[ADAS_KEY, Rename("OLD")]);
+        story.then(&[Salvage, Sort(8), Key("PC-1", 1, None), ADAS_KEY])[0].contains(&1)
+    });
+    assert_eq!(gets, [false; 2]);
+}
