@@ -99,6 +99,8 @@ pub const ONLY_PEOPLE_MEND_NODES: LegacyRule = before(FeatureLevel::VERSION_0_3)
 pub const DENIALS_AS_TEXT: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, the recoveries of a machine are not noted, and its agent says nothing of its own work.
 pub const NO_AGENT_RECORDS: LegacyRule = before(FeatureLevel::VERSION_0_3);
+/// Up to level 12, a purge also deletes the keys that have come after the retirement.
+pub(crate) const PURGE_TAKES_ANY_KEY: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, rights hang on the name of a machine. A name has one device, one report and one system volume, and the user
 /// who was seen last never lapses. A refusal does not say why a user gets no key.
 pub(crate) const RIGHTS_BY_NAME: LegacyRule = before(FeatureLevel::VERSION_0_3);

@@ -23,6 +23,7 @@ use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
+use crate::values::refusal::Refusal;
 
 /// Most lost renames that one record keeps. With that many, only sorting ends its doubt.
 pub(crate) const FREED_NAMES_MAX: usize = 2 * FORMER_IDS_MAX;
@@ -87,6 +88,18 @@ pub struct NameUse {
 impl FreedName {
     pub(crate) fn new((from, to): (&MachineId, &MachineId), is_taken: bool, at: Timestamp) -> Self {
         Self { from: from.clone(), to: to.clone(), is_taken, at, is_sorted: false }
+    }
+
+    pub(crate) fn is_purge(&self) -> bool {
+        self.from == self.to
+    }
+
+    /// The answer to a command that needs `machine` to be one computer.
+    pub(crate) fn refusal(&self, machine: &MachineId) -> Refusal {
+        let advice = advice(&self.from, &self.to);
+        Refusal::Conflict(format!(
+            "{machine} may hold two computers, because a rename or purge was lost: {advice}"
+        ))
     }
 }
 
@@ -224,11 +237,17 @@ impl Rights {
         Ok(self.arrivals(rows)?.into_iter().chain(earlier).any(|at| at > since))
     }
 
+    /// The lost change because of which a purge may take the keys of a computer that is in use.
+    pub(crate) fn doubt_about_purge<R: Rows>(&self, rows: &R) -> Result<Option<&FreedName>, StateError> {
+        let may_hold_two = self.may_hold_two(rows)?;
+        Ok(self.usage.renames.open().find(|own| may_hold_two || !own.is_purge()))
+    }
+
     /// Whether the record is in doubt, and can still make up for its lost renames by taking the id `to`.
     pub(crate) fn is_in_time_for<R: Rows>(&self, rows: &R, to: &MachineId) -> Result<bool, StateError> {
         let renames = &self.usage.renames;
         Ok((1..FREED_NAMES_MAX).contains(&renames.open().count())
-            && renames.open().all(|own| own.from != own.to && is_same_id(&own.to, to))
+            && renames.open().all(|own| !own.is_purge() && is_same_id(&own.to, to))
             && !self.may_hold_two(rows)?)
     }
 }

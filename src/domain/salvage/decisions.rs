@@ -124,6 +124,10 @@ pub(crate) enum Subject<'a> {
     Account(&'a UserName),
     /// A step of the undo of this import was made.
     Undo(RequestId),
+    /// No retirement up to this time lets a purge delete the key.
+    Hold(KeyId),
+    /// A lost history has the key on this machine.
+    Home(KeyId, &'a MachineId),
 }
 
 impl HandedOver {
@@ -199,6 +203,8 @@ impl<'a> Subject<'a> {
             Self::Account(user) => start(10).text(&user.folded()),
             Self::Undo(import) => start(11).uuid(import.0),
             Self::Purge(machine) => of(19, machine),
+            Self::Hold(key) => start(20).uuid(key.0),
+            Self::Home(key, machine) => of(21, machine).uuid(key.0),
         };
         canonical.sha256()
     }

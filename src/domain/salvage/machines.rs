@@ -60,6 +60,8 @@ pub(super) struct MachineReader {
     pub leavers: Leavers,
     losses: LastRecords,
     retirements: LastRecords,
+    /// Reactivations, and keys that have come from another machine.
+    uses: LastRecords,
     releases: BTreeMap<MachineId, Vec<(Timestamp, ChainHead)>>,
     /// By the former id.
     merges: LastRecords,
@@ -75,6 +77,7 @@ impl MachineReader {
             leavers,
             losses: BTreeMap::new(),
             retirements: BTreeMap::new(),
+            uses: BTreeMap::new(),
             releases: BTreeMap::new(),
             merges: BTreeMap::new(),
             renames: BTreeMap::new(),
@@ -95,6 +98,9 @@ impl MachineReader {
         let (records, id) = match record.event.released() {
             Some(AuditEvent::MachineLost { machine, .. }) => (&mut self.losses, machine),
             Some(AuditEvent::MachineRetired { machine, .. }) => (&mut self.retirements, machine),
+            Some(AuditEvent::MachineReactivated { machine } | AuditEvent::KeyMoved { machine, .. }) => {
+                (&mut self.uses, machine)
+            }
             Some(AuditEvent::MachinesJoined { name, machine }) => {
                 self.merges.insert(name.clone(), (record.at, record.head()));
                 (self.renames.entry(name.clone()).or_default(), machine)
@@ -176,7 +182,30 @@ impl MachineReader {
                 if access.current().any(|own| own.user == assignment.user))
         };
         let again = if endings.iter().any(is_of_current_user) { changes.clone() } else { Vec::new() };
-        Ok([changes, endings, again].concat())
+        Ok([changes, endings, again, self.of_keys_in_use(rows, access)?].concat())
+    }
+
+    /// The keys of a machine that is in use, if the cluster may have them on a retired record, or on another one.
+    fn of_keys_in_use<R: Rows>(
+        &self,
+        rows: &R,
+        access: &MachineAccess,
+    ) -> Result<Vec<LostChange>, StateError> {
+        let machine = &access.machine;
+        let last = [machine]
+            .into_iter()
+            .chain(access.former_ids.iter().filter(|id| !id.is_source_id()))
+            .flat_map(|id| [self.uses.get(id), self.merges.get(id)])
+            .flatten()
+            .max_by_key(|(_, record)| record.sequence);
+        let Some(&(at, record)) = last.filter(|_| access.life.retirement().is_none()) else {
+            return Ok(Vec::new());
+        };
+        let in_use = |keys: &[KeyId]| {
+            let change = Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec() };
+            LostChange { origin: Some(record), at, by: None, change, first_seen: None }
+        };
+        Ok(key_ids(rows, machine, KEYS_PER_MACHINE_MAX)?.chunks(KEYS_PER_CHANGE_MAX).map(in_use).collect())
     }
 
     /// The events that may have freed the id `from`. If another computer has it already, its users must not get these keys.
@@ -203,7 +232,7 @@ impl MachineReader {
             changes.push(renamed(rows, (rights, past), (from, to, is_taken), event)?);
         }
         if let Some((at, record)) = rename.filter(|_| is_taken) {
-            for MachineKey { key_id, .. } in rows.rows(&MachineKey::prefix(to), None, KEYS_PER_MACHINE_MAX)? {
+            for key_id in key_ids(rows, to, KEYS_PER_MACHINE_MAX)? {
                 let change = Change::KeyMoved { key_id, from: from.clone(), to: to.clone() };
                 changes.push(LostChange { origin: Some(record), at, by: None, change, first_seen: None });
             }
@@ -333,10 +362,14 @@ fn renamed<R: Rows>(
     (at, record): (Timestamp, ChainHead),
 ) -> Result<LostChange, StateError> {
     let first_seen = rights.usage.renames.uses.get(from).map_or(past.first_seen, |own| own.first_seen);
-    let keys: Vec<MachineKey> = rows.rows(&MachineKey::prefix(&past.machine), None, KEYS_PER_CHANGE_MAX)?;
-    let keys = keys.iter().map(|own| own.key_id).collect();
+    let keys = key_ids(rows, &past.machine, KEYS_PER_CHANGE_MAX)?;
     let change = Change::MachineRenamed { from: from.clone(), to: to.clone(), is_taken, keys };
     Ok(LostChange { origin: Some(record), at, by: None, change, first_seen: Some(first_seen) })
+}
+
+fn key_ids<R: Rows>(rows: &R, machine: &MachineId, limit: usize) -> Result<Vec<KeyId>, StateError> {
+    let keys: Vec<MachineKey> = rows.rows(&MachineKey::prefix(machine), None, limit)?;
+    Ok(keys.iter().map(|own| own.key_id).collect())
 }
 
 /// When the machine that `name` means was first heard of.

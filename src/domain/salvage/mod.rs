@@ -53,7 +53,7 @@ use crate::values::sealed::Fingerprint;
 pub const CHANGES_PER_ENTRY_MAX: usize = 128;
 /// Most bytes of one change in a command, beside a policy.
 pub const CHANGE_MAX_BYTES: usize = 8 * 1024;
-/// Most keys by which a lost rename or purge identifies its machine.
+/// Most keys that a change of a machine names.
 const KEYS_PER_CHANGE_MAX: usize = 64;
 /// A revocation list comes back in parts of this size.
 pub const RETURNED_PART_BYTES: usize = 128 * 1024;
@@ -171,6 +171,8 @@ pub enum Change {
     /// A name of a disabled person was released or erased. Its time is that of the mark.
     /// See [`FormerHolder`](crate::access::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
+    /// A machine that is in use has these keys, after a reactivation, a merge or a move. That only keeps them from a purge.
+    KeysInUse { machine: MachineId, keys: Vec<KeyId> },
 }
 
 impl LostChange {
@@ -261,6 +263,7 @@ impl Change {
             Self::MachinePast(_) => "machine-past",
             Self::MachineRenamed { .. } => "machine-renamed",
             Self::CertificatesEnded { .. } => "certificates-ended",
+            Self::KeysInUse { .. } => "keys-in-use",
         }
     }
 
@@ -269,6 +272,7 @@ impl Change {
         match self {
             Self::Device { device: DeviceRecord { machine, .. }, .. }
             | Self::RotationDue { machine, .. }
+            | Self::KeysInUse { machine, .. }
             | Self::DeviceRevoked { machine }
             | Self::DeviceRejected { machine, .. }
             | Self::AssignmentEnded { machine, .. }
@@ -327,6 +331,7 @@ impl fmt::Display for Change {
             | Self::ImportUndone { import: id } => id.fmt(f),
             Self::Device { device: DeviceRecord { machine, .. }, .. }
             | Self::RotationDue { machine, .. }
+            | Self::KeysInUse { machine, .. }
             | Self::DeviceRevoked { machine }
             | Self::MachineLost { machine, .. }
             | Self::MachineRetired { machine, .. }

@@ -7,7 +7,7 @@ use crate::access::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCau
 use crate::access::changes::MachineChange;
 use crate::access::devices::TrustLevel;
 use crate::access::enrolment::{DeviceRecord, devices_of};
-use crate::access::freed_name::{advice, is_in_doubt};
+use crate::access::freed_name::is_in_doubt;
 use crate::access::names::{find_by_name, resolve};
 use crate::access::people::UserNames;
 use crate::access::rights::Rights;
@@ -200,11 +200,8 @@ pub(crate) fn set_trust_level<S: State>(
 /// Refuses a new user who may be of another computer than the keys, after a [lost rename](crate::access::freed_name).
 fn check_is_one_computer<S: State>(state: &S, rights: &Rights, typed: &MachineId) -> Result<(), ApplyError> {
     let (machine, renames) = (&rights.machine, &rights.usage.renames);
-    if let Some(advice) = renames.open().next().map(|own| advice(&own.from, &own.to)) {
-        return Err(Refusal::Conflict(format!(
-            "{machine} may hold two computers, because a rename or purge was lost: {advice}"
-        ))
-        .into());
+    if let Some(lost) = renames.open().next() {
+        return Err(lost.refusal(machine).into());
     }
     if renames.sorted_at.is_some() && resolve(state, typed, "")?.id() != *machine {
         return Err(Refusal::Conflict(format!(

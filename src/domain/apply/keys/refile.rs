@@ -7,7 +7,7 @@ use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::control::need::KeyPast;
 use crate::apply::access::edit_id;
 use crate::apply::control::need;
-use crate::apply::machines::{freed_names, machine};
+use crate::apply::machines::{freed_names, holds, machine};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -126,7 +126,9 @@ fn move_key<S: State>(
         if stays { access.rename_key(old.id, new.id) } else { access.forget_proofs_of(old.id) }
     })?;
     store(context, old, new)?;
-    if stays && old.id == new.id {
+    if !stays {
+        holds::note_filed(context, new)?;
+    } else if old.id == new.id {
         return Ok(());
     }
     let (key_id, machine, import) = (new.id, new.machine.clone(), context.import);
@@ -211,6 +213,7 @@ fn change_id<S: State>(
     old: &KeyRecord,
     key_id: KeyId,
 ) -> Result<(), StateError> {
+    holds::change_id(context, old.id, key_id)?;
     let row = old.id.row_key();
     if let Some(history) = context.state.row::<KeyHistory>(&row)? {
         context.state.put(&KeyHistory { key_id, ..history });

@@ -1,6 +1,6 @@
 //! The corrections of an officer.
 
-use super::{erase, freed_names, imports, life, machine, merge, undo};
+use super::{erase, freed_names, holds, imports, life, machine, merge, undo};
 use crate::access::life::RetiredBy;
 use crate::access::names::{NamedMachine, resolve};
 use crate::apply::access::{AccessEdit, access_of, edit, edit_id, reveal};
@@ -198,6 +198,7 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
         key = stored(context, id)?;
     }
     imports::vouch(context, &key)?;
+    holds::note_filed(context, &key)?;
     edit(context, &known(context, &key.machine)?, |access| {
         access.usage.renames.accept(key.id);
         access.release_if_without_sender(key.id)
@@ -209,9 +210,10 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
 fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
     let mut edit = AccessEdit::without_caller(context, &known(context, &key.machine)?)?;
     let was_in_doubt = edit.access.usage.renames.accept(key.id);
-    let KeyRecord { id: key_id, machine, state, .. } = key;
+    let (key_id, machine, state) = (key.id, key.machine.clone(), key.state);
     if edit.access.release_if_without_sender(key_id) || was_in_doubt {
         edit.finish(context)?;
+        holds::note_filed(context, &key)?;
         let reason = "it is no longer withheld".to_owned();
         context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
     } else if edit.access.withheld.contains(&key_id) {

@@ -1,6 +1,6 @@
 //! The only commands that delete: the purge of a machine, and forgetting a person.
 
-use super::{labels, machine, review};
+use super::{holds, labels, machine, review};
 use crate::access::MachineAccess;
 use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::control::request::purge_asked_by;
@@ -9,6 +9,7 @@ use crate::access::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::{MachineName, reported_names};
 use crate::access::people::{Person, UserNames};
 use crate::access::releases;
+use crate::access::rights::Rights;
 use crate::apply::access::{AccessEdit, edit, enrolment, indexed_users, people};
 use crate::apply::control::consent::{self, Wish};
 use crate::apply::control::endings;
@@ -17,9 +18,9 @@ use crate::apply::{ApplyContext, ApplyError, compliance};
 use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::compliance::Exemption;
-use crate::keys::KeyState;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::KeySources;
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
 use crate::legacy;
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::ComplianceRecord;
@@ -38,7 +39,7 @@ pub(crate) fn purge<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
 ) -> Result<Reply, ApplyError> {
-    let access = MachineAccess::read(context.state, machine, context.at)?;
+    let access = Rights::read(context.state, machine, context.at)?;
     let (id, life) = (&machine.id, &access.life);
     let days = control::purge_days(context.state, &lookup::policy(context.state)?)?;
     let why = match life.purge_from(days) {
@@ -51,6 +52,8 @@ pub(crate) fn purge<S: State>(
     if let Some(why) = why {
         return Err(Refusal::Conflict(why).into());
     }
+    let keys = first_keys_of(context.state, id, KEYS_PER_MACHINE_MAX + PURGED_PER_ENTRY_MAX)?;
+    holds::check(context.state, &access, &keys)?;
     let (by, is_earlier) = (context.by(), legacy::SIX_SECOND_PERSONS.holds(context.state)?);
     let earlier = life.purge_asked_by(context.at).filter(|_| is_earlier).cloned();
     if life.purge_asked_by(context.at).is_none() {
@@ -106,6 +109,7 @@ fn delete<S: State>(
         let KeySources { rivals, .. } = KeySources::read(context.state, key.id)?;
         refile::detach_from_machine(context, key)?;
         refile::delete_rows(context, key.id);
+        holds::lift(context, key.id)?;
         // The id may go to another secret while a reveal of this one can still be repeated.
         context.state.put(&KeySources {
             rivals,

@@ -1,7 +1,7 @@
 //! Giving a machine another id, or joining it with another record of the same computer. First its keys move, some in each
 //! entry, and then everything else.
 
-use super::{freed_names, labels, machine, review};
+use super::{freed_names, holds, labels, machine, review};
 use crate::access::names::MachineName;
 use crate::access::sources::has_no_device;
 use crate::apply::access::{access_of, edit_id};
@@ -86,6 +86,7 @@ fn move_all<S: State>(
         for (old, new) in keys.iter().zip(&moved) {
             need::note_former_machine(context, old)?;
             refile::store(context, old, new)?;
+            holds::note_merged(context, &theirs, new)?;
             let mut sources = KeySources::read(context.state, new.id)?;
             sources
                 .claims

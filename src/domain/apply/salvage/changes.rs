@@ -212,7 +212,7 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
         Change::CertificatesEnded { digest } if FormerHolder::is_of_staff(*digest) => Cost::People(1),
         Change::ProfileReplaced(new) if people::reduced(context, new)?.is_some() => Cost::People(1),
         Change::PersonForgotten { name } => people::cost_of_erasure(context, name)?,
-        Change::RotationDue { keys, .. } => Cost::Records(keys.len() as u64),
+        Change::RotationDue { keys, .. } | Change::KeysInUse { keys, .. } => Cost::Records(keys.len() as u64),
         Change::MachinePast(lost) => past::cost(context, lost)?,
         _ => Cost::Endings(1),
     })
@@ -253,8 +253,9 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         }
         Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
         Change::MachineRetired { machine, cause, reason } => {
-            machines::retire(context, machine, *cause, reason, at)?
+            return machines::retire(context, machine, (*cause, reason), (at, None));
         }
+        Change::KeysInUse { machine, keys } => return Ok(machines::hold_in_use(context, machine, keys, at)?),
         Change::MachineRenamed { from, to, is_taken, keys } => {
             let rename = FreedName::new((from, to), *is_taken, at);
             return Ok(renames::note(context, &rename, (lost.first_seen, keys))?);

@@ -7,14 +7,15 @@ use crate::access::control::need::KeyPast;
 use crate::access::freed_name::{FreedName, UNKNOWN_AGE};
 use crate::access::life::{Loss, RetiredBy};
 use crate::access::names::{find_by_name, resolve};
-use crate::apply::access::{AccessEdit, edit, edit_id};
+use crate::apply::access::{AccessEdit, access_of, edit, edit_id};
 use crate::apply::keys::copies;
 use crate::apply::keys::refile::{self, Verdict};
-use crate::apply::machines::life;
+use crate::apply::machines::{holds, life};
 use crate::apply::{ApplyContext, ApplyError, check_reason};
 use crate::audit::AuditEvent;
+use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::Withdrawal;
-use crate::keys::{KeyRecord, KeyState};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Change, LostChange, Subject};
@@ -134,19 +135,28 @@ fn unused_since<S: State>(
     Ok(contact.is_none_or(|contact| contact.at <= at).then_some(machine))
 }
 
-/// The retirement begins now, so that a forged one does not shorten the wait for a purge.
+/// The retirement begins now, so that a forged one does not shorten the wait for a purge. It does not say which keys the machine
+/// had, so it [holds] them. Returns whether that is news.
 pub(super) fn retire<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
-    cause: RetiredBy,
-    reason: &str,
-    at: Timestamp,
-) -> Result<(), ApplyError> {
+    (cause, reason): (RetiredBy, &str),
+    (at, purged): (Timestamp, Option<&[KeyId]>),
+) -> Result<bool, ApplyError> {
     check(reason)?;
-    let Some(machine) = unused_since(context, name, at)? else { return Ok(()) };
+    let Some(machine) = unused_since(context, name, at)? else { return Ok(false) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
+    let (was_in_use, mut is_news) = (edit.access.life.retirement().is_none(), false);
     life::retire(context, &mut edit, cause, reason)?;
-    Ok(edit.finish(context)?)
+    edit.finish(context)?;
+    for key in first_keys_of(context.state, &machine.id, KEYS_PER_MACHINE_MAX)? {
+        if purged.is_some_and(|keys| keys.contains(&key.id)) {
+            is_news |= holds::lift(context, key.id)?.is_some();
+        } else if was_in_use || purged.is_some() || key.escrowed_at > at {
+            is_news |= holds::hold(context, &key)?;
+        }
+    }
+    Ok(is_news)
 }
 
 /// No disk proves that two officers agreed, so the keys stay. Its device was revoked by a change of its own.
@@ -157,16 +167,33 @@ pub(super) fn retire_purged<S: State>(
     keys: &[KeyId],
     at: Timestamp,
 ) -> Result<bool, ApplyError> {
-    if awaits_purge(context, name, at)? {
-        retire(
-            context,
-            name,
-            RetiredBy::Officer,
-            "it was purged in a history that the cluster has lost",
-            at,
-        )?;
+    let why = (RetiredBy::Officer, "it was purged in a history that the cluster has lost");
+    let is_news = awaits_purge(context, name, at)? && retire(context, name, why, (at, Some(keys)))?;
+    let freed = FreedName::new((name, name), false, at);
+    Ok(super::renames::note(context, &freed, (Some(UNKNOWN_AGE), keys))? || is_news)
+}
+
+/// [Holds](holds) those of the `keys` of `home` that the cluster has elsewhere, or has retired before the time `at`. Returns whether
+/// that is news.
+pub(super) fn hold_in_use<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    home: &MachineId,
+    keys: &[KeyId],
+    at: Timestamp,
+) -> Result<bool, StateError> {
+    let mut is_news = false;
+    for id in keys {
+        let Some(key) = lookup::key(context.state, *id)? else { continue };
+        if Subject::Key(*id).decided_at(context.state)? > Some(at) {
+            continue;
+        }
+        if !has_had_id(context, &key.machine, home)? {
+            is_news |= holds::hold_misfiled(context, *id, home)?;
+        } else if access_of(context, &key.machine)?.life.retirement().is_some_and(|own| own.since <= at) {
+            is_news |= holds::hold(context, &key)?;
+        }
     }
-    Ok(super::renames::note(context, &FreedName::new((name, name), false, at), (Some(UNKNOWN_AGE), keys))?)
+    Ok(is_news)
 }
 
 /// Whether the machine that was purged at the time `at` is still there, and has not come back into use.
@@ -227,6 +254,7 @@ pub(super) fn withhold<S: State>(
     (from, to): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
     let Some(key) = still_on(context, id, (from, to))? else { return Ok(()) };
+    holds::hold_misfiled(context, id, to)?;
     edit_id(context, &key.machine, |access| {
         access.forget_proofs_of(id);
         access.withhold(&[id]);

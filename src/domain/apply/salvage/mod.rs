@@ -26,7 +26,7 @@ mod renames;
 
 use super::access::AccessEdit;
 use super::keys::{capacity, copies, escrow, rotation};
-use super::machines::machine;
+use super::machines::{holds, machine};
 use super::{ApplyContext, ApplyError, check_count};
 use crate::access::MachineAccess;
 use crate::access::assignments::Assignment;
@@ -305,6 +305,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
     edit.access.request_volume_check();
     edit.access.life.restart_purge_wait(now);
     edit.finish(context)?;
+    holds::hold(context, key)?;
     copies::note(context, key.id, key.fingerprint)?;
     if let Some(id) = *instead_of {
         copies::replace(context, &KeyRecord { id, ..key.clone() }, None)?;

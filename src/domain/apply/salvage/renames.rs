@@ -124,8 +124,9 @@ fn doubt<S: State>(
     if !keeps_name && at == lost.at {
         return Ok(None);
     }
-    let is_repeated = lost.from != lost.to
-        && !(keeps_name && rights.machine.has_host_of(&lost.from))
+    let has_old_id = keeps_name && rights.machine.has_host_of(&lost.from);
+    let is_repeated = !lost.is_purge()
+        && !has_old_id
         && rights.former_ids.iter().chain([&rights.machine]).any(|id| is_same_id(id, &lost.to));
     Ok(if is_late || !is_repeated {
         Some(lost.clone())

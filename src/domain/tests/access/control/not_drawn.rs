@@ -17,6 +17,7 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "KeyMoved",
             "KeyUnimported",
             "KeyGuarded",
+            "KeysInUse",
             "SignedOut",
             "AccountDisabled",
             "CertificatesEnded",

@@ -4,9 +4,10 @@ use super::*;
 use crate::apply::unapplied::Unapplied;
 use crate::apply::{missing, salvaged};
 use crate::state::{LogPosition, Table};
+use crate::tests::access::releases::LEVELS;
 
 impl Fleet {
-    fn purge(&mut self, by: &str, machine: &str) -> Reply {
+    pub(crate) fn purge(&mut self, by: &str, machine: &str) -> Reply {
         self.try_correct(&officer(by), Correction::Purge { machine: id(machine) })
     }
 
@@ -43,9 +44,45 @@ fn a_purge_needs_a_retirement_the_wait_and_two_officers() {
     fleet.correct(Correction::MoveKey { key_id: key_id(2), to: id("PC-1") });
     assert!(refusal(fleet.purge("olga", "PC-1")).contains("30 days"), "a key that was moved in waits too");
     fleet.wait(30);
-    fleet.purge("olga", "PC-1");
+    assert!(refusal(fleet.purge("olga", "PC-1")).contains("may still be needed"));
+    fleet.correct(Correction::WithdrawKey { key_id: key_id(2), reason: String::new() });
+    assert_eq!(fleet.purge("olga", "PC-1"), Reply::Corrected);
     fleet.report(&named("PC-1"), &[], &[1]);
     assert!(refusal(fleet.purge("otto", "PC-1")).contains("in use"), "its device is back");
+}
+
+#[test]
+fn a_purge_spares_the_key_of_a_new_computer_with_a_retired_name() {
+    for level in LEVELS {
+        let mut fleet = Fleet::at_level(level);
+        fleet.file(&[line("PC-1", 1, Some(ADA))]);
+        fleet.retire("PC-1");
+        fleet.file(&[line("PC-1", 2, Some(BEN))]);
+        fleet.wait(30);
+        fleet.purge("olga", "PC-1");
+        fleet.upgrade_in_steps();
+        fleet.retire("PC-1");
+        assert!(refusal(fleet.purge("otto", "PC-1")).contains(&key_id(2).to_string()));
+        fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") });
+        fleet.correct(Correction::MoveKey { key_id: key_id(2), to: id("PC-1") });
+        fleet.retire_and_purge("OLD");
+        assert_eq!(fleet.keys(), ["PC-1 2=2 active"]);
+    }
+}
+
+#[test]
+fn the_old_keys_of_a_computer_that_its_source_has_retired_stop_no_purge() {
+    let notes = RowNotes { is_retired: Some(true), ..RowNotes::default() };
+    for (days_old, is_purged) in [(Some(400), true), (Some(0), false), (None, false)] {
+        let mut fleet = Fleet::new();
+        fleet.file(&[1, 2].map(|key| Line { notes, ..line("PC-1", key, None) }));
+        fleet.wait(1);
+        fleet.file(&[Line { days_old, ..line("PC-1", 3, None) }]);
+        fleet.wait(30);
+        fleet.purge("olga", "PC-1");
+        fleet.purge("otto", "PC-1");
+        assert_eq!(fleet.all_keys().len(), if is_purged { 0 } else { 3 }, "{days_old:?}");
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! the users of one must get no key of the other.
 
 mod oracle;
+mod purges;
 mod stories;
 
 use self::Step::*;
@@ -49,6 +50,11 @@ enum Step {
     MoveByImport(u128, &'static str),
     Merge(&'static str, &'static str),
     Release(&'static str),
+    Retire(&'static str),
+    Reactivate(&'static str),
+    /// Two officers ask for it after the wait.
+    Purge(&'static str),
+    Withdraw(u128),
     Salvage,
     /// The salvage and these steps are lost too, and come back from that state.
     SalvageTwice(&'static [Step]),
@@ -197,6 +203,17 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
         Release(name) => drop(fleet.try_as_officer(AccessAction::Change(id(name), MachineChange::Release))),
         Assign(name, owner) => {
             drop(fleet.try_as_officer(AccessAction::Change(id(name), MachineChange::AddUser(user(owner)))))
+        }
+        Retire(name) => correct(fleet, Correction::Retire { machine: id(name), reason: String::new() }),
+        Reactivate(name) => correct(fleet, Correction::Reactivate { machine: id(name) }),
+        Purge(name) => {
+            fleet.wait(30);
+            for officer in ["olga", "otto"] {
+                fleet.purge(officer, name);
+            }
+        }
+        Withdraw(key) => {
+            correct(fleet, Correction::WithdrawKey { key_id: key_id(key), reason: String::new() })
         }
         Salvage => drop(fleet.merge(lost)),
         SalvageTwice(steps) => {

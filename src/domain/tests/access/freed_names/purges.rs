@@ -1,0 +1,132 @@
+//! A purge deletes no key of a computer that is in use.
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::*;
+
+const NAMESAKE: Step = Key("PC-1", 1, Some(BEN));
+const PURGE: &[Step] = &[Retire("PC-1"), Purge("PC-1")];
+
+impl Story {
+    /// The keys that are stored after `steps`, without that of the spare computer.
+    fn keeps(&mut self, steps: &[Step]) -> Vec<u128> {
+        self.then(steps);
+        (1..10).filter(|key| place_of(&self.fleet, *key).is_some_and(|place| place != id("SPARE"))).collect()
+    }
+}
+
+#[test]
+fn a_lost_purge_can_be_repeated() {
+    for saved in [&[][..], &[Retire("PC-1")]] {
+        let mut story = Story::new(saved, PURGE);
+        assert_eq!(story.keeps(&[Salvage, ADAS_KEY, Salvage, Purge("PC-1")]), NOTHING);
+        assert!(!story.has_open_step());
+    }
+}
+
+#[test]
+fn it_spares_the_key_of_a_namesake_until_that_has_a_record_of_its_own() {
+    for saved in [&[][..], &[ADAS_KEY], &[ADAS_KEY, Retire("PC-1")]] {
+        for steps in [[Salvage, NAMESAKE], [NAMESAKE, Salvage]] {
+            let mut story = Story::at_level(FeatureLevel::SUPPORTED, saved, &[&[ADAS_KEY], PURGE].concat());
+            assert!(story.keeps(&[&steps, &[Salvage][..], PURGE, &[SortAll], PURGE].concat()).contains(&1));
+            let steps = [Rename("THIRD"), Sort(1), Purge("THIRD"), Retire("OLD"), Purge("OLD")];
+            assert_eq!(story.keeps(&steps), [1]);
+            assert_eq!(story.then(&[Assign("PC-1", BEN)])[2], [1]);
+        }
+    }
+}
+
+#[test]
+fn a_namesake_that_the_salvage_takes_for_the_purged_computer_comes_back_with_its_user() {
+    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[&[ADAS_KEY], PURGE].concat());
+    assert_eq!(story.then(&[NAMESAKE, Salvage, Purge("PC-1"), Reactivate("PC-1"), Salvage])[2], [1]);
+    assert!(!story.has_open_step());
+}
+
+#[test]
+fn a_key_that_was_moved_away_in_a_lost_history_outlasts_its_old_record() {
+    for rescue in [Sort(9), MoveByImport(9, "OLD"), Merge("PC-1", "OLD")] {
+        for saved in [&[][..], &[Retire("PC-1")]] {
+            let mut story = Story::new(&[&[Key("OLD", 8, None)], saved].concat(), &[rescue]);
+            assert_eq!(story.keeps(&[&[Salvage], PURGE].concat()), [8, 9], "{rescue:?}");
+            assert_eq!(story.keeps(&[rescue, Salvage, Retire("OLD"), Purge("OLD")]), NOTHING, "{rescue:?}");
+        }
+    }
+}
+
+#[test]
+fn so_do_those_of_a_computer_whose_rename_or_reactivation_was_lost() {
+    for lost in [Rename("OLD"), Reactivate("PC-1")] {
+        let mut story = Story::new(&[Retire("PC-1")], &[lost]);
+        assert_eq!(story.keeps(&[Salvage, Purge("PC-1")]), [9], "{lost:?}");
+        assert_eq!(story.keeps(&[Withdraw(9), Purge("PC-1")]), NOTHING, "{lost:?}");
+    }
+}
+
+#[test]
+fn a_repeated_retirement_does_not_cover_a_key_that_came_after_the_lost_one() {
+    let mut story = Story::new(&[], &[Retire("PC-1")]);
+    assert_eq!(story.keeps(&[NAMESAKE, Retire("PC-1"), Salvage, Purge("PC-1")]), [1, 9]);
+    assert_eq!(story.keeps(&[Reactivate("PC-1"), Retire("PC-1"), Salvage, Purge("PC-1")]), NOTHING);
+}
+
+#[test]
+fn a_merge_with_a_computer_that_was_retired_later_frees_no_key() {
+    let saved = [Retire("PC-1"), NAMESAKE, Key("OLD", 8, None), Retire("OLD")];
+    assert_eq!(Story::new(&saved, &[]).keeps(&[Merge("PC-1", "OLD"), Purge("OLD")]), [1, 8, 9]);
+}
+
+/// The old computer is out of use, and the namesake is not. Nobody retires a record after the restore.
+const STEPS: &[Step] = &[
+    NAMESAKE,
+    ADAS_KEY,
+    LoneKey(NEW_ID, 4),
+    Device(NEW_ID, "PC-1", Some(BEN)),
+    Key(NEW_SERIAL, 2, None),
+    Serial("PC-1", NEW_SERIAL),
+    Agent("PC-1", 5, BEN),
+    MoveKeyIn,
+    MoveByImport(3, "PC-1"),
+    RenameByImport(3, "PC-1"),
+    Merge("SPARE", "PC-1"),
+    Merge("PC-1", "OLD"),
+    Rename("OLD"),
+    Rename("NEXT"),
+    Release("PC-1"),
+    Withdraw(9),
+    SortAll,
+    Salvage,
+    Salvage,
+    SalvageTwice(&[]),
+    Purge("PC-1"),
+    Purge("OLD"),
+];
+
+const ENDINGS: &[&[Step]] = &[
+    &[Retire("PC-1"), Purge("PC-1"), NAMESAKE, MoveKeyIn],
+    &[Retire("PC-1"), Rename("OLD"), NAMESAKE, Purge("OLD")],
+    &[Rename("OLD"), NAMESAKE, Retire("OLD"), Purge("OLD")],
+    &[Retire("PC-1"), NAMESAKE, MoveKeyIn, Reactivate("PC-1")],
+];
+
+proptest! {
+    #[test]
+    fn no_purge_takes_a_key_of_the_namesake(
+        ending in select(ENDINGS),
+        (backup, restore) in (0..=5_usize, 0..=5_usize),
+        steps in vec(select(STEPS), 1..10),
+    ) {
+        let past = [&[ADAS_KEY], ending].concat();
+        let (saved, lost) = past[..backup.max(restore)].split_at(backup.min(restore));
+        let mut story = Story::at_level(FeatureLevel::SUPPORTED, saved, lost);
+        let mut before = story.keeps(&[]);
+        for step in [&steps[..], &[Salvage], &NAMES.map(Purge)].concat() {
+            let keys = story.keeps(&[step]);
+            prop_assert!(before.iter().all(|key| *key >= FIRST_OLD_KEY || keys.contains(key)), "{step:?}: {keys:?}");
+            before = keys;
+        }
+    }
+}
