@@ -15,11 +15,14 @@ use serde::{Deserialize, Serialize};
 
 use super::FORMER_IDS_MAX;
 use super::assignments::Assignment;
+use super::names::is_same_domain;
 use super::reason::Reason;
 use super::rights::Rights;
 use super::usage::Usage;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::policy::Domains;
+use crate::policy::lookup::policy;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
@@ -198,8 +201,8 @@ pub(crate) fn is_in_doubt<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool
 /// Whether a rename of `machine` could take what belongs to a namesake along. Then no import renames it.
 pub(crate) fn may_hold_two<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
     let key = machine.row_key();
-    Ok(is_in_doubt(rows, machine)?
-        && Rights::of(rows, rows.required(&key)?, Usage::read(rows, &key)?)?.may_hold_two(rows)?)
+    let usage = Usage::read(rows, &key)?.filter(|own| own.renames.in_doubt_since().is_some());
+    Ok(usage.is_some() && Rights::of(rows, rows.required(&key)?, usage)?.may_hold_two(rows)?)
 }
 
 impl Rights {
@@ -246,14 +249,17 @@ impl Rights {
     /// Whether the record is in doubt, and can still make up for its lost renames by taking the id `to`.
     pub(crate) fn is_in_time_for<R: Rows>(&self, rows: &R, to: &MachineId) -> Result<bool, StateError> {
         let renames = &self.usage.renames;
-        Ok((1..FREED_NAMES_MAX).contains(&renames.open().count())
-            && renames.open().all(|own| !own.is_purge() && is_same_id(&own.to, to))
+        if !(1..FREED_NAMES_MAX).contains(&renames.open().count()) {
+            return Ok(false);
+        }
+        let domains = policy(rows)?.domains;
+        Ok(renames.open().all(|own| !own.is_purge() && is_same_id(&domains, &own.to, to))
             && !self.may_hold_two(rows)?)
     }
 }
 
 /// Whether two ids have the same host, and no different domains.
-pub(crate) fn is_same_id(one: &MachineId, other: &MachineId) -> bool {
+pub(crate) fn is_same_id(domains: &Domains, one: &MachineId, other: &MachineId) -> bool {
     let (own, theirs) = (one.parts().1, other.parts().1);
-    one.has_host_of(other) && (own.is_empty() || theirs.is_empty() || own.eq_ignore_ascii_case(theirs))
+    one.has_host_of(other) && (own.is_empty() || theirs.is_empty() || is_same_domain(domains, own, theirs))
 }

@@ -106,13 +106,14 @@ pub(crate) fn settle<S: State>(
         return Ok(());
     }
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&machine.row_key())?)?;
-    let names = names_in_use(context.state, &edit.access)?;
+    let (names, domains) =
+        (names_in_use(context.state, &edit.access)?, lookup::policy(context.state)?.domains);
     let is_in_time = edit.access.is_in_time_for(context.state, machine)?;
     let Rights { released: access, usage: Usage { renames, .. }, .. } = &mut edit.access;
     // With more keys than can be accepted, some must move.
     let mut others = first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX + 1)?;
     others.retain(|key| !renames.accepted.contains(&key.id));
-    if is_in_time && !renames.open().any(|own| names.iter().any(|id| is_same_id(id, &own.from))) {
+    if is_in_time && !renames.open().any(|own| names.iter().any(|id| is_same_id(&domains, id, &own.from))) {
         renames.lost.retain(|own| own.is_sorted);
     } else if names.iter().all(|id| id.has_host_of(machine))
         && others.iter().all(|key| key.state == KeyState::Withdrawn)

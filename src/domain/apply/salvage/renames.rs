@@ -9,6 +9,7 @@ use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::freed_names;
 use crate::machines::MachineRecord;
+use crate::policy::Domains;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
@@ -25,13 +26,16 @@ pub(super) fn note<S: State>(
     for key in keys {
         places.extend(lookup::key(context.state, *key)?.map(|key| key.machine));
     }
+    let domains = &lookup::policy(context.state)?.domains;
     for id in once_called(context, &lost.from)? {
         let Some(machine) = lookup::machine(context.state, &id)? else { continue };
         let mut edit = AccessEdit::without_caller(context, &machine)?;
         let rights = &mut edit.access;
-        if (holder.as_ref() == Some(&id) || rights.former_ids.iter().any(|own| is_same_id(own, &lost.from)))
-            && (places.contains(&id) || first_seen.is_some_and(|at| has_age((&machine, rights), lost, at)))
-            && doubt(context, rights, lost)?.is_some_and(|new| rights.usage.renames.note(new))
+        if (holder.as_ref() == Some(&id)
+            || rights.former_ids.iter().any(|own| is_same_id(domains, own, &lost.from)))
+            && (places.contains(&id)
+                || first_seen.is_some_and(|at| has_age(domains, (&machine, rights), lost, at)))
+            && doubt(context, domains, rights, lost)?.is_some_and(|new| rights.usage.renames.note(new))
         {
             edit.finish(context)?;
             is_news = true;
@@ -78,8 +82,13 @@ pub(super) fn is_open<S: State>(
 }
 
 /// Whether the record may be that of the machine of `lost`, which was `first_seen` then.
-fn has_age((machine, rights): (&MachineRecord, &Rights), lost: &FreedName, first_seen: Timestamp) -> bool {
-    let used = use_of(rights, &lost.from);
+fn has_age(
+    domains: &Domains,
+    (machine, rights): (&MachineRecord, &Rights),
+    lost: &FreedName,
+    first_seen: Timestamp,
+) -> bool {
+    let used = use_of(domains, rights, &lost.from);
     let own = used.map_or(machine.first_seen, |own| own.first_seen);
     let is_same = [own, machine.first_seen].contains(&first_seen)
         // After a merge, a source of level 12 has only the time of the older record.
@@ -90,14 +99,15 @@ fn has_age((machine, rights): (&MachineRecord, &Rights), lost: &FreedName, first
 }
 
 /// The last use of the id `name`, in any spelling.
-fn use_of<'r>(rights: &'r Rights, name: &MachineId) -> Option<&'r NameUse> {
-    let uses = rights.usage.renames.uses.iter().filter(|(id, _)| is_same_id(id, name));
+fn use_of<'r>(domains: &Domains, rights: &'r Rights, name: &MachineId) -> Option<&'r NameUse> {
+    let uses = rights.usage.renames.uses.iter().filter(|(id, _)| is_same_id(domains, id, name));
     uses.map(|(_, own)| own).max_by_key(|own| own.at)
 }
 
 /// What is in doubt on this record; `None` if the cluster has repeated the rename in time, or has sorted the record.
 fn doubt<S: State>(
     context: &ApplyContext<'_, S>,
+    domains: &Domains,
     rights: &Rights,
     lost: &FreedName,
 ) -> Result<Option<FreedName>, StateError> {
@@ -107,10 +117,10 @@ fn doubt<S: State>(
     {
         return Ok(None);
     }
-    let (at, is_late) = match use_of(rights, &lost.from) {
+    let (at, is_late) = match use_of(domains, rights, &lost.from) {
         Some(own) => {
             let mut others =
-                renames.uses.iter().filter(|(id, _)| **id == lost.from || !is_same_id(id, &lost.to));
+                renames.uses.iter().filter(|(id, _)| **id == lost.from || !is_same_id(domains, id, &lost.to));
             (own.at.max(lost.at), others.any(|(_, own)| own.last_arrival > lost.at))
         }
         // Level 12 has not stored when it renamed a machine.
@@ -127,7 +137,7 @@ fn doubt<S: State>(
     let has_old_id = keeps_name && rights.machine.has_host_of(&lost.from);
     let is_repeated = !lost.is_purge()
         && !has_old_id
-        && rights.former_ids.iter().chain([&rights.machine]).any(|id| is_same_id(id, &lost.to));
+        && rights.former_ids.iter().chain([&rights.machine]).any(|id| is_same_id(domains, id, &lost.to));
     Ok(if is_late || !is_repeated {
         Some(lost.clone())
     } else {

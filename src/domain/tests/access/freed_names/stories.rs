@@ -263,6 +263,40 @@ fn the_user_of_an_agent_gets_its_key_during_the_doubt_and_after_it() {
 }
 
 #[test]
+fn so_does_an_earlier_user_whom_the_agent_has_not_named_again() {
+    let mut story = Story::new(&[], &[]);
+    let laptop = story.fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", 7).unwrap();
+    story.fleet.escrow(&laptop, 7, Some(CARL));
+    story.fleet.report(&laptop, &[CARL], &[7]);
+    story.lost = story
+        .fleet
+        .losing(|fleet| [Rename("OLD"), Release("OLD")].into_iter().for_each(|step| take(fleet, step, &[])));
+    story.lost.retain(|own| own.change.kind() == "machine-renamed");
+    story.then(&[Salvage, Key("PC-1", 1, None)]);
+    story.fleet.escrow(&laptop, 8, None);
+    let carls = &story.then(&[])[1];
+    assert!(carls.contains(&8) && !carls.contains(&1) && story.has_open_step(), "{carls:?}");
+}
+
+#[test]
+fn an_agent_with_a_certificate_that_was_issued_by_hand_mixes_no_keys() {
+    let mut story = Story::new(&[], &[Rename("OLD")]);
+    story.then(&[Salvage]);
+    story.fleet.escrow(&named("PC-1"), 1, Some(BEN));
+    story.fleet.report(&named("PC-1"), &[BEN], &[1]);
+    let [ada, _, ben] = story.then(&[]);
+    assert!(!ada.contains(&1) && !ben.contains(&9), "{ada:?} {ben:?}");
+    assert_eq!(story.then(&[SortAll, Assign("PC-1", BEN)])[2], [1]);
+}
+
+#[test]
+fn a_rename_can_be_repeated_with_another_spelling_of_the_domain() {
+    let mut story = Story::new(&[], &[Rename("old.corp.example")]);
+    story.then(&[Salvage, Rename("old.corp")]);
+    assert!(!story.has_open_step());
+}
+
+#[test]
 fn the_salvage_finds_a_renamed_record_although_a_namesake_has_its_id_with_the_domain() {
     const NAME: &str = "pc-1.corp.example";
     let rename = |fleet: &mut Fleet| fleet.correct(Correction::Rename { machine: id(NAME), to: id("OLD") });
