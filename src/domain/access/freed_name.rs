@@ -46,7 +46,7 @@ pub struct Renames {
     /// When it was last sorted. A user must be named after that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sorted_at: Option<Timestamp>,
-    /// The keys that were withdrawn then. They stay in doubt, because an import can bring one back.
+    /// The keys that were withdrawn then, or whose move was lost. They stay in doubt, whatever an import says.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unsorted: Vec<KeyId>,
     /// Those of its present and former ids that a rename, a merge or a release has concerned.
@@ -146,8 +146,13 @@ impl Renames {
         for theirs in &other.lost {
             self.note(theirs.clone());
         }
-        self.unsorted.retain(|key| !other.unsorted.contains(key));
-        self.unsorted.extend(&other.unsorted);
+        self.doubt_keys(&other.unsorted);
+    }
+
+    /// Keeps `keys` in doubt until an officer accepts them.
+    pub(crate) fn doubt_keys(&mut self, keys: &[KeyId]) {
+        self.unsorted.retain(|key| !keys.contains(key));
+        self.unsorted.extend(keys);
         self.unsorted.truncate(KEYS_PER_MACHINE_MAX);
     }
 

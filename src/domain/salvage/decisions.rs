@@ -108,6 +108,8 @@ pub(crate) enum Subject<'a> {
     Device(DeviceId),
     /// The key was put into use, or moved.
     Key(KeyId),
+    /// The same, but not by an import, which overrules no officer.
+    Filing(KeyId),
     /// An officer has ended the loss of the machine.
     Loss(&'a MachineId),
     /// The machine has come back into use.
@@ -163,10 +165,13 @@ impl<'a> Subject<'a> {
                 vec![Self::Enrolment(machine)]
             }
             Some(DeviceSettled { device, accepted: true, .. }) => vec![Self::Device(*device)],
-            Some(KeyStateChanged { key_id, state, .. }) if !state.is_disputed_or_withdrawn() => {
-                vec![Self::Key(*key_id)]
+            Some(KeyStateChanged { state, .. }) if state.is_disputed_or_withdrawn() => Vec::new(),
+            Some(KeyStateChanged { key_id, import, .. } | KeyMoved { key_id, import, .. }) => {
+                [Self::Key(*key_id)]
+                    .into_iter()
+                    .chain(import.is_none().then_some(Self::Filing(*key_id)))
+                    .collect()
             }
-            Some(KeyMoved { key_id, .. }) => vec![Self::Key(*key_id)],
             // A thief may start the computer.
             Some(MachineReactivated { machine }) if role != Role::Officer => vec![Self::Retirement(machine)],
             Some(MachineReactivated { machine }) => vec![Self::Retirement(machine), Self::Loss(machine)],
@@ -203,6 +208,7 @@ impl<'a> Subject<'a> {
             Self::Account(user) => start(10).text(&user.folded()),
             Self::Undo(import) => start(11).uuid(import.0),
             Self::Purge(machine) => of(19, machine),
+            Self::Filing(key) => start(22).uuid(key.0),
             Self::Hold(key) => start(20).uuid(key.0),
             Self::Home(key, machine) => of(21, machine).uuid(key.0),
         };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::moves::MoveReader;
 use super::{Change, KEYS_PER_CHANGE_MAX, LostChange};
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
@@ -60,8 +61,8 @@ pub(super) struct MachineReader {
     pub leavers: Leavers,
     losses: LastRecords,
     retirements: LastRecords,
-    /// Reactivations, and keys that have come from another machine.
-    uses: LastRecords,
+    reactivations: LastRecords,
+    moves: MoveReader,
     releases: BTreeMap<MachineId, Vec<(Timestamp, ChainHead)>>,
     /// By the former id.
     merges: LastRecords,
@@ -77,7 +78,8 @@ impl MachineReader {
             leavers,
             losses: BTreeMap::new(),
             retirements: BTreeMap::new(),
-            uses: BTreeMap::new(),
+            reactivations: BTreeMap::new(),
+            moves: MoveReader::START,
             releases: BTreeMap::new(),
             merges: BTreeMap::new(),
             renames: BTreeMap::new(),
@@ -98,9 +100,7 @@ impl MachineReader {
         let (records, id) = match record.event.released() {
             Some(AuditEvent::MachineLost { machine, .. }) => (&mut self.losses, machine),
             Some(AuditEvent::MachineRetired { machine, .. }) => (&mut self.retirements, machine),
-            Some(AuditEvent::MachineReactivated { machine } | AuditEvent::KeyMoved { machine, .. }) => {
-                (&mut self.uses, machine)
-            }
+            Some(AuditEvent::MachineReactivated { machine }) => (&mut self.reactivations, machine),
             Some(AuditEvent::MachinesJoined { name, machine }) => {
                 self.merges.insert(name.clone(), (record.at, record.head()));
                 (self.renames.entry(name.clone()).or_default(), machine)
@@ -114,6 +114,13 @@ impl MachineReader {
             _ => return,
         };
         records.insert(id.clone(), (record.at, record.head()));
+    }
+
+    /// The moves of keys that `record` shows.
+    pub fn moves<R: Rows>(&mut self, rows: &R, record: &AuditRecord) -> Result<Vec<LostChange>, StateError> {
+        self.moves.read(rows, record, |machine, name| {
+            self.former_ids.get(machine).is_some_and(|ids| ids.keys().any(|id| id.has_host_of(name)))
+        })
     }
 
     /// The renames of the machine `to`, which is purged with these `keys`.
@@ -191,18 +198,19 @@ impl MachineReader {
         rows: &R,
         access: &MachineAccess,
     ) -> Result<Vec<LostChange>, StateError> {
-        let machine = &access.machine;
+        let (machine, is_retired_in_source) = (&access.machine, access.life.is_retired_in_source);
         let last = [machine]
             .into_iter()
-            .chain(access.former_ids.iter().filter(|id| !id.is_source_id()))
-            .flat_map(|id| [self.uses.get(id), self.merges.get(id)])
-            .flatten()
+            .chain(&access.former_ids)
+            .filter_map(|id| self.reactivations.get(id))
+            .chain(self.former_ids.get(machine).into_iter().flat_map(BTreeMap::values))
             .max_by_key(|(_, record)| record.sequence);
         let Some(&(at, record)) = last.filter(|_| access.life.retirement().is_none()) else {
             return Ok(Vec::new());
         };
         let in_use = |keys: &[KeyId]| {
-            let change = Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec() };
+            let change =
+                Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec(), is_retired_in_source };
             LostChange { origin: Some(record), at, by: None, change, first_seen: None }
         };
         Ok(key_ids(rows, machine, KEYS_PER_MACHINE_MAX)?.chunks(KEYS_PER_CHANGE_MAX).map(in_use).collect())

@@ -18,6 +18,7 @@
 
 mod decisions;
 mod machines;
+mod moves;
 mod needs;
 mod read;
 mod revealers;
@@ -171,8 +172,9 @@ pub enum Change {
     /// A name of a disabled person was released or erased. Its time is that of the mark.
     /// See [`FormerHolder`](crate::access::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
-    /// A machine that is in use has these keys, after a reactivation, a merge or a move. That only keeps them from a purge.
-    KeysInUse { machine: MachineId, keys: Vec<KeyId> },
+    /// A machine that is in use has these keys, after a reactivation, a rename or a merge. That only keeps them from a purge.
+    /// If it `is_retired_in_source`, the next import may retire it again.
+    KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_retired_in_source: bool },
 }
 
 impl LostChange {
@@ -296,6 +298,10 @@ impl Change {
             }
             Self::PersonForgotten { name } => format!("run `strongroom person forget {name}`"),
             Self::MachinePurged { machine, .. } => freed_name::advice(machine, machine),
+            Self::KeyMoved { key_id, from, to } if from == to => format!(
+                "it is withheld, because it is of a new computer called {to}; give the old one its own record, and run \
+                 `strongroom key move {key_id} --to {to}`, or `strongroom key accept {key_id}` if it is there already"
+            ),
             Self::KeyMoved { key_id, to, .. } => {
                 format!("it is withheld; run `strongroom key move {key_id} --to {to}`")
             }

@@ -156,6 +156,7 @@ pub fn of_unapplied<R: Rows>(
         let mut found = reader.read(rows, access)?;
         found.retain(|lost| match &lost.change {
             Change::AssignmentEnded { assignment, .. } => assignment.ended_by_officer() >= Some(since),
+            Change::KeysInUse { .. } => false,
             _ => true,
         });
         if found.iter().any(|lost| !matches!(lost.change, Change::MachinePast(_))) {
@@ -260,6 +261,7 @@ fn of_records<R: Rows>(
     let mut changes = Vec::new();
     for record in records {
         reader.note(&record);
+        changes.extend(reader.moves(rows, &record)?);
         if let Some(AuditEvent::MachinePurged { machine, keys, .. }) = record.event.released() {
             changes.extend(reader.renames_of_purged(machine, keys));
         }
@@ -405,11 +407,6 @@ fn of_event<R: Rows>(
                 Some(Withdrawal::Undone(import)) => Some(Change::KeyUnimported { key_id, import }),
                 _ => None,
             }
-        }
-        KeyMoved { key_id, from_key_id, from_machine: from, .. } if key_id == from_key_id => {
-            let from_now = resolve(rows, &from, "")?.id();
-            let key = keys::lookup::key(rows, key_id)?.filter(|key| key.machine != from_now);
-            key.map(|key| Change::KeyMoved { key_id, from, to: key.machine })
         }
         ImportUndone { import } => Some(Change::ImportUndone { import }),
         PolicySet { version, policy } => {

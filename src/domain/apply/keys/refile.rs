@@ -15,6 +15,7 @@ use crate::command::filing::{KeyPlace, SealingRequest};
 use crate::keys::lookup::FIND_ROWS_MAX;
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey, OlderKey};
+use crate::legacy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
@@ -127,7 +128,7 @@ fn move_key<S: State>(
     })?;
     store(context, old, new)?;
     if !stays {
-        holds::note_filed(context, new)?;
+        holds::note_moved(context, old, new)?;
     } else if old.id == new.id {
         return Ok(());
     }
@@ -290,8 +291,12 @@ pub(crate) fn change_state<S: State>(
         Verdict::Withdrawn(cause) => (KeyState::Withdrawn, Some(cause)),
     };
     let sources = KeySources::read(context.state, key_id)?;
+    // That ends a hold, also if an import had withdrawn the key.
+    let is_confirmed = withdrawal == Some(Withdrawal::ByOfficer)
+        && sources.withdrawal != withdrawal
+        && !legacy::PURGE_TAKES_ANY_KEY.holds(context.state)?;
     context.state.put(&KeySources { withdrawal, ..sources });
-    if state == key.state {
+    if state == key.state && !is_confirmed {
         return Ok(());
     }
     if state.is_disputed_or_withdrawn() && !key.state.is_disputed_or_withdrawn() {

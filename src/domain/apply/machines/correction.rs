@@ -206,12 +206,13 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
     Ok(refile::change_state(context, key.id, Verdict::InUse, "")?)
 }
 
-/// Restores a key that is in use. That changes something only if it is withheld, or [in doubt](crate::access::freed_name).
+/// Restores a key that is in use. That changes something only if it is withheld, [held](holds) or [in doubt](crate::access::freed_name).
 fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
     let mut edit = AccessEdit::without_caller(context, &known(context, &key.machine)?)?;
     let was_in_doubt = edit.access.usage.renames.accept(key.id);
     let (key_id, machine, state) = (key.id, key.machine.clone(), key.state);
-    if edit.access.release_if_without_sender(key_id) || was_in_doubt {
+    let was_held = holds::is_lasting(context.state, key_id)?;
+    if edit.access.release_if_without_sender(key_id) || was_in_doubt || was_held {
         edit.finish(context)?;
         holds::note_filed(context, &key)?;
         let reason = "it is no longer withheld".to_owned();

@@ -5,7 +5,9 @@
 //! A salvage holds keys too, because a record may have had other keys in the lost history.
 
 use crate::access::life::MachineLife;
+use crate::access::releases::recorded_since;
 use crate::access::rights::Rights;
+use crate::apply::access::{access_of, edit_id};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
 use crate::keys::sources::{KeySources, Withdrawal};
@@ -22,33 +24,40 @@ use crate::values::tally::{DAY_MS, HOUR_MS};
 const SAME_IMPORT_MS: u64 = HOUR_MS;
 /// A key that was made this long before a source retired its computer is not of a successor.
 const OLD_KEY_MS: u64 = 30 * DAY_MS;
-/// The hold of a key that belongs to another record. No retirement ends it.
-const MISFILED: Timestamp = Timestamp(u64::MAX);
+/// Most keys that a refusal names.
+const NAMED_MAX: usize = 8;
+/// A hold that no retirement ends.
+const LASTING: Timestamp = Timestamp(u64::MAX);
 
 /// Refuses the purge of a machine if one of these `keys` is held.
 pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, keys: &[KeyRecord]) -> Result<(), ApplyError> {
     if legacy::PURGE_TAKES_ANY_KEY.holds(rows)? {
         return Ok(());
     }
-    let (machine, doubt) = (&rights.machine, rights.doubt_about_purge(rows)?);
+    let (machine, doubt, mut held) = (&rights.machine, rights.doubt_about_purge(rows)?, Vec::new());
     for key in keys {
-        if KeySources::read(rows, key.id)?.withdrawal == Some(Withdrawal::ByOfficer) {
-            continue;
-        }
-        if let Some(lost) = doubt {
-            return Err(lost.refusal(machine).into());
-        }
-        if is_held(rows, &rights.life, key)? {
-            return Err(Refusal::Conflict(format!(
-                "key {id} may still be needed: it came after {machine} was retired, or a restore has lost a change to it. \
-                 If no drive has it, run `strongroom key withdraw {id}`. If another computer has it, run `strongroom key move`; \
-                 `strongroom machine rename` frees the name for that. If this one is in use, run `strongroom machine reactivate`",
-                id = key.id
-            ))
-            .into());
+        if KeySources::read(rows, key.id)?.withdrawal != Some(Withdrawal::ByOfficer)
+            && (doubt.is_some() || is_held(rows, &rights.life, key)?)
+        {
+            held.push(key.id.to_string());
         }
     }
-    Ok(())
+    if held.is_empty() {
+        return Ok(());
+    }
+    if let Some(lost) = doubt.filter(|lost| !lost.is_purge()) {
+        return Err(lost.refusal(machine).into());
+    }
+    let more = if held.len() > NAMED_MAX { " and more" } else { "" };
+    held.truncate(NAMED_MAX);
+    Err(Refusal::Conflict(format!(
+        "{machine} has keys that may still be needed, because they came after its retirement or a restore has lost a change: \
+         {}{more}. Run `strongroom key withdraw` for each that no drive has, and `strongroom key move` for each of another \
+         computer. If that has the same name, rename this record first. If {machine} itself is in use, run \
+         `strongroom machine reactivate {machine}`",
+        held.join(", ")
+    ))
+    .into())
 }
 
 /// Whether no retirement in `life` covers `key`.
@@ -58,7 +67,12 @@ fn is_held<R: Rows>(rows: &R, life: &MachineLife, key: &KeyRecord) -> Result<boo
     let is_old = made_at.is_some_and(|at| since.0.saturating_sub(at.0) > OLD_KEY_MS);
     let came_with_it = key.escrowed_at.0.saturating_sub(since.0) < SAME_IMPORT_MS && made_at <= Some(since);
     let is_late = key.escrowed_at >= since && !(life.is_retired_in_source && (is_old || came_with_it));
-    Ok(is_late || Subject::Hold(key.id).decided_at(rows)? >= Some(since))
+    // Level 12 has not stored which key it moved in.
+    let was_moved_in = since < life.last_key_at
+        && life.last_key_at <= recorded_since(rows)?
+        && !(life.is_retired_in_source && life.last_key_at.0 - since.0 < SAME_IMPORT_MS)
+        && KeySources::read(rows, key.id)?.refiled_at > 0;
+    Ok(is_late || was_moved_in || Subject::Hold(key.id).decided_at(rows)? >= Some(since))
 }
 
 /// Holds `key` if its machine is retired. Returns whether that is news.
@@ -68,18 +82,25 @@ pub(crate) fn hold<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord)
     since.map_or(Ok(false), |since| extend(context, key.id, since))
 }
 
-/// Holds `key` until it moves, an officer accepts it, or its record becomes `home`. Returns whether that is news.
-pub(crate) fn hold_misfiled<S: State>(
+/// Holds `key` until an officer moves or accepts it, or until it reaches `home`. Returns whether that is news.
+pub(crate) fn hold_for<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: KeyId,
-    home: &MachineId,
+    home: Option<&MachineId>,
 ) -> Result<bool, StateError> {
-    Subject::Home(key, home).decide(context.state, MISFILED);
-    extend(context, key, MISFILED)
+    if let Some(home) = home {
+        Subject::Home(key, home).decide(context.state, context.at);
+    }
+    extend(context, key, LASTING)
+}
+
+/// Whether `key` has a hold that no retirement ends.
+pub(crate) fn is_lasting<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
+    Ok(Subject::Hold(key).decided_at(rows)? == Some(LASTING))
 }
 
 /// Notes that somebody has filed `key` under its machine now.
-pub(crate) fn note_filed<S: State>(
+pub(super) fn note_filed<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
 ) -> Result<(), StateError> {
@@ -87,16 +108,53 @@ pub(crate) fn note_filed<S: State>(
     hold(context, key).map(drop)
 }
 
-/// Notes that a rename or a merge has taken `key` from the machine `from`.
+/// Notes that a key has moved to another machine. An import may have the stale place, so a hold and a doubt go along.
+pub(crate) fn note_moved<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    old: &KeyRecord,
+    new: &KeyRecord,
+) -> Result<(), StateError> {
+    if context.import.is_none() || is_home(context.state, new.id, &new.machine)? {
+        end_doubt(context, &new.machine, new.id)?;
+        return note_filed(context, new);
+    }
+    if is_lasting(context.state, new.id)?
+        && access_of(context, &old.machine)?.usage.renames.unsorted.contains(&old.id)
+    {
+        edit_id(context, &new.machine, |access| access.usage.renames.doubt_keys(&[new.id]))?;
+    }
+    hold(context, new).map(drop)
+}
+
+/// Whether a lost history has `key` on `machine`.
+pub(crate) fn is_home<R: Rows>(rows: &R, key: KeyId, machine: &MachineId) -> Result<bool, StateError> {
+    Ok(Subject::Home(key, machine).decided_at(rows)?.is_some())
+}
+
+/// Ends the doubt that a lost move has cast on `key`.
+fn end_doubt<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    key: KeyId,
+) -> Result<(), StateError> {
+    if is_lasting(context.state, key)? {
+        edit_id(context, machine, |access| access.usage.renames.unsorted.retain(|own| *own != key))?;
+    }
+    Ok(())
+}
+
+/// Notes that a rename or a merge is about to take `key` from the machine `from`.
 pub(super) fn note_merged<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: &Rights,
     key: &KeyRecord,
 ) -> Result<(), StateError> {
-    if Subject::Home(key.id, &key.machine).decided_at(context.state)?.is_some() {
+    if is_home(context.state, key.id, &key.machine)? {
+        end_doubt(context, &from.machine, key.id)?;
+        end_doubt(context, &key.machine, key.id)?;
         return note_filed(context, key);
     }
-    // A source may send the keys of a retired computer before it names that.
+    // A source may send the keys of a retired computer before it sends its name.
     let is_linked = from.machine.is_stand_in()
         && lookup::access(context.state, &key.machine)?.is_some_and(|own| own.life.is_retired_in_source);
     if !is_linked

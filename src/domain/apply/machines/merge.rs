@@ -85,8 +85,8 @@ fn move_all<S: State>(
         }
         for (old, new) in keys.iter().zip(&moved) {
             need::note_former_machine(context, old)?;
-            refile::store(context, old, new)?;
             holds::note_merged(context, &theirs, new)?;
+            refile::store(context, old, new)?;
             let mut sources = KeySources::read(context.state, new.id)?;
             sources
                 .claims

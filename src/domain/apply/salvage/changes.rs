@@ -10,7 +10,7 @@ use crate::access::releases::NameDigest;
 use crate::access::revocation::ListRecord;
 use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
-use crate::apply::machines::undo;
+use crate::apply::machines::{holds, undo};
 use crate::apply::{ApplyContext, ApplyError, check_count, control};
 use crate::cluster::recipients::OfflineRecipients;
 use crate::command::{Reply, SalvageOutcome};
@@ -154,13 +154,9 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
     let subjects = match (&lost.change, id) {
         (Change::Device { device, .. }, _) if !device.is_revoked => vec![Subject::Enrolment(&device.machine)],
         (Change::DeviceRejected { device, .. }, _) => vec![Subject::Device(*device)],
-        (
-            Change::KeyWithdrawn { key_id, .. }
-            | Change::KeyUnimported { key_id, .. }
-            | Change::KeyMoved { key_id, .. },
-            _,
-        ) => {
-            vec![Subject::Key(*key_id)]
+        (Change::KeyUnimported { key_id, .. }, _) => vec![Subject::Key(*key_id)],
+        (Change::KeyWithdrawn { key_id, .. } | Change::KeyMoved { key_id, .. }, _) => {
+            vec![Subject::Filing(*key_id)]
         }
         (Change::MachineLost { .. }, Some(id)) => vec![Subject::Loss(id)],
         (Change::MachinePurged { machine, .. }, _) => vec![Subject::Purge(machine)],
@@ -253,9 +249,11 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         }
         Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
         Change::MachineRetired { machine, cause, reason } => {
-            return machines::retire(context, machine, (*cause, reason), (at, None));
+            return machines::retire(context, machine, (*cause, reason), at, None);
         }
-        Change::KeysInUse { machine, keys } => return Ok(machines::hold_in_use(context, machine, keys, at)?),
+        Change::KeysInUse { machine, keys, is_retired_in_source } => {
+            return Ok(machines::hold_in_use(context, (machine, *is_retired_in_source), keys, at)?);
+        }
         Change::MachineRenamed { from, to, is_taken, keys } => {
             let rename = FreedName::new((from, to), *is_taken, at);
             return Ok(renames::note(context, &rename, (lost.first_seen, keys))?);
@@ -305,10 +303,13 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
         }
         // Ended assignments have the name too, and only a scan of all machines finds those.
         Change::PersonForgotten { .. } => true,
-        Change::MachinePurged { machine, .. } => {
-            machines::awaits_purge(context, machine, at)? || renames::is_open(context, machine, machine)?
+        Change::MachinePurged { machine, keys } => {
+            machines::awaits_purge(context, machine, keys, at)?
+                || renames::is_open(context, machine, machine)?
         }
-        Change::KeyMoved { key_id, from, to } => machines::still_on(context, *key_id, (from, to))?.is_some(),
+        Change::KeyMoved { key_id, from, to } => {
+            holds::is_lasting(rows, *key_id)? && machines::misfiled(context, *key_id, (from, to))?.is_some()
+        }
         Change::MachineRenamed { from, to, .. } => renames::is_open(context, from, to)?,
         Change::ImportUndone { import } => {
             let last_step = Subject::Undo(*import).decided_at(rows)?;

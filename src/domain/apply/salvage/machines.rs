@@ -71,8 +71,7 @@ pub(super) fn under_new_id<S: State>(
         Change::MachinePast(past) => past.machine = new.id,
         Change::AssignmentEnded { machine, .. }
         | Change::MachineLost { machine, .. }
-        | Change::MachineRetired { machine, .. }
-        | Change::KeyMoved { from: machine, .. } => *machine = new.id,
+        | Change::MachineRetired { machine, .. } => *machine = new.id,
         _ => {}
     }
     Ok(Some(renamed))
@@ -136,23 +135,27 @@ fn unused_since<S: State>(
 }
 
 /// The retirement begins now, so that a forged one does not shorten the wait for a purge. It does not say which keys the machine
-/// had, so it [holds] them. Returns whether that is news.
+/// had, so it [holds] them, except those that were `purged` with it. Returns whether that is news.
 pub(super) fn retire<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
     (cause, reason): (RetiredBy, &str),
-    (at, purged): (Timestamp, Option<&[KeyId]>),
+    at: Timestamp,
+    purged: Option<&[KeyId]>,
 ) -> Result<bool, ApplyError> {
     check(reason)?;
     let Some(machine) = unused_since(context, name, at)? else { return Ok(false) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    let (was_in_use, mut is_news) = (edit.access.life.retirement().is_none(), false);
+    let holds_all = purged.is_some()
+        || edit.access.life.retirement().is_none()
+        || edit.access.usage.renames.joined_at > Some(at);
+    let mut is_news = false;
     life::retire(context, &mut edit, cause, reason)?;
     edit.finish(context)?;
     for key in first_keys_of(context.state, &machine.id, KEYS_PER_MACHINE_MAX)? {
         if purged.is_some_and(|keys| keys.contains(&key.id)) {
             is_news |= holds::lift(context, key.id)?.is_some();
-        } else if was_in_use || purged.is_some() || key.escrowed_at > at {
+        } else if holds_all || key.escrowed_at > at {
             is_news |= holds::hold(context, &key)?;
         }
     }
@@ -168,27 +171,27 @@ pub(super) fn retire_purged<S: State>(
     at: Timestamp,
 ) -> Result<bool, ApplyError> {
     let why = (RetiredBy::Officer, "it was purged in a history that the cluster has lost");
-    let is_news = awaits_purge(context, name, at)? && retire(context, name, why, (at, Some(keys)))?;
+    let is_news = awaits_purge(context, name, keys, at)? && retire(context, name, why, at, Some(keys))?;
     let freed = FreedName::new((name, name), false, at);
     Ok(super::renames::note(context, &freed, (Some(UNKNOWN_AGE), keys))? || is_news)
 }
 
-/// [Holds](holds) those of the `keys` of `home` that the cluster has elsewhere, or has retired before the time `at`. Returns whether
-/// that is news.
+/// [Holds](holds) those of the `keys` of `home` that the cluster has elsewhere, has retired before the time `at`, or will retire
+/// with the next import. Returns whether that is news.
 pub(super) fn hold_in_use<S: State>(
     context: &mut ApplyContext<'_, S>,
-    home: &MachineId,
+    (home, is_retired_in_source): (&MachineId, bool),
     keys: &[KeyId],
     at: Timestamp,
 ) -> Result<bool, StateError> {
     let mut is_news = false;
     for id in keys {
         let Some(key) = lookup::key(context.state, *id)? else { continue };
-        if Subject::Key(*id).decided_at(context.state)? > Some(at) {
+        if Subject::Filing(*id).decided_at(context.state)? > Some(at) {
             continue;
         }
-        if !has_had_id(context, &key.machine, home)? {
-            is_news |= holds::hold_misfiled(context, *id, home)?;
+        if is_retired_in_source || resolve(context.state, home, "")?.id() != key.machine {
+            is_news |= holds::hold_for(context, *id, Some(home).filter(|_| !is_retired_in_source))?;
         } else if access_of(context, &key.machine)?.life.retirement().is_some_and(|own| own.since <= at) {
             is_news |= holds::hold(context, &key)?;
         }
@@ -197,13 +200,19 @@ pub(super) fn hold_in_use<S: State>(
 }
 
 /// Whether the machine that was purged at the time `at` is still there, and has not come back into use.
+/// A younger record is that machine only if it has one of the purged `keys`.
 pub(super) fn awaits_purge<S: State>(
     context: &ApplyContext<'_, S>,
     name: &MachineId,
+    keys: &[KeyId],
     at: Timestamp,
 ) -> Result<bool, StateError> {
     let Some(machine) = unused_since(context, name, at)? else { return Ok(false) };
-    Ok(Subject::Retirement(&machine.id).decided_at(context.state)? <= Some(at))
+    let mut is_meant = machine.first_seen <= at;
+    for id in keys {
+        is_meant |= lookup::key(context.state, *id)?.is_some_and(|key| key.machine == machine.id);
+    }
+    Ok(is_meant && Subject::Retirement(&machine.id).decided_at(context.state)? <= Some(at))
 }
 
 pub(super) fn withdraw_key<S: State>(
@@ -213,7 +222,7 @@ pub(super) fn withdraw_key<S: State>(
     reason: &str,
 ) -> Result<(), ApplyError> {
     check(reason)?;
-    let is_meant = |key: KeyRecord| key.fingerprint == fingerprint && key.state != KeyState::Withdrawn;
+    let is_meant = |key: KeyRecord| key.fingerprint == fingerprint;
     if lookup::key(context.state, id)?.is_some_and(is_meant) {
         refile::change_state(context, id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?;
     }
@@ -236,15 +245,18 @@ pub(super) fn await_key<S: State>(
     Ok(is_news)
 }
 
-/// The key `id`, if it is still filed under `from`, and no merge has made that the machine `to`.
-pub(super) fn still_on<S: State>(
+/// The key `id`, unless it is on the machine `to`. An import may have taken it from `from` to a third one.
+pub(super) fn misfiled<S: State>(
     context: &ApplyContext<'_, S>,
     id: KeyId,
     (from, to): (&MachineId, &MachineId),
 ) -> Result<Option<KeyRecord>, StateError> {
-    let from = resolve(context.state, from, "")?.id();
-    let is_merged = resolve(context.state, to, "")?.id() == from && has_had_id(context, &from, to)?;
-    Ok(lookup::key(context.state, id)?.filter(|key| key.machine == from && !is_merged))
+    let Some(key) = lookup::key(context.state, id)? else { return Ok(None) };
+    let means_it = |name| resolve(context.state, name, "").map(|own| own.id() == key.machine);
+    let (has_had_name, has_name) = (has_had_id(context, &key.machine, to)?, means_it(to)?);
+    let has_arrived = if means_it(from)? { has_had_name && has_name } else { has_had_name || has_name };
+    // Equal ids are of two computers that have had one name in turn.
+    Ok((from == to || !has_arrived).then_some(key))
 }
 
 /// A move would give the key to the users of another machine. So it is only taken from those of this one.
@@ -253,11 +265,12 @@ pub(super) fn withhold<S: State>(
     id: KeyId,
     (from, to): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
-    let Some(key) = still_on(context, id, (from, to))? else { return Ok(()) };
-    holds::hold_misfiled(context, id, to)?;
+    let Some(key) = misfiled(context, id, (from, to))? else { return Ok(()) };
+    holds::hold_for(context, id, Some(to))?;
     edit_id(context, &key.machine, |access| {
         access.forget_proofs_of(id);
         access.withhold(&[id]);
+        access.usage.renames.doubt_keys(&[id]);
     })
 }
 

@@ -70,7 +70,7 @@ fn an_assignment_that_ended_without_a_record_comes_back_even_after_a_lost_rename
         fleet.import_users("PC-1", &[BEN]);
         fleet.correct_as("olga", Correction::Rename { machine: id("PC-1"), to: id("PC-2") });
     });
-    assert_eq!(fleet.merge(&lost), ["machine-past", "assignment-ended", "machine-renamed?"]);
+    assert_eq!(fleet.merge(&lost), ["machine-past", "assignment-ended", "machine-renamed?", "keys-in-use"]);
     assert_eq!((fleet.gets(ADA), fleet.gets(BEN)), (vec![], vec![]));
 }
 
@@ -252,6 +252,6 @@ fn a_machine_stays_lost_although_its_rename_is_lost_too() {
         fleet.correct_as("olga", Correction::Rename { machine: id("PC-1"), to: id("PC-2") });
         fleet.correct_as("olga", Correction::Lose { machine: id("PC-2"), reason: String::new(), at: None });
     });
-    assert_eq!(fleet.merge(&lost), ["machine-lost", "machine-renamed?"]);
+    assert_eq!(fleet.merge(&lost), ["machine-lost", "machine-renamed?", "keys-in-use"]);
     assert!(fleet.access("PC-1").life.loss.is_some());
 }

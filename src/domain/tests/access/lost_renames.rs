@@ -119,7 +119,7 @@ fn the_next_computer_with_a_name_that_a_lost_rename_has_freed_gets_no_key_of_the
     let rename = |fleet: &mut Fleet| fleet.correct(Correction::Rename { machine: id("PC-1"), to: id("OLD") });
     let mut fleet = salvaged(LEVEL, true, [&[]; 4]);
     let lost = fleet.losing(rename);
-    assert_eq!(fleet.merge(&lost), ["machine-renamed?"]);
+    assert_eq!(fleet.merge(&lost), ["machine-renamed?", "keys-in-use"]);
     rename(&mut fleet);
     assert_eq!(fleet.merge(&lost), [""; 0]);
 

@@ -19,7 +19,7 @@ use crate::access::{MachineAccess, control};
 use crate::apply::access::access_of;
 use crate::apply::control::leave::Leave;
 use crate::apply::keys::copies;
-use crate::apply::machines::imports;
+use crate::apply::machines::{holds, imports};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::filing::{Renaming, RowNotes};
 use crate::command::{Escrow, Reply};
@@ -283,6 +283,15 @@ fn contest<S: State>(
         return Ok(OwnCase::Stale(reply));
     }
     let access = access_of(context, &holder.machine)?;
+    // A copy would have none of the restrictions of a lost move.
+    if offer.import.is_some()
+        && holder.fingerprint == escrow.fingerprint
+        && holder.state.is_disputed_or_withdrawn()
+        && holds::is_lasting(context.state, holder.id)?
+        && !holds::is_home(context.state, holder.id, &escrow.machine)?
+    {
+        return Ok(OwnCase::Repeated(Repeat { key: holder, names_user: false, notes: RowNotes::default() }));
+    }
     // An import repeats a row that was corrected. If an officer has thrown it out, it names no user either.
     for key in
         rival.iter().chain([&holder]).filter(|key| offer.import.is_some() && key.state == KeyState::Withdrawn)

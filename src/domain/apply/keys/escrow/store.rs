@@ -165,7 +165,7 @@ fn note_machine<S: State>(
         (None, None) => machine::note_contact(context, known, id, seen, None)?,
     }
     let Some(mut edit) = edit else { return Ok(()) };
-    // The row may be about the other computer of a lost rename or purge.
+    // The row may be about the other computer of a lost rename, purge or move.
     if offer.import.is_some() && edit.access.usage.renames.unsorted.contains(&key.id) {
         return edit.finish(context);
     }

@@ -1,6 +1,7 @@
 //! The computer PC-1 has become OLD only in a lost history, and a namesake comes. Whatever happens before and after the salvage,
 //! the users of one must get no key of the other.
 
+mod moves;
 mod oracle;
 mod purges;
 mod stories;
@@ -55,6 +56,9 @@ enum Step {
     /// Two officers ask for it after the wait.
     Purge(&'static str),
     Withdraw(u128),
+    Move(u128, &'static str),
+    /// The row of this key says that its computer is disabled.
+    RetireByImport(u128, &'static str),
     Salvage,
     /// The salvage and these steps are lost too, and come back from that state.
     SalvageTwice(&'static [Step]),
@@ -101,6 +105,12 @@ impl Story {
         }
         let keys = Vec::from_iter((1..10).filter(|key| place_of(&self.fleet, *key).is_some()));
         [ADA, CARL, BEN].map(|name| self.fleet.keys_for(name, keys.clone()))
+    }
+
+    /// The keys that are stored after `steps`, without that of the spare computer.
+    fn keeps(&mut self, steps: &[Step]) -> Vec<u128> {
+        self.then(steps);
+        (1..10).filter(|key| place_of(&self.fleet, *key).is_some_and(|place| place != id("SPARE"))).collect()
     }
 
     fn has_open_step(&mut self) -> bool {
@@ -215,11 +225,17 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
         Withdraw(key) => {
             correct(fleet, Correction::WithdrawKey { key_id: key_id(key), reason: String::new() })
         }
+        Move(key, to) => correct(fleet, Correction::MoveKey { key_id: key_id(key), to: id(to) }),
+        RetireByImport(key, name) => {
+            import_row(fleet, (name, key, None), RowNotes { is_retired: Some(true), ..RowNotes::default() })
+        }
         Salvage => drop(fleet.merge(lost)),
         SalvageTwice(steps) => {
             let again =
                 fleet.losing(|fleet| [Salvage].iter().chain(steps).for_each(|step| take(fleet, *step, lost)));
-            fleet.merge(&again);
+            if !again.is_empty() {
+                fleet.merge(&again);
+            }
         }
     }
 }

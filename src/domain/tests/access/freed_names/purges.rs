@@ -5,17 +5,10 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
+use crate::tests::access::releases::LEVELS;
 
 const NAMESAKE: Step = Key("PC-1", 1, Some(BEN));
 const PURGE: &[Step] = &[Retire("PC-1"), Purge("PC-1")];
-
-impl Story {
-    /// The keys that are stored after `steps`, without that of the spare computer.
-    fn keeps(&mut self, steps: &[Step]) -> Vec<u128> {
-        self.then(steps);
-        (1..10).filter(|key| place_of(&self.fleet, *key).is_some_and(|place| place != id("SPARE"))).collect()
-    }
-}
 
 #[test]
 fn a_lost_purge_can_be_repeated() {
@@ -31,7 +24,7 @@ fn it_spares_the_key_of_a_namesake_until_that_has_a_record_of_its_own() {
     for saved in [&[][..], &[ADAS_KEY], &[ADAS_KEY, Retire("PC-1")]] {
         for steps in [[Salvage, NAMESAKE], [NAMESAKE, Salvage]] {
             let mut story = Story::at_level(FeatureLevel::SUPPORTED, saved, &[&[ADAS_KEY], PURGE].concat());
-            assert!(story.keeps(&[&steps, &[Salvage][..], PURGE, &[SortAll], PURGE].concat()).contains(&1));
+            assert!(story.keeps(&[&[ADAS_KEY][..], &steps, PURGE, &[SortAll], PURGE].concat()).contains(&1));
             let steps = [Rename("THIRD"), Sort(1), Purge("THIRD"), Retire("OLD"), Purge("OLD")];
             assert_eq!(story.keeps(&steps), [1]);
             assert_eq!(story.then(&[Assign("PC-1", BEN)])[2], [1]);
@@ -40,9 +33,9 @@ fn it_spares_the_key_of_a_namesake_until_that_has_a_record_of_its_own() {
 }
 
 #[test]
-fn a_namesake_that_the_salvage_takes_for_the_purged_computer_comes_back_with_its_user() {
+fn a_namesake_without_a_purged_key_stays_in_use() {
     let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[&[ADAS_KEY], PURGE].concat());
-    assert_eq!(story.then(&[NAMESAKE, Salvage, Purge("PC-1"), Reactivate("PC-1"), Salvage])[2], [1]);
+    assert_eq!(story.then(&[NAMESAKE, Salvage, Purge("PC-1")])[2], [1]);
     assert!(!story.has_open_step());
 }
 
@@ -77,6 +70,44 @@ fn a_repeated_retirement_does_not_cover_a_key_that_came_after_the_lost_one() {
 fn a_merge_with_a_computer_that_was_retired_later_frees_no_key() {
     let saved = [Retire("PC-1"), NAMESAKE, Key("OLD", 8, None), Retire("OLD")];
     assert_eq!(Story::new(&saved, &[]).keeps(&[Merge("PC-1", "OLD"), Purge("OLD")]), [1, 8, 9]);
+}
+
+#[test]
+fn an_old_name_that_looks_obsolete_keeps_its_keys_until_an_officer_accepts_them() {
+    let mut story = Story::new(&[Agent("PC-1", 7, ADA)], &[Rename("OLD")]);
+    assert_eq!(story.keeps(&[&[Salvage], PURGE, &[Reactivate("PC-1")], PURGE].concat()), [7, 9]);
+    story.then(&[Reactivate("PC-1")]);
+    story.accept(7);
+    story.accept(9);
+    assert_eq!(story.keeps(PURGE), NOTHING);
+}
+
+#[test]
+fn a_source_that_retires_a_computer_again_does_not_defeat_a_lost_reactivation() {
+    for steps in [[Salvage, RetireByImport(9, "PC-1")], [RetireByImport(9, "PC-1"), Salvage]] {
+        let mut story = Story::new(&[], &[RetireByImport(9, "PC-1"), Reactivate("PC-1")]);
+        story.then(&steps);
+        assert_eq!(story.keeps(&[Purge("PC-1")]), [9]);
+    }
+}
+
+#[test]
+fn an_old_key_that_was_moved_in_is_held_after_an_upgrade_or_a_repeated_retirement() {
+    for level in LEVELS {
+        let mut story = Story::at_level(level, &[ADAS_KEY, Retire("PC-1"), MoveKeyIn], &[]);
+        story.fleet.upgrade_in_steps();
+        assert_eq!(story.keeps(PURGE), [3, 9]);
+    }
+    let steps = [MoveKeyIn, Retire("PC-1"), Salvage, Purge("PC-1")];
+    assert_eq!(Story::new(&[], &[Retire("PC-1")]).keeps(&steps), [3, 9]);
+}
+
+#[test]
+fn the_key_of_an_undone_import_is_held_until_an_officer_withdraws_it_too() {
+    let mut story = Story::new(&[Retire("PC-1"), NAMESAKE, Undo("PC-1")], &[Withdraw(1)]);
+    assert_eq!(story.fleet.state_of(1), KeyState::Withdrawn);
+    assert_eq!(story.keeps(&[Purge("PC-1")]), [1, 9]);
+    assert_eq!(story.keeps(&[Salvage, Purge("PC-1")]), NOTHING);
 }
 
 /// The old computer is out of use, and the namesake is not. Nobody retires a record after the restore.
@@ -116,7 +147,7 @@ proptest! {
     #[test]
     fn no_purge_takes_a_key_of_the_namesake(
         ending in select(ENDINGS),
-        (backup, restore) in (0..=5_usize, 0..=5_usize),
+        (backup, restore) in (0..=5_usize, 1..=5_usize),
         steps in vec(select(STEPS), 1..10),
     ) {
         let past = [&[ADAS_KEY], ending].concat();

@@ -62,7 +62,7 @@ fn a_forged_rename_hides_no_real_one() {
         story.then(&[Key("PC-1", 1, None)]);
         let mut forged = story.fleet.losing(|fleet| take(fleet, Rename("THIRD"), &[]));
         for own in forged.iter_mut().filter(|_| is_earlier) {
-            own.at = own.first_seen.unwrap();
+            own.at = own.first_seen.unwrap_or(own.at);
         }
         story.fleet.merge(&forged);
         assert_eq!(story.then(&[Salvage])[0], [9]);

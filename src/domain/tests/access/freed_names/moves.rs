@@ -1,0 +1,110 @@
+//! A key of the namesake was filed under the old computer, and only a lost history has moved it.
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::*;
+
+#[test]
+fn a_lost_move_holds_although_the_record_was_renamed_too() {
+    let by_detour = [Move(1, "TEMP"), Rename("OLD"), Move(1, "PC-1")];
+    for lost in [&[Rename("OLD"), Move(1, "NEXT")][..], &[Rename("OLD"), Move(1, "PC-1")], &by_detour] {
+        for steps in [&[Salvage][..], &[Salvage, Rename("OLD")], &[Rename("OLD"), Salvage]] {
+            let mut story = Story::new(&[Key("PC-1", 1, None)], lost);
+            assert!(!story.then(steps)[0].contains(&1), "{lost:?} {steps:?}");
+            assert!(
+                story.keeps(&[Rename("OLD"), Merge("PC-1", "OLD"), Retire("OLD"), Purge("OLD")]).contains(&1)
+            );
+            assert_eq!(story.then(&[Sort(1), Salvage, List("PC-1", BEN)])[2], [1], "{lost:?} {steps:?}");
+            assert!(!story.has_open_step());
+        }
+    }
+}
+
+#[test]
+fn no_repeated_import_gives_a_moved_key_back_to_the_old_user() {
+    for lost in [&[Move(1, "NEXT")][..], &[Rename("OLD"), Move(1, "PC-1")]] {
+        for row in [Key("PC-1", 1, None), Key("PC-1", 1, Some(ADA))] {
+            assert!(!Story::new(&[row], lost).then(&[Salvage, row])[0].contains(&1), "{lost:?} {row:?}");
+        }
+    }
+}
+
+#[test]
+fn a_key_that_was_moved_back_leaves_no_step() {
+    let mut story = Story::new(&[], &[Move(9, "TEMP"), Move(9, "PC-1")]);
+    assert_eq!(story.then(&[Salvage])[0], [9]);
+    assert!(!story.has_open_step());
+}
+
+#[test]
+fn an_import_overrules_no_lost_word_of_an_officer() {
+    let row = Key("PC-1", 1, None);
+    for lost in [Move(1, "NEXT"), Withdraw(1)] {
+        assert_eq!(Story::new(&[row], &[lost]).then(&[Undo("PC-1"), row, Salvage])[0], [9], "{lost:?}");
+    }
+}
+
+const MOVES: &[&[Step]] = &[
+    &[Move(1, "NEXT")],
+    &[MoveByImport(1, "NEXT")],
+    &[Move(1, "TEMP"), Move(1, "NEXT")],
+    &[Move(1, "NEXT"), Rename("OLD")],
+    &[Rename("OLD"), Move(1, "NEXT")],
+    &[Rename("OLD"), Move(1, "PC-1")],
+    &[Move(1, "TEMP"), Rename("OLD"), Move(1, "PC-1")],
+    &[List("OLD", ADA), Merge("PC-1", "OLD"), Move(1, "NEXT")],
+    &[Rename("OLD"), Move(1, "PC-1"), Retire("OLD"), Purge("OLD")],
+    &[Move(1, "TEMP"), Retire("PC-1"), Purge("PC-1"), Move(1, "PC-1")],
+];
+
+/// Nobody repeats the move.
+const STEPS: &[Step] = &[
+    Key("PC-1", 1, None),
+    Key("PC-1", 1, Some(ADA)),
+    Key("OLD", 8, None),
+    ADAS_KEY,
+    List("PC-1", CARL),
+    List("OLD", ADA),
+    List("THIRD", ADA),
+    Assign("PC-1", CARL),
+    Agent("PC-1", 6, CARL),
+    Rename("OLD"),
+    Rename("THIRD"),
+    RenameByImport(9, "OLD"),
+    MoveByImport(1, "THIRD"),
+    Undo("THIRD"),
+    Merge("PC-1", "OLD"),
+    Merge("PC-1", "SPARE"),
+    Merge("SPARE", "PC-1"),
+    Release("OLD"),
+    Release("PC-1"),
+    Undo("PC-1"),
+    Retire("PC-1"),
+    Reactivate("PC-1"),
+    Salvage,
+];
+
+proptest! {
+    #[test]
+    fn a_lost_move_neither_loses_the_key_nor_leaves_it_to_the_old_users(
+        lost in select(MOVES),
+        before in vec(select(STEPS), 0..5),
+        after in vec(select(STEPS), 0..6),
+    ) {
+        let mut story = Story::new(&[Key("PC-1", 1, None)], lost);
+        story.then(&before);
+        for step in [&[Salvage][..], &after].concat() {
+            let [ada, carl, _] = story.then(&[step]);
+            // Once the old record has another name, a row can take the key to its own computer.
+            let on_pc_1 = [1, 9].map(|key| place_of(&story.fleet, key) == Some(id("PC-1")));
+            if lost.contains(&Move(1, "PC-1")) && on_pc_1 == [true, false] {
+                return Ok(());
+            }
+            prop_assert!(!ada.contains(&1) && !carl.contains(&1), "{step:?}");
+        }
+        story.then(&[NAMES.map(Retire), NAMES.map(Purge)].concat());
+        prop_assert!(place_of(&story.fleet, 1).is_some());
+    }
+}
