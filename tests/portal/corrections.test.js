@@ -186,6 +186,18 @@ test("a purge needs a retirement and two officers, and no import brings the key 
   assert.deepEqual([await secretOf(pc), await departure()], [undefined, undefined], BROKEN);
 });
 
+test("a purge names the key of a new computer with a retired name, and keeps it", async () => {
+  const old = key(40);
+  const next = { ...key(41), machine: old.machine };
+  await imported([old]);
+  await cluster.ok("officer", access(old), { body: { change: "retire", reason: "scrapped" } });
+  await imported([next]);
+  const { status, text } = await cluster.call("officer", access(old), { body: { change: "purge" } });
+  assert.equal(status, 409);
+  assert.deepEqual([text.includes(next.key_id), text.includes(old.key_id)], [true, false], text);
+  assert.equal(await secretOf(next), next.secret);
+});
+
 test("a person is erased from every machine", async () => {
   const pcs = [key(5), { ...key(6), user: key(5).user }];
   await imported(pcs);

@@ -21,6 +21,9 @@ use crate::values::typed::lower;
 /// `salvage`, and so the offline identity.
 pub const HANDED_OVER_MAX: Quota = Quota { records: 100_000, endings: 1_000, people: 8 };
 
+/// The time of a [hold](Subject::Hold) that no retirement ends.
+pub(crate) const LASTING: Timestamp = Timestamp(u64::MAX);
+
 /// What old nodes have handed over: one row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -110,6 +113,8 @@ pub(crate) enum Subject<'a> {
     Key(KeyId),
     /// The same, but not by an import, which overrules no officer.
     Filing(KeyId),
+    /// An officer has moved the key in a lost history, so no import moves it. Unlike a real word of an officer, it gives no right.
+    LostFiling(KeyId),
     /// An officer has ended the loss of the machine.
     Loss(&'a MachineId),
     /// The machine has come back into use.
@@ -209,6 +214,7 @@ impl<'a> Subject<'a> {
             Self::Undo(import) => start(11).uuid(import.0),
             Self::Purge(machine) => of(19, machine),
             Self::Filing(key) => start(22).uuid(key.0),
+            Self::LostFiling(key) => start(23).uuid(key.0),
             Self::Hold(key) => start(20).uuid(key.0),
             Self::Home(key, machine) => of(21, machine).uuid(key.0),
         };

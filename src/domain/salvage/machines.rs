@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::moves::MoveReader;
-use super::{Change, KEYS_PER_CHANGE_MAX, LostChange};
+use super::{Change, KEYS_PER_CHANGE_MAX, LASTING, LostChange, Subject};
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::freed_name::{FreedName, UNKNOWN_AGE};
@@ -16,7 +16,7 @@ use crate::access::releases::released_at;
 use crate::access::rights::Rights;
 use crate::access::usage::Usage;
 use crate::audit::earlier_releases::Leavers;
-use crate::audit::latest::AuditRecord;
+use crate::audit::latest::{AddedEvent, AuditRecord, Event};
 use crate::audit::{AuditEvent, ChainHead, lookup};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
 use crate::state::growth::AddedRow as _;
@@ -63,6 +63,8 @@ pub(super) struct MachineReader {
     retirements: LastRecords,
     reactivations: LastRecords,
     moves: MoveReader,
+    /// The last record by which a salvage has held a key.
+    last_hold: Option<(Timestamp, ChainHead)>,
     releases: BTreeMap<MachineId, Vec<(Timestamp, ChainHead)>>,
     /// By the former id.
     merges: LastRecords,
@@ -80,6 +82,7 @@ impl MachineReader {
             retirements: BTreeMap::new(),
             reactivations: BTreeMap::new(),
             moves: MoveReader::START,
+            last_hold: None,
             releases: BTreeMap::new(),
             merges: BTreeMap::new(),
             renames: BTreeMap::new(),
@@ -96,6 +99,10 @@ impl MachineReader {
             let mut ids = self.former_ids.remove(name).unwrap_or_default();
             ids.insert(name.clone(), (record.at, record.head()));
             self.former_ids.entry(machine.clone()).or_default().extend(ids);
+        }
+        if matches!(&record.event, Event::Added(AddedEvent::ChangeSalvaged { kind, .. }) if kind == "key-moved" || kind == "keys-in-use")
+        {
+            self.last_hold = Some((record.at, record.head()));
         }
         let (records, id) = match record.event.released() {
             Some(AuditEvent::MachineLost { machine, .. }) => (&mut self.losses, machine),
@@ -147,13 +154,14 @@ impl MachineReader {
         let origin = |at| last.as_ref().is_none_or(|last| at <= last.at).then_some(heads.audit);
         let mut endings =
             [self.of_life(access, &past), self.of_assignments(rows, (access, &past), origin)?].concat();
+        let mut rights = Rights::by_name(access.clone());
+        rights.usage = Usage::read(rows, &access.machine.row_key())?.unwrap_or(rights.usage);
+        let holds = self.of_holds(rows, &rights)?;
         let was_mistake = access.life.retirement().is_some_and(|own| own.cause == RetiredBy::Undo)
             && access.assignments.iter().all(Assignment::is_undone);
         if was_mistake || access.machine.is_stand_in() {
-            return Ok(endings);
+            return Ok([endings, holds].concat());
         }
-        let mut rights = Rights::by_name(access.clone());
-        rights.usage = Usage::read(rows, &access.machine.row_key())?.unwrap_or(rights.usage);
         // The source may itself have salvaged a rename.
         for FreedName { from, to, is_taken, at, .. } in &rights.usage.renames.lost {
             endings.push(renamed(rows, (&rights, &past), (from, to, *is_taken), (*at, heads.audit))?);
@@ -189,7 +197,31 @@ impl MachineReader {
                 if access.current().any(|own| own.user == assignment.user))
         };
         let again = if endings.iter().any(is_of_current_user) { changes.clone() } else { Vec::new() };
-        Ok([changes, endings, again, self.of_keys_in_use(rows, access)?].concat())
+        Ok([changes, endings, again, holds, self.of_keys_in_use(rows, access)?].concat())
+    }
+
+    /// The keys that the source holds after a salvage of its own.
+    fn of_holds<R: Rows>(&self, rows: &R, rights: &Rights) -> Result<Vec<LostChange>, StateError> {
+        let Some((at, record)) = self.last_hold else { return Ok(Vec::new()) };
+        let (since, mut changes) = (rights.life.retirement().map_or(LASTING, |own| own.since), Vec::new());
+        for key_id in key_ids(rows, &rights.machine, KEYS_PER_MACHINE_MAX)? {
+            let until = Subject::Hold(key_id).decided_at(rows)?;
+            let is_vouched =
+                Subject::LostFiling(key_id).decided_at(rows)? > Subject::Filing(key_id).decided_at(rows)?;
+            let (machine, is_lasting) = (rights.machine.clone(), until == Some(LASTING));
+            let shares_name = is_lasting && rights.usage.renames.unsorted.contains(&key_id);
+            let mut add = |change| {
+                changes.push(LostChange { origin: Some(record), at, by: None, change, first_seen: None })
+            };
+            if is_vouched || shares_name {
+                let (from, to) = (machine.clone(), machine.clone());
+                add(Change::KeyMoved { key_id, from, to, is_vouched, shares_name });
+            }
+            if until >= Some(since) {
+                add(Change::KeysInUse { machine, keys: vec![key_id], is_lasting });
+            }
+        }
+        Ok(changes)
     }
 
     /// The keys of a machine that is in use, if the cluster may have them on a retired record, or on another one.
@@ -198,7 +230,7 @@ impl MachineReader {
         rows: &R,
         access: &MachineAccess,
     ) -> Result<Vec<LostChange>, StateError> {
-        let (machine, is_retired_in_source) = (&access.machine, access.life.is_retired_in_source);
+        let (machine, is_lasting) = (&access.machine, access.life.is_retired_in_source);
         let last = [machine]
             .into_iter()
             .chain(&access.former_ids)
@@ -209,8 +241,7 @@ impl MachineReader {
             return Ok(Vec::new());
         };
         let in_use = |keys: &[KeyId]| {
-            let change =
-                Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec(), is_retired_in_source };
+            let change = Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec(), is_lasting };
             LostChange { origin: Some(record), at, by: None, change, first_seen: None }
         };
         Ok(key_ids(rows, machine, KEYS_PER_MACHINE_MAX)?.chunks(KEYS_PER_CHANGE_MAX).map(in_use).collect())
@@ -241,7 +272,13 @@ impl MachineReader {
         }
         if let Some((at, record)) = rename.filter(|_| is_taken) {
             for key_id in key_ids(rows, to, KEYS_PER_MACHINE_MAX)? {
-                let change = Change::KeyMoved { key_id, from: from.clone(), to: to.clone() };
+                let change = Change::KeyMoved {
+                    key_id,
+                    from: from.clone(),
+                    to: to.clone(),
+                    is_vouched: false,
+                    shares_name: false,
+                };
                 changes.push(LostChange { origin: Some(record), at, by: None, change, first_seen: None });
             }
         }

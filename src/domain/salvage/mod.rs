@@ -27,7 +27,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::decisions::{Cost, Subject};
+pub(crate) use self::decisions::{Cost, LASTING, Subject};
 pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
 pub use self::machines::MachinePast;
 pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
@@ -141,8 +141,17 @@ pub enum Change {
     },
     /// An officer withdrew a key.
     KeyWithdrawn { key_id: KeyId, fingerprint: Fingerprint, reason: String },
-    /// An officer filed a key under another machine.
-    KeyMoved { key_id: KeyId, from: MachineId, to: MachineId },
+    /// A key was filed under another machine. If it `is_vouched`, an officer has decided that.
+    /// If it `shares_name`, the record that the cluster calls `to` may be the machine that it has left.
+    KeyMoved {
+        key_id: KeyId,
+        from: MachineId,
+        to: MachineId,
+        #[serde(default)]
+        is_vouched: bool,
+        #[serde(default)]
+        shares_name: bool,
+    },
     /// An import was undone.
     ImportUndone { import: RequestId },
     /// That withdrew a key.
@@ -173,8 +182,8 @@ pub enum Change {
     /// See [`FormerHolder`](crate::access::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
     /// A machine that is in use has these keys, after a reactivation, a rename or a merge. That only keeps them from a purge.
-    /// If it `is_retired_in_source`, the next import may retire it again.
-    KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_retired_in_source: bool },
+    /// If that `is_lasting`, no retirement ends it, because the next import may bring one.
+    KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_lasting: bool },
 }
 
 impl LostChange {
@@ -298,13 +307,13 @@ impl Change {
             }
             Self::PersonForgotten { name } => format!("run `strongroom person forget {name}`"),
             Self::MachinePurged { machine, .. } => freed_name::advice(machine, machine),
-            Self::KeyMoved { key_id, from, to } if from == to => format!(
-                "it is withheld, because it is of a new computer called {to}; give the old one its own record, and run \
-                 `strongroom key move {key_id} --to {to}`, or `strongroom key accept {key_id}` if it is there already"
+            Self::KeyMoved { key_id, to, shares_name: true, .. } => format!(
+                "it is withheld, because {to} may hold two computers; rename the other one if it has the name, and run \
+                 `strongroom key move {key_id} --to MACHINE`, or `strongroom key accept {key_id}` if the key is in its place"
             ),
-            Self::KeyMoved { key_id, to, .. } => {
-                format!("it is withheld; run `strongroom key move {key_id} --to {to}`")
-            }
+            Self::KeyMoved { key_id, to, .. } => format!(
+                "it is withheld; run `strongroom key move {key_id} --to {to}`, or `strongroom key accept {key_id}` if it is there"
+            ),
             Self::ImportUndone { import } => {
                 format!("what it gave is taken back; run `strongroom import undo {import}`")
             }

@@ -1,5 +1,4 @@
-//! Finds the keys that have left a machine. If the key's new machine has taken an id of the old one, the change has that id twice.
-//! Otherwise the key would seem to be in its place.
+//! Finds the keys that have left a machine, also for one that has taken an id of that machine.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +7,7 @@ use crate::access::names::resolve;
 use crate::audit::AuditEvent;
 use crate::audit::latest::AuditRecord;
 use crate::keys::lookup;
+use crate::keys::sources::{KeySources, SecretRecord};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId};
 
@@ -30,24 +30,25 @@ impl MoveReader {
     ) -> Result<Vec<LostChange>, StateError> {
         match record.event.released() {
             Some(AuditEvent::KeyMoved { key_id, machine, from_key_id, from_machine, .. })
-                if key_id == from_key_id =>
+                if key_id == from_key_id || has_copy_elsewhere(rows, *key_id, *from_key_id)? =>
             {
                 if let Some(gone) = self.undecided.get_mut(machine) {
-                    gone.remove(key_id);
+                    gone.remove(from_key_id);
                 }
-                let Some(to) = lookup::key(rows, *key_id)?.map(|key| key.machine) else {
-                    return Ok(Vec::new());
-                };
+                let to = lookup::key(rows, *from_key_id)?.map_or_else(|| machine.clone(), |key| key.machine);
+                let is_vouched = KeySources::read(rows, *from_key_id)?.is_vouched();
                 let seems_back = resolve(rows, from_machine, "")?.id() == to;
-                let from =
-                    if seems_back || was_called(from_machine, &to) { &to } else { from_machine }.clone();
-                let (change, by) = (Change::KeyMoved { key_id: *key_id, from, to }, Some(record.by.clone()));
+                let (from, shares_name) = (from_machine.clone(), seems_back || was_called(from_machine, &to));
+                let (change, by) = (
+                    Change::KeyMoved { key_id: *from_key_id, from, to, is_vouched, shares_name },
+                    Some(record.by.clone()),
+                );
                 let lost =
                     LostChange { origin: Some(record.head()), at: record.at, by, change, first_seen: None };
                 if !seems_back {
                     return Ok(vec![lost]);
                 }
-                self.undecided.entry(from_machine.clone()).or_default().insert(*key_id, lost);
+                self.undecided.entry(from_machine.clone()).or_default().insert(*from_key_id, lost);
             }
             Some(
                 AuditEvent::MachineRenamed { name, machine } | AuditEvent::MachinesJoined { name, machine },
@@ -65,4 +66,13 @@ impl MoveReader {
         }
         Ok(Vec::new())
     }
+}
+
+/// Whether the key `displaced` has lost its id `old` to the same secret on another machine. That is a move too.
+fn has_copy_elsewhere<R: Rows>(rows: &R, displaced: KeyId, old: KeyId) -> Result<bool, StateError> {
+    let Some(copy) = lookup::key(rows, old)? else { return Ok(false) };
+    Ok(match lookup::key(rows, displaced)? {
+        Some(key) => key.fingerprint == copy.fingerprint && key.machine != copy.machine,
+        None => SecretRecord::read(rows, copy.fingerprint)?.former_ids.contains(&displaced),
+    })
 }

@@ -396,8 +396,12 @@ fn of_event<R: Rows>(
         MachineRetired { machine, cause, reason } => access(&machine)?
             .filter(|access| access.life.retirement().is_some())
             .map(|_| Change::MachineRetired { machine, cause, reason }),
-        MachinePurged { machine, mut keys, .. } => {
-            keys.truncate(super::KEYS_PER_CHANGE_MAX);
+        MachinePurged { machine, keys: all, .. } => {
+            // A device may have sent one again.
+            let mut keys = Vec::new();
+            for id in all.into_iter().take(super::KEYS_PER_CHANGE_MAX) {
+                keys.extend(keys::lookup::key(rows, id)?.is_none().then_some(id));
+            }
             Some(Change::MachinePurged { machine, keys })
         }
         KeyStateChanged { key_id, state: KeyState::Withdrawn, reason, .. } => {

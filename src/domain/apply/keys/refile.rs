@@ -17,6 +17,7 @@ use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey, OlderKey};
 use crate::legacy;
 use crate::reports::lookup;
+use crate::salvage::LASTING;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, State, StateError};
@@ -291,9 +292,9 @@ pub(crate) fn change_state<S: State>(
         Verdict::Withdrawn(cause) => (KeyState::Withdrawn, Some(cause)),
     };
     let sources = KeySources::read(context.state, key_id)?;
-    // That ends a hold, also if an import had withdrawn the key.
+    // That ends a hold, so it is audited even if the key was withdrawn before.
     let is_confirmed = withdrawal == Some(Withdrawal::ByOfficer)
-        && sources.withdrawal != withdrawal
+        && (holds::lift(context, key_id)? == Some(LASTING) || sources.withdrawal != withdrawal)
         && !legacy::PURGE_TAKES_ANY_KEY.holds(context.state)?;
     context.state.put(&KeySources { withdrawal, ..sources });
     if state == key.state && !is_confirmed {

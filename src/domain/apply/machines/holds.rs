@@ -4,6 +4,7 @@
 //! *held*: the purge waits until an officer has moved or withdrawn it, or until the machine has come back and is retired again.
 //! A salvage holds keys too, because a record may have had other keys in the lost history.
 
+use crate::access::freed_name::is_in_doubt;
 use crate::access::life::MachineLife;
 use crate::access::releases::recorded_since;
 use crate::access::rights::Rights;
@@ -13,7 +14,7 @@ use crate::keys::KeyRecord;
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::legacy;
 use crate::reports::lookup;
-use crate::salvage::{Decision, Subject};
+use crate::salvage::{Decision, LASTING, Subject};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
@@ -26,8 +27,6 @@ const SAME_IMPORT_MS: u64 = HOUR_MS;
 const OLD_KEY_MS: u64 = 30 * DAY_MS;
 /// Most keys that a refusal names.
 const NAMED_MAX: usize = 8;
-/// A hold that no retirement ends.
-const LASTING: Timestamp = Timestamp(u64::MAX);
 
 /// Refuses the purge of a machine if one of these `keys` is held.
 pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, keys: &[KeyRecord]) -> Result<(), ApplyError> {
@@ -36,8 +35,9 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, keys: &[KeyRecord]) -> R
     }
     let (machine, doubt, mut held) = (&rights.machine, rights.doubt_about_purge(rows)?, Vec::new());
     for key in keys {
-        if KeySources::read(rows, key.id)?.withdrawal != Some(Withdrawal::ByOfficer)
-            && (doubt.is_some() || is_held(rows, &rights.life, key)?)
+        let is_withdrawn = KeySources::read(rows, key.id)?.withdrawal == Some(Withdrawal::ByOfficer);
+        if is_lasting(rows, key.id)?
+            || (!is_withdrawn && (doubt.is_some() || is_held(rows, &rights.life, key)?))
         {
             held.push(key.id.to_string());
         }
@@ -53,7 +53,7 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, keys: &[KeyRecord]) -> R
     Err(Refusal::Conflict(format!(
         "{machine} has keys that may still be needed, because they came after its retirement or a restore has lost a change: \
          {}{more}. Run `strongroom key withdraw` for each that no drive has, and `strongroom key move` for each of another \
-         computer. If that has the same name, rename this record first. If {machine} itself is in use, run \
+         computer. If that has the same name, first rename and release this record. If {machine} itself is in use, run \
          `strongroom machine reactivate {machine}`",
         held.join(", ")
     ))
@@ -82,7 +82,7 @@ pub(crate) fn hold<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord)
     since.map_or(Ok(false), |since| extend(context, key.id, since))
 }
 
-/// Holds `key` until an officer moves or accepts it, or until it reaches `home`. Returns whether that is news.
+/// Holds `key` until an officer moves, accepts or withdraws it, or until it reaches `home`. Returns whether that is news.
 pub(crate) fn hold_for<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: KeyId,
@@ -95,8 +95,17 @@ pub(crate) fn hold_for<S: State>(
 }
 
 /// Whether `key` has a hold that no retirement ends.
-pub(crate) fn is_lasting<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
+pub(super) fn is_lasting<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
     Ok(Subject::Hold(key).decided_at(rows)? == Some(LASTING))
+}
+
+/// Whether a lost move keeps `key` from the users of its machine.
+pub(crate) fn awaits_move<S: State>(
+    context: &ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<bool, StateError> {
+    Ok(is_lasting(context.state, key.id)?
+        && access_of(context, &key.machine)?.usage.renames.unsorted.contains(&key.id))
 }
 
 /// Notes that somebody has filed `key` under its machine now.
@@ -126,9 +135,9 @@ pub(crate) fn note_moved<S: State>(
     hold(context, new).map(drop)
 }
 
-/// Whether a lost history has `key` on `machine`.
+/// Whether a lost history has `key` on `machine`. A record in doubt may only have the name of that one.
 pub(crate) fn is_home<R: Rows>(rows: &R, key: KeyId, machine: &MachineId) -> Result<bool, StateError> {
-    Ok(Subject::Home(key, machine).decided_at(rows)?.is_some())
+    Ok(Subject::Home(key, machine).decided_at(rows)?.is_some() && !is_in_doubt(rows, machine)?)
 }
 
 /// Ends the doubt that a lost move has cast on `key`.
@@ -149,7 +158,8 @@ pub(super) fn note_merged<S: State>(
     from: &Rights,
     key: &KeyRecord,
 ) -> Result<(), StateError> {
-    if is_home(context.state, key.id, &key.machine)? {
+    // A record that takes a former id back is still the other computer.
+    if is_home(context.state, key.id, &key.machine)? && !from.former_ids.contains(&key.machine) {
         end_doubt(context, &from.machine, key.id)?;
         end_doubt(context, &key.machine, key.id)?;
         return note_filed(context, key);

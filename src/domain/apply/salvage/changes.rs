@@ -251,8 +251,8 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         Change::MachineRetired { machine, cause, reason } => {
             return machines::retire(context, machine, (*cause, reason), at, None);
         }
-        Change::KeysInUse { machine, keys, is_retired_in_source } => {
-            return Ok(machines::hold_in_use(context, (machine, *is_retired_in_source), keys, at)?);
+        Change::KeysInUse { machine, keys, is_lasting } => {
+            return Ok(machines::hold_in_use(context, (machine, *is_lasting), keys, at)?);
         }
         Change::MachineRenamed { from, to, is_taken, keys } => {
             let rename = FreedName::new((from, to), *is_taken, at);
@@ -264,7 +264,13 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         Change::KeyWithdrawn { key_id, fingerprint, reason } => {
             machines::withdraw_key(context, *key_id, *fingerprint, reason)?;
         }
-        Change::KeyMoved { key_id, from, to } => machines::withhold(context, *key_id, (from, to))?,
+        Change::KeyMoved { key_id, from, to, is_vouched, shares_name } => {
+            machines::withhold(context, *key_id, (from, to), *shares_name)?;
+            if *is_vouched && Subject::LostFiling(*key_id).decided_at(context.state)?.is_none() {
+                Subject::LostFiling(*key_id).decide(context.state, at);
+                return Ok(true);
+            }
+        }
         Change::KeyGuarded { fingerprint, past, .. } => {
             return Ok(machines::await_key(context, *fingerprint, past)?);
         }
@@ -307,8 +313,8 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
             machines::awaits_purge(context, machine, keys, at)?
                 || renames::is_open(context, machine, machine)?
         }
-        Change::KeyMoved { key_id, from, to } => {
-            holds::is_lasting(rows, *key_id)? && machines::misfiled(context, *key_id, (from, to))?.is_some()
+        Change::KeyMoved { key_id, .. } => {
+            lookup::key(rows, *key_id)?.map_or(Ok(false), |key| holds::awaits_move(context, &key))?
         }
         Change::MachineRenamed { from, to, .. } => renames::is_open(context, from, to)?,
         Change::ImportUndone { import } => {

@@ -15,7 +15,7 @@ use crate::apply::{ApplyContext, ApplyError, check_reason};
 use crate::audit::AuditEvent;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::Withdrawal;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Change, LostChange, Subject};
@@ -180,7 +180,7 @@ pub(super) fn retire_purged<S: State>(
 /// with the next import. Returns whether that is news.
 pub(super) fn hold_in_use<S: State>(
     context: &mut ApplyContext<'_, S>,
-    (home, is_retired_in_source): (&MachineId, bool),
+    (home, is_lasting): (&MachineId, bool),
     keys: &[KeyId],
     at: Timestamp,
 ) -> Result<bool, StateError> {
@@ -190,8 +190,8 @@ pub(super) fn hold_in_use<S: State>(
         if Subject::Filing(*id).decided_at(context.state)? > Some(at) {
             continue;
         }
-        if is_retired_in_source || resolve(context.state, home, "")?.id() != key.machine {
-            is_news |= holds::hold_for(context, *id, Some(home).filter(|_| !is_retired_in_source))?;
+        if is_lasting || resolve(context.state, home, "")?.id() != key.machine {
+            is_news |= holds::hold_for(context, *id, Some(home).filter(|_| !is_lasting))?;
         } else if access_of(context, &key.machine)?.life.retirement().is_some_and(|own| own.since <= at) {
             is_news |= holds::hold(context, &key)?;
         }
@@ -222,8 +222,7 @@ pub(super) fn withdraw_key<S: State>(
     reason: &str,
 ) -> Result<(), ApplyError> {
     check(reason)?;
-    let is_meant = |key: KeyRecord| key.fingerprint == fingerprint;
-    if lookup::key(context.state, id)?.is_some_and(is_meant) {
+    if lookup::key(context.state, id)?.is_some_and(|key| key.fingerprint == fingerprint) {
         refile::change_state(context, id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?;
     }
     Ok(())
@@ -245,28 +244,22 @@ pub(super) fn await_key<S: State>(
     Ok(is_news)
 }
 
-/// The key `id`, unless it is on the machine `to`. An import may have taken it from `from` to a third one.
-pub(super) fn misfiled<S: State>(
-    context: &ApplyContext<'_, S>,
-    id: KeyId,
-    (from, to): (&MachineId, &MachineId),
-) -> Result<Option<KeyRecord>, StateError> {
-    let Some(key) = lookup::key(context.state, id)? else { return Ok(None) };
-    let means_it = |name| resolve(context.state, name, "").map(|own| own.id() == key.machine);
-    let (has_had_name, has_name) = (has_had_id(context, &key.machine, to)?, means_it(to)?);
-    let has_arrived = if means_it(from)? { has_had_name && has_name } else { has_had_name || has_name };
-    // Equal ids are of two computers that have had one name in turn.
-    Ok((from == to || !has_arrived).then_some(key))
-}
-
-/// A move would give the key to the users of another machine. So it is only taken from those of this one.
+/// A move would give the key to the users of another machine. So it is only taken from those of its present one, unless that is
+/// `to`. An import may have taken it from `from` to a third machine.
 pub(super) fn withhold<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
     (from, to): (&MachineId, &MachineId),
+    shares_name: bool,
 ) -> Result<(), StateError> {
-    let Some(key) = misfiled(context, id, (from, to))? else { return Ok(()) };
-    holds::hold_for(context, id, Some(to))?;
+    let Some(key) = lookup::key(context.state, id)? else { return Ok(()) };
+    let means_it = |name| resolve(context.state, name, "").map(|own| own.id() == key.machine);
+    let (has_had_name, has_name) = (has_had_id(context, &key.machine, to)?, means_it(to)?);
+    let has_arrived = if means_it(from)? { has_had_name && has_name } else { has_had_name || has_name };
+    if has_arrived && !shares_name {
+        return Ok(());
+    }
+    holds::hold_for(context, id, Some(to).filter(|_| !shares_name))?;
     edit_id(context, &key.machine, |access| {
         access.forget_proofs_of(id);
         access.withhold(&[id]);

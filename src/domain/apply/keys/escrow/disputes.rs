@@ -27,6 +27,7 @@ use crate::keys::rotation::{first_keys_of, recent_keys_of};
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::keys::{KeyRecord, KeyState};
 use crate::reports::lookup;
+use crate::salvage::Subject;
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, VolumeId};
 
@@ -123,7 +124,7 @@ pub(super) fn classify_copy<S: State>(
     if is_repeated
         && copy.id == escrow.key_id
         && !copy.machine.is_stand_in()
-        && KeySources::read(context.state, copy.id)?.is_vouched()
+        && is_filed_by_officer(context, copy.id)?
     {
         return Ok(of_other_machine());
     }
@@ -158,6 +159,12 @@ pub(super) fn classify_copy<S: State>(
         _ if copy.id == escrow.key_id => CopyCase::Moves,
         _ => CopyCase::Overruled(import),
     })
+}
+
+/// Whether an officer has decided the place of `key`, here or in a lost history.
+fn is_filed_by_officer<S: State>(context: &ApplyContext<'_, S>, key: KeyId) -> Result<bool, StateError> {
+    Ok(KeySources::read(context.state, key)?.is_vouched()
+        || Subject::LostFiling(key).decided_at(context.state)?.is_some())
 }
 
 /// A rename, as a request lists it.
@@ -287,7 +294,7 @@ fn contest<S: State>(
     if offer.import.is_some()
         && holder.fingerprint == escrow.fingerprint
         && holder.state.is_disputed_or_withdrawn()
-        && holds::is_lasting(context.state, holder.id)?
+        && holds::awaits_move(context, &holder)?
         && !holds::is_home(context.state, holder.id, &escrow.machine)?
     {
         return Ok(OwnCase::Repeated(Repeat { key: holder, names_user: false, notes: RowNotes::default() }));
@@ -297,8 +304,8 @@ fn contest<S: State>(
         rival.iter().chain([&holder]).filter(|key| offer.import.is_some() && key.state == KeyState::Withdrawn)
     {
         let sources = KeySources::read(context.state, key.id)?;
-        let was_here =
-            sources.is_vouched() || access.former_ids.iter().any(|id| id.has_host_of(&escrow.machine));
+        let was_here = is_filed_by_officer(context, key.id)?
+            || access.former_ids.iter().any(|id| id.has_host_of(&escrow.machine));
         let is_repeated = key.fingerprint == escrow.fingerprint && (key.id != holder.id || was_here);
         if is_repeated && !is_wanted(offer, &sources) {
             let is_thrown_out = key.id == holder.id || sources.withdrawal == Some(Withdrawal::ByOfficer);

@@ -46,10 +46,54 @@ fn an_import_overrules_no_lost_word_of_an_officer() {
     }
 }
 
+#[test]
+fn a_stale_row_does_not_take_back_a_key_that_was_salvaged_in_its_new_place() {
+    for saved in [&[][..], &[ADAS_KEY]] {
+        for owner in [None, Some(ADA)] {
+            let row = Key("PC-1", 1, owner);
+            for stale in [row, RenameByImport(1, "PC-1"), MoveByImport(1, "PC-1")] {
+                let mut story = Story::at_level(FeatureLevel::SUPPORTED, saved, &[row, Move(1, "NEXT")]);
+                assert!(!story.then(&[Salvage, stale, row, List("PC-1", ADA)])[0].contains(&1), "{stale:?}");
+                story.accept(1);
+                assert_eq!(story.then(&[List("NEXT", BEN)])[2], [1]);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_key_that_was_withdrawn_before_its_lost_move_outlasts_a_purge() {
+    let mut story = Story::new(&[Withdraw(9), Retire("PC-1")], &[Sort(9), Sort(9)]);
+    assert_eq!(story.keeps(&[Salvage, Purge("PC-1")]), [9]);
+    assert_eq!(story.keeps(&[Withdraw(9), Salvage, Purge("PC-1")]), NOTHING);
+}
+
+#[test]
+fn the_step_stays_open_while_the_new_user_is_refused() {
+    let mut story = Story::new(&[Key("PC-1", 1, None), List("TEMP", BEN)], &[MoveByImport(1, "TEMP")]);
+    story.then(&[Salvage, Merge("TEMP", "SPARE"), MoveByImport(1, "SPARE")]);
+    assert!(story.has_open_step());
+    story.accept(1);
+    assert!(story.then(&[])[2].contains(&1) && !story.has_open_step());
+}
+
+#[test]
+fn a_salvaged_key_in_its_new_place_needs_no_step_and_stays_withdrawn() {
+    let row = Key("PC-1", 1, Some(ADA));
+    let mut story = Story::new(&[], &[row, Move(1, "NEXT")]);
+    let lost = std::mem::take(&mut story.lost);
+    story.lost = Vec::from_iter(lost.iter().filter(|own| own.change.kind() != "key-moved").cloned());
+    story.then(&[Salvage]);
+    story.lost = story.fleet.losing(|fleet| take(fleet, Salvage, &lost));
+    assert!(!story.has_open_step());
+    assert_eq!(story.then(&[Withdraw(1), row])[0], [9]);
+}
+
 const MOVES: &[&[Step]] = &[
     &[Move(1, "NEXT")],
     &[MoveByImport(1, "NEXT")],
     &[Move(1, "TEMP"), Move(1, "NEXT")],
+    &[Undo("PC-1"), Key("NEXT", 1, None)],
     &[Move(1, "NEXT"), Rename("OLD")],
     &[Rename("OLD"), Move(1, "NEXT")],
     &[Rename("OLD"), Move(1, "PC-1")],
@@ -75,6 +119,7 @@ const STEPS: &[Step] = &[
     RenameByImport(9, "OLD"),
     MoveByImport(1, "THIRD"),
     Undo("THIRD"),
+    RenameByImport(9, "PC-1"),
     Merge("PC-1", "OLD"),
     Merge("PC-1", "SPARE"),
     Merge("SPARE", "PC-1"),
@@ -90,12 +135,13 @@ proptest! {
     #[test]
     fn a_lost_move_neither_loses_the_key_nor_leaves_it_to_the_old_users(
         lost in select(MOVES),
+        salvage in select(&[Salvage, SalvageTwice(&[])]),
         before in vec(select(STEPS), 0..5),
         after in vec(select(STEPS), 0..6),
     ) {
         let mut story = Story::new(&[Key("PC-1", 1, None)], lost);
         story.then(&before);
-        for step in [&[Salvage][..], &after].concat() {
+        for step in [&[salvage][..], &after].concat() {
             let [ada, carl, _] = story.then(&[step]);
             // Once the old record has another name, a row can take the key to its own computer.
             let on_pc_1 = [1, 9].map(|key| place_of(&story.fleet, key) == Some(id("PC-1")));
