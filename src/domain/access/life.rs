@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::MachineAccess;
 use super::assignments::{Assignment, EndCause};
+use super::releases::recorded_since;
 use super::rights::Rights;
+use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, Timestamp};
 use crate::values::named::named;
 use crate::values::tally::DAY_MS;
@@ -121,6 +123,22 @@ impl MachineAccess {
 }
 
 impl Rights {
+    /// Whether an import began the current retirement, and its source still says so. An officer may have confirmed it.
+    pub(crate) fn is_retired_by_import<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+        let Some(own) = self.life.retirement().filter(|_| self.life.is_retired_in_source) else {
+            return Ok(false);
+        };
+        // Level 12 has stored only the cause. From level 13 on, that may come from a salvage.
+        Ok(self.usage.retired_by_import_at == Some(own.since)
+            || (own.cause == RetiredBy::Import && own.since <= recorded_since(rows)?))
+    }
+
+    /// Notes that an import began the current retirement.
+    pub(crate) fn note_retired_by_import(&mut self) {
+        self.usage.retired_by_import_at =
+            self.life.retirement().filter(|_| !self.is_by_name).map(|own| own.since);
+    }
+
     /// Ends the assignments that have come back from a retirement, although an import or a revocation would have ended them
     /// meanwhile. Returns whether there were any.
     pub(crate) fn catch_up_on_retirement(&mut self, now: Timestamp) -> bool {

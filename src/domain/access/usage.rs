@@ -53,6 +53,9 @@ pub struct Usage {
     /// The users that only a salvage has told of.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_users: Vec<LostUser>,
+    /// The start of the last retirement that an import began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retired_by_import_at: Option<Timestamp>,
     /// Its lost renames.
     #[serde(default, skip_serializing_if = "Renames::is_empty")]
     pub renames: Renames,
@@ -167,6 +170,7 @@ impl Usage {
             unit_import: None,
             listings: Vec::new(),
             lost_users: Vec::new(),
+            retired_by_import_at: None,
             renames: Renames::default(),
         }
     }
@@ -202,6 +206,7 @@ impl Usage {
     /// Adds what is known of `other`, which is the same machine under another id.
     pub(super) fn absorb(&mut self, other: Self) {
         self.listed_serial = self.listed_serial.take().or(other.listed_serial);
+        self.retired_by_import_at = self.retired_by_import_at.or(other.retired_by_import_at);
         self.unit_import = self.unit_import.or(other.unit_import);
         self.observed_since = self.observed_since.max(other.observed_since);
         let room = super::FORMER_IDS_MAX.saturating_sub(self.source_imports.len());

@@ -5,7 +5,6 @@
 //! A salvage holds keys too, because a record may have had other keys in the lost history.
 
 use crate::access::freed_name::is_in_doubt;
-use crate::access::life::MachineLife;
 use crate::access::releases::recorded_since;
 use crate::access::rights::Rights;
 use crate::apply::access::{access_of, edit_id};
@@ -36,9 +35,7 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, keys: &[KeyRecord]) -> R
     let (machine, doubt, mut held) = (&rights.machine, rights.doubt_about_purge(rows)?, Vec::new());
     for key in keys {
         let is_withdrawn = KeySources::read(rows, key.id)?.withdrawal == Some(Withdrawal::ByOfficer);
-        if is_lasting(rows, key.id)?
-            || (!is_withdrawn && (doubt.is_some() || is_held(rows, &rights.life, key)?))
-        {
+        if is_lasting(rows, key.id)? || (!is_withdrawn && (doubt.is_some() || is_held(rows, rights, key)?)) {
             held.push(key.id.to_string());
         }
     }
@@ -60,17 +57,18 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, keys: &[KeyRecord]) -> R
     .into())
 }
 
-/// Whether no retirement in `life` covers `key`.
-fn is_held<R: Rows>(rows: &R, life: &MachineLife, key: &KeyRecord) -> Result<bool, StateError> {
+/// Whether no retirement of its machine covers `key`.
+fn is_held<R: Rows>(rows: &R, rights: &Rights, key: &KeyRecord) -> Result<bool, StateError> {
+    let (life, is_by_import) = (&rights.life, rights.is_retired_by_import(rows)?);
     let Some(since) = life.retirement().map(|own| own.since) else { return Ok(true) };
     let made_at = lookup::origin(rows, key.id)?.map(|origin| origin.made_at);
     let is_old = made_at.is_some_and(|at| since.0.saturating_sub(at.0) > OLD_KEY_MS);
     let came_with_it = key.escrowed_at.0.saturating_sub(since.0) < SAME_IMPORT_MS && made_at <= Some(since);
-    let is_late = key.escrowed_at >= since && !(life.is_retired_in_source && (is_old || came_with_it));
+    let is_late = key.escrowed_at >= since && !(is_by_import && (is_old || came_with_it));
     // Level 12 has not stored which key it moved in.
     let was_moved_in = since < life.last_key_at
         && life.last_key_at <= recorded_since(rows)?
-        && !(life.is_retired_in_source && life.last_key_at.0 - since.0 < SAME_IMPORT_MS)
+        && !(is_by_import && life.last_key_at.0 - since.0 < SAME_IMPORT_MS)
         && KeySources::read(rows, key.id)?.refiled_at > 0;
     Ok(is_late || was_moved_in || Subject::Hold(key.id).decided_at(rows)? >= Some(since))
 }
@@ -166,10 +164,8 @@ pub(super) fn note_merged<S: State>(
     }
     // A source may send the keys of a retired computer before it sends its name.
     let is_linked = from.machine.is_stand_in()
-        && lookup::access(context.state, &key.machine)?.is_some_and(|own| own.life.is_retired_in_source);
-    if !is_linked
-        && (from.usage.renames.in_doubt_since().is_some() || is_held(context.state, &from.life, key)?)
-    {
+        && access_of(context, &key.machine)?.is_retired_by_import(context.state)?;
+    if !is_linked && (from.usage.renames.in_doubt_since().is_some() || is_held(context.state, from, key)?) {
         hold(context, key)?;
     }
     Ok(())

@@ -25,6 +25,10 @@ pub(crate) fn retire<S: State>(
     cause: RetiredBy,
     reason: &str,
 ) -> Result<(), StateError> {
+    // An officer's word replaces the cause.
+    if edit.access.is_retired_by_import(context.state)? {
+        edit.access.note_retired_by_import();
+    }
     let (machine, life) = (edit.access.machine.clone(), &mut edit.access.life);
     match life.retirements.last_mut().filter(|last| last.until.is_none()) {
         // No import ends the retirement that an officer has confirmed.
@@ -88,8 +92,11 @@ pub(crate) fn note_source<S: State>(
                     .map_or(Ok(true), |before| before.may_end(context, &edit.access.machine))?
             {
                 edit.access.life.is_retired_in_source = true;
-                context.imported.machines.retired += u64::from(edit.access.life.retirement().is_none());
-                retire(context, edit, RetiredBy::Import, "")?;
+                if edit.access.life.retirement().is_none() {
+                    context.imported.machines.retired += 1;
+                    retire(context, edit, RetiredBy::Import, "")?;
+                    edit.access.note_retired_by_import();
+                }
             }
         }
         _ => {}

@@ -106,6 +106,10 @@ fn take<S: State>(
     // The record of a reveal says all this, and its journal entry is remembered.
     if !matches!(change, Change::Reveal(_)) {
         Subject::Change(lost).decide(context.state, context.at);
+        // Several changes can tell of one rename. The one that has brought the doubt is audited.
+        if !has_changed && matches!(change, Change::MachineRenamed { .. }) {
+            return Ok(SalvageOutcome::Differs);
+        }
         context.audit(Grown::Added(AddedEvent::ChangeSalvaged {
             kind: change.kind().to_owned(),
             about: change.to_string(),

@@ -110,6 +110,37 @@ fn the_key_of_an_undone_import_is_held_until_an_officer_withdraws_it_too() {
     assert_eq!(story.keeps(&[Salvage, Purge("PC-1")]), NOTHING);
 }
 
+#[test]
+fn a_later_key_is_held_unless_an_import_began_this_very_retirement() {
+    let by_import = RetireByImport(9, "PC-1");
+    for level in LEVELS {
+        for saved in
+            [&[by_import, Reactivate("PC-1"), Retire("PC-1")][..], &[ADAS_KEY, Retire("PC-1"), by_import]]
+        {
+            let mut story = Story::at_level(level, saved, &[]);
+            story.fleet.upgrade_in_steps();
+            assert_eq!(story.keeps(&[NAMESAKE, Purge("PC-1")]), [1, 9], "{saved:?}");
+        }
+        let mut story = Story::at_level(level, &[by_import, RetireByImport(8, "PC-1")], &[]);
+        story.fleet.upgrade_in_steps();
+        assert_eq!(story.keeps(&[Retire("PC-1"), Rename("OLD"), Purge("OLD")]), NOTHING);
+    }
+    assert_eq!(
+        Story::new(&[], &[by_import]).keeps(&[Salvage, Withdraw(9), by_import, NAMESAKE, Purge("PC-1")]),
+        [1, 9]
+    );
+}
+
+#[test]
+fn two_records_of_one_lost_purge_are_audited_once() {
+    let steps =
+        [Rename("NEXT"), SalvageTwice(&[]), SortAll, Device(NEW_ID, "PC-1", Some(BEN)), Merge("PC-1", "OLD")];
+    let mut story = Story::new(&[], PURGE);
+    story.then(&steps);
+    // Each salvage checks that its repetition adds no record.
+    assert_eq!(story.keeps(&[SalvageTwice(&[])]), [9]);
+}
+
 /// The old computer is out of use, and the namesake is not. Nobody retires a record after the restore.
 const STEPS: &[Step] = &[
     NAMESAKE,
