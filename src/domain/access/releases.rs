@@ -51,7 +51,7 @@ impl NameDigest {
 
     /// Notes that this user has had a machine at the time `at`, and [may return](may_return).
     pub(crate) fn note_former_user<S: State>(self, state: &mut S, at: Timestamp) -> Result<(), StateError> {
-        advance(state, &self.row_key(FORMER_USER), at).map(drop)
+        Decision::advance(state, &self.row_key(FORMER_USER), at).map(drop)
     }
 
     pub(crate) fn erased_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
@@ -92,7 +92,7 @@ pub(crate) fn recorded_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError>
 pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -> Result<bool, StateError> {
     let mut is_news = false;
     for name in names {
-        is_news |= advance(state, &row_key(RELEASED, name), at)?;
+        is_news |= Decision::advance(state, &row_key(RELEASED, name), at)?;
     }
     if is_news {
         note_freed(state, names, at);
@@ -126,15 +126,6 @@ pub(crate) fn found_at<R: Rows>(
     name: &UserName,
 ) -> Result<Option<Timestamp>, StateError> {
     Ok(Decision::read(rows, &row_key(by as u64, name))?.map(|own| own.at))
-}
-
-/// Stores the time `at` under `key` if it is later than the stored one, and returns whether it was.
-fn advance<S: State>(state: &mut S, key: &[u8], at: Timestamp) -> Result<bool, StateError> {
-    let is_later = Decision::read(state, key)?.is_none_or(|own| own.at < at);
-    if is_later {
-        Decision { at }.put(state, key);
-    }
-    Ok(is_later)
 }
 
 /// Whether one of `names` has lost a machine in a way that can be reversed, and was not released since.

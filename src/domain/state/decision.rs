@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::growth::AddedRow;
+use super::{State, StateError};
 use crate::values::digest::Canonical;
 use crate::values::ids::Timestamp;
 
@@ -22,5 +23,14 @@ impl Decision {
     /// The start of the digest for a `kind` of subject. Salvage has the kinds 1 to 11 and 19 to 23, and releases have 12 to 18.
     pub(crate) fn key_of_kind(kind: u64) -> Canonical {
         Canonical::new("strongroom decision v1").number(kind)
+    }
+
+    /// Stores the time `at` under `key` if it is later than the stored one, and returns whether it was.
+    pub(crate) fn advance<S: State>(state: &mut S, key: &[u8], at: Timestamp) -> Result<bool, StateError> {
+        let is_later = Self::read(state, key)?.is_none_or(|own| own.at < at);
+        if is_later {
+            Self { at }.put(state, key);
+        }
+        Ok(is_later)
     }
 }

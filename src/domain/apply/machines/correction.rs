@@ -213,9 +213,12 @@ fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord)
     let (key_id, machine, state) = (key.id, key.machine.clone(), key.state);
     let was_held = holds::is_lasting(context.state, key_id)?;
     if edit.access.release_if_without_sender(key_id) || was_in_doubt || was_held {
+        let reason = String::from(match edit.access.withheld.contains(&key_id) {
+            true => "its place is accepted, but it stays withheld until its device is trusted",
+            false => "it is no longer withheld",
+        });
         edit.finish(context)?;
         holds::note_filed(context, &key)?;
-        let reason = "it is no longer withheld".to_owned();
         context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
     } else if edit.access.withheld.contains(&key_id) {
         return Err(Refusal::Conflict(format!(

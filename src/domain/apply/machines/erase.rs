@@ -52,8 +52,7 @@ pub(crate) fn purge<S: State>(
     if let Some(why) = why {
         return Err(Refusal::Conflict(why).into());
     }
-    let keys = first_keys_of(context.state, id, KEYS_PER_MACHINE_MAX + PURGED_PER_ENTRY_MAX)?;
-    holds::check(context.state, &access, &keys)?;
+    holds::check(context.state, &access, KEYS_PER_MACHINE_MAX + PURGED_PER_ENTRY_MAX)?;
     let (by, is_earlier) = (context.by(), legacy::SIX_SECOND_PERSONS.holds(context.state)?);
     let earlier = life.purge_asked_by(context.at).filter(|_| is_earlier).cloned();
     if life.purge_asked_by(context.at).is_none() {

@@ -10,6 +10,7 @@ use crate::access::rights::Rights;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
+use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::legacy;
 use crate::reports::lookup;
@@ -27,13 +28,13 @@ const OLD_KEY_MS: u64 = 30 * DAY_MS;
 /// Most keys that a refusal names.
 const NAMED_MAX: usize = 8;
 
-/// Refuses the purge of a machine if one of these `keys` is held.
-pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, keys: &[KeyRecord]) -> Result<(), ApplyError> {
+/// Refuses the purge of a machine if one of its first `count` keys is held.
+pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, count: usize) -> Result<(), ApplyError> {
     if legacy::PURGE_TAKES_ANY_KEY.holds(rows)? {
         return Ok(());
     }
     let (machine, doubt, mut held) = (&rights.machine, rights.doubt_about_purge(rows)?, Vec::new());
-    for key in keys {
+    for key in &first_keys_of(rows, machine, count)? {
         let is_withdrawn = KeySources::read(rows, key.id)?.withdrawal == Some(Withdrawal::ByOfficer);
         if is_lasting(rows, key.id)? || (!is_withdrawn && (doubt.is_some() || is_held(rows, rights, key)?)) {
             held.push(key.id.to_string());
@@ -125,9 +126,7 @@ pub(crate) fn note_moved<S: State>(
         end_doubt(context, &new.machine, new.id)?;
         return note_filed(context, new);
     }
-    if is_lasting(context.state, new.id)?
-        && access_of(context, &old.machine)?.usage.renames.unsorted.contains(&old.id)
-    {
+    if awaits_move(context, old)? {
         edit_id(context, &new.machine, |access| access.usage.renames.doubt_keys(&[new.id]))?;
     }
     hold(context, new).map(drop)
@@ -198,10 +197,6 @@ fn extend<S: State>(
     key: KeyId,
     until: Timestamp,
 ) -> Result<bool, StateError> {
-    let is_news = !legacy::PURGE_TAKES_ANY_KEY.holds(context.state)?
-        && Subject::Hold(key).decided_at(context.state)? < Some(until);
-    if is_news {
-        Subject::Hold(key).decide(context.state, until);
-    }
-    Ok(is_news)
+    Ok(!legacy::PURGE_TAKES_ANY_KEY.holds(context.state)?
+        && Decision::advance(context.state, &Subject::Hold(key).row_key(), until)?)
 }
