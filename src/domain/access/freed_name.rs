@@ -20,7 +20,7 @@ use super::reason::Reason;
 use super::rights::Rights;
 use super::usage::Usage;
 use crate::keys::rotation::recent_keys_of;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, lookup};
 use crate::policy::Domains;
 use crate::policy::lookup::policy;
 use crate::state::growth::AddedRow as _;
@@ -32,6 +32,11 @@ use crate::values::refusal::Refusal;
 pub(crate) const FREED_NAMES_MAX: usize = 2 * FORMER_IDS_MAX;
 /// When a purged machine was first heard of. With this time, any holder of its id may be meant.
 pub(crate) const UNKNOWN_AGE: Timestamp = Timestamp(0);
+
+/// The end of each advice, after an "if".
+pub(crate) const HOW_TO_SORT: &str = "the record has several names or no key, run `strongroom machine release`, which revokes its devices. \
+    Then check each key that is not withdrawn: run `strongroom key accept` if it is filed under its computer's present \
+    name, and `strongroom key move` or `strongroom key withdraw` if not. Last, assign the users again";
 
 /// The lost renames of a record, and the times that a salvage needs to judge one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +57,9 @@ pub struct Renames {
     /// Those of its present and former ids that a rename, a merge or a release has concerned.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub uses: BTreeMap<MachineId, NameUse>,
+    /// The last renames and merges for which one key was the evidence.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub guesses: Vec<Guess>,
     /// When it last got keys or users from another record or a salvage. Those bring their old times along.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub joined_at: Option<Timestamp>,
@@ -74,6 +82,20 @@ pub struct FreedName {
     pub at: Timestamp,
     /// The record has been sorted since, or has never had the old id.
     pub is_sorted: bool,
+}
+
+/// A machine has got a new id, because one of its keys has come under that. This is wrong if the key was misfiled.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Guess {
+    /// The key.
+    pub key: KeyId,
+    /// The old id.
+    pub from: MachineId,
+    /// The new id.
+    pub to: MachineId,
+    /// The time.
+    pub at: Timestamp,
 }
 
 /// What was known under one id of a machine at its last rename, merge or release.
@@ -101,7 +123,7 @@ impl FreedName {
     pub(crate) fn refusal(&self, machine: &MachineId) -> Refusal {
         let advice = advice(&self.from, &self.to);
         Refusal::Conflict(format!(
-            "{machine} may hold two computers, because a rename or purge was lost: {advice}"
+            "{machine} may hold two computers, because a rename, purge or move was lost: {advice}"
         ))
     }
 }
@@ -141,6 +163,13 @@ impl Renames {
         own
     }
 
+    /// Adds `new`, and keeps the last [`FORMER_IDS_MAX`].
+    pub(crate) fn note_guess(&mut self, new: Guess) {
+        self.guesses.push(new);
+        self.guesses.sort_by_key(|own| own.at);
+        self.guesses.drain(..self.guesses.len().saturating_sub(FORMER_IDS_MAX));
+    }
+
     /// Takes over the doubt of `other`, whose keys come to this record. They were accepted for another id.
     pub(crate) fn share_doubt_of(&mut self, other: &Self) {
         for theirs in &other.lost {
@@ -161,6 +190,7 @@ impl Renames {
         self.sorted_at = self.sorted_at.max(other.sorted_at);
         self.joined_at = self.joined_at.max(other.joined_at);
         self.labelled_at = self.labelled_at.max(other.labelled_at);
+        other.guesses.into_iter().for_each(|theirs| self.note_guess(theirs));
         for (id, theirs) in other.uses {
             let own = self.note_use(id, theirs);
             own.first_seen = own.first_seen.min(theirs.first_seen);
@@ -190,12 +220,7 @@ pub(crate) fn advice(from: &MachineId, to: &MachineId) -> String {
             "unless another computer is called {from} by now, run `strongroom machine rename {from} {to}`"
         )
     };
-    format!(
-        "{repeat}. If the salvage still lists this, and the record has several names or no key, run \
-         `strongroom machine release`, which revokes its devices. \
-         Then check each key that is not withdrawn: run `strongroom key accept` if it is filed under its computer's present \
-         name, and `strongroom key move` or `strongroom key withdraw` if not. Last, assign the users again"
-    )
+    format!("{repeat}. If the salvage still lists this, and {HOW_TO_SORT}")
 }
 
 /// Whether `machine` waits for a lost rename to be repeated, or to be sorted.
@@ -203,11 +228,23 @@ pub(crate) fn is_in_doubt<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool
     Ok(Usage::read(rows, &machine.row_key())?.is_some_and(|own| own.renames.in_doubt_since().is_some()))
 }
 
-/// Whether a rename of `machine` could take what belongs to a namesake along. Then no import renames it.
-pub(crate) fn may_hold_two<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
-    let key = machine.row_key();
-    let usage = Usage::read(rows, &key)?.filter(|own| own.renames.in_doubt_since().is_some());
-    Ok(usage.is_some() && Rights::of(rows, rows.required(&key)?, usage)?.may_hold_two(rows)?)
+/// Whether a rename of `machine` could take what belongs to another computer along. Then only an officer gives it the id `to`.
+pub(crate) fn may_mix_two<R: Rows>(
+    rows: &R,
+    machine: &MachineId,
+    to: &MachineId,
+) -> Result<bool, StateError> {
+    let has_doubt = |own: &Usage| own.renames.in_doubt_since().is_some() || !own.renames.unsorted.is_empty();
+    let Some(usage) = Usage::read(rows, &machine.row_key())?.filter(has_doubt) else { return Ok(false) };
+    let rights = Rights::of(rows, rows.required(&machine.row_key())?, Some(usage))?;
+    for id in &rights.usage.renames.unsorted {
+        if lookup::key(rows, *id)?
+            .is_some_and(|key| key.machine == *machine && key.state != KeyState::Withdrawn)
+        {
+            return Ok(!rights.is_in_time_for(rows, to)?);
+        }
+    }
+    rights.may_hold_two(rows)
 }
 
 impl Rights {

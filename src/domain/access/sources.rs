@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::control::need::KeyPast;
 use super::enrolment::devices_of;
-use super::freed_name::may_hold_two;
+use super::freed_name::may_mix_two;
 use super::labels::MachineLabel;
 use super::listings::{DeviceFact, Listing, Listings, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
@@ -372,7 +372,7 @@ impl SourceLink {
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {
             () if is_only_imported && has_only_keys => Some(LinkChange::Join(meant)),
-            () if is_only_imported && is_renamed && !may_hold_two(rows, &meant)? => {
+            () if is_only_imported && is_renamed && !may_mix_two(rows, &meant, &id)? => {
                 Some(LinkChange::Rename(meant))
             }
             () if self.source.is_source_number() => {

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::moves::MoveReader;
-use super::{Change, KEYS_PER_CHANGE_MAX, LASTING, LostChange, Subject};
+use super::{
+    Change, KEY_MISFILED, KEY_MOVED, KEYS_IN_USE, KEYS_PER_CHANGE_MAX, LASTING, LostChange, Subject,
+};
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::freed_name::{FreedName, UNKNOWN_AGE};
@@ -100,7 +102,7 @@ impl MachineReader {
             ids.insert(name.clone(), (record.at, record.head()));
             self.former_ids.entry(machine.clone()).or_default().extend(ids);
         }
-        if matches!(&record.event, Event::Added(AddedEvent::ChangeSalvaged { kind, .. }) if kind == "key-moved" || kind == "keys-in-use")
+        if matches!(&record.event, Event::Added(AddedEvent::ChangeSalvaged { kind, .. }) if [KEY_MOVED, KEY_MISFILED, KEYS_IN_USE].contains(&kind.as_str()))
         {
             self.last_hold = Some((record.at, record.head()));
         }

@@ -11,7 +11,7 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `read`, `machines` | find the changes in a state: in its audit trail, and in the rows of its machines |
+//! | `read`, `machines`, `moves` | find the changes in a state: in its audit trail, and in the rows of its machines |
 //! | `needs` | the need for approval of a lost key |
 //! | `decisions` | what the cluster remembers, so that nothing comes back twice or too late |
 //! | `revealers` | who can get a key from a state |
@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::decisions::{Cost, LASTING, Subject};
 pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
 pub use self::machines::MachinePast;
+pub use self::moves::Misfiled;
 pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
@@ -184,7 +185,14 @@ pub enum Change {
     /// A machine that is in use has these keys, after a reactivation, a rename or a merge. That only keeps them from a purge.
     /// If that `is_lasting`, no retirement ends it, because the next import may bring one.
     KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_lasting: bool },
+    /// A key was moved or withdrawn, so no rename may rest on it.
+    KeyMisfiled(Misfiled),
 }
+
+// The kinds that can hold a key. The audit trail has only these texts.
+const KEY_MOVED: &str = "key-moved";
+const KEY_MISFILED: &str = "key-misfiled";
+const KEYS_IN_USE: &str = "keys-in-use";
 
 impl LostChange {
     /// An entry of a journal.
@@ -263,7 +271,7 @@ impl Change {
             Self::MachineRetired { .. } => "machine-retired",
             Self::MachinePurged { .. } => "machine-purged",
             Self::KeyWithdrawn { .. } | Self::KeyUnimported { .. } => "key-withdrawn",
-            Self::KeyMoved { .. } => "key-moved",
+            Self::KeyMoved { .. } => KEY_MOVED,
             Self::ImportUndone { .. } => "import-undone",
             Self::PolicySet { .. } => "policy-set",
             Self::CompliancePolicySet { .. } => "compliance-policy-set",
@@ -274,7 +282,8 @@ impl Change {
             Self::MachinePast(_) => "machine-past",
             Self::MachineRenamed { .. } => "machine-renamed",
             Self::CertificatesEnded { .. } => "certificates-ended",
-            Self::KeysInUse { .. } => "keys-in-use",
+            Self::KeysInUse { .. } => KEYS_IN_USE,
+            Self::KeyMisfiled(_) => KEY_MISFILED,
         }
     }
 
@@ -291,6 +300,7 @@ impl Change {
             | Self::MachineRetired { machine, .. }
             | Self::MachinePurged { machine, .. }
             | Self::MachineRenamed { from: machine, .. }
+            | Self::KeyMisfiled(Misfiled { from: machine, .. })
             | Self::KeyMoved { from: machine, .. } => Some(machine),
             Self::MachinePast(past) => Some(&past.machine),
             _ => None,
@@ -328,6 +338,10 @@ impl Change {
                     .to_owned()
             }
             Self::MachineRenamed { from, to, .. } => freed_name::advice(from, to),
+            Self::KeyMisfiled(Misfiled { from, .. }) => format!(
+                "{from} has got another name while it had this key, so it may hold two computers. If {}",
+                freed_name::HOW_TO_SORT
+            ),
             _ => "repeat it".to_owned(),
         }
     }
@@ -369,6 +383,7 @@ impl fmt::Display for Change {
             Self::KeyWithdrawn { key_id, .. }
             | Self::KeyUnimported { key_id, .. }
             | Self::KeyGuarded { key_id, .. }
+            | Self::KeyMisfiled(Misfiled { key_id, .. })
             | Self::KeyMoved { key_id, .. } => key_id.fmt(f),
             Self::PolicySet { .. } => f.write_str("the policy of reveals"),
             Self::CompliancePolicySet { .. } => f.write_str("the compliance policy"),

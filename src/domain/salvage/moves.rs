@@ -2,14 +2,70 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::{Change, LostChange};
 use crate::access::names::resolve;
 use crate::audit::AuditEvent;
 use crate::audit::latest::AuditRecord;
-use crate::keys::lookup;
+use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
+use crate::reports::lookup;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId};
+
+/// A key that another history has taken from a machine.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Misfiled {
+    /// The key.
+    pub key_id: KeyId,
+    /// That machine.
+    pub from: MachineId,
+    /// Its new machine, if it has one, and the ids tell the two apart.
+    pub to: Option<MachineId>,
+    /// No key and no user has stayed, so `from` may only have been a wrong name.
+    pub leaves_nothing: bool,
+}
+
+/// `changes` of the audit trail, with a [`Misfiled`] before each move and withdrawal.
+pub(super) fn with_misfiled<R: Rows>(
+    rows: &R,
+    changes: Vec<LostChange>,
+) -> Result<Vec<LostChange>, StateError> {
+    let mut all = Vec::with_capacity(changes.len());
+    for lost in changes {
+        all.extend(
+            Misfiled::of(rows, &lost.change)?
+                .map(|own| LostChange { change: Change::KeyMisfiled(own), ..lost.clone() }),
+        );
+        all.push(lost);
+    }
+    Ok(all)
+}
+
+impl Misfiled {
+    fn of<R: Rows>(rows: &R, change: &Change) -> Result<Option<Self>, StateError> {
+        let (key_id, from, to) = match change {
+            Change::KeyMoved { key_id, from, to, shares_name, .. } => {
+                let has_had_name = lookup::access(rows, to)?.is_some_and(|own| own.former_ids.contains(from));
+                (*key_id, Some(from.clone()), (!shares_name && !has_had_name).then(|| to.clone()))
+            }
+            Change::KeyWithdrawn { key_id, .. } | Change::KeyUnimported { key_id, .. } => {
+                (*key_id, lookup::key(rows, *key_id)?.map(|key| key.machine), None)
+            }
+            _ => return Ok(None),
+        };
+        let Some(from) = from.filter(|id| !id.is_stand_in()) else { return Ok(None) };
+        let leaves_nothing = lookup::machine(rows, &from)?.is_some()
+            && lookup::access(rows, &from)?.is_none_or(|own| own.current().next().is_none())
+            && first_keys_of(rows, &from, KEYS_PER_MACHINE_MAX)?
+                .iter()
+                .all(|key| key.state == KeyState::Withdrawn);
+        Ok(Some(Self { key_id, from, to, leaves_nothing }))
+    }
+}
 
 /// Reads the audit trail in its order.
 #[derive(Debug, Clone)]

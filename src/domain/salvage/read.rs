@@ -301,7 +301,7 @@ fn of_records<R: Rows>(
         let first_seen = change.machine().map(|id| first_seen(rows, id)).transpose()?.flatten();
         changes.push(LostChange { origin, at, by: Some(record.by), change, first_seen });
     }
-    Ok(changes)
+    super::moves::with_misfiled(rows, changes)
 }
 
 /// The mark that the holder of `name` still has.

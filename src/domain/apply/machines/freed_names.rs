@@ -2,14 +2,14 @@
 //! still to come.
 
 use super::labels;
-use crate::access::freed_name::{NameUse, is_in_doubt, is_same_id};
+use crate::access::freed_name::{Guess, NameUse, is_in_doubt, is_same_id};
 use crate::access::names::resolve;
 use crate::access::rights::Rights;
 use crate::access::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::keys::rotation::first_keys_of;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
@@ -71,6 +71,19 @@ pub(super) fn note_repeat<S: State>(
         })?;
     }
     Ok(is_in_time)
+}
+
+/// Notes that the machine of `key` has become `to`, only because that key has come under this id.
+pub(crate) fn note_guess<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    to: &MachineId,
+) -> Result<(), StateError> {
+    let guess = Guess { key: key.id, from: key.machine.clone(), to: to.clone(), at: context.at };
+    change(context, to, |_, rights| {
+        rights.usage.renames.note_guess(guess);
+        Ok(())
+    })
 }
 
 /// Notes that `machine` is about to get a key of another machine.

@@ -1,7 +1,7 @@
 //! Applies [lost changes](crate::salvage), each by the code of the command that first made it.
 
 use super::accounts::{LostMark, end_certificates};
-use super::{assignments, devices, machines, past, people, policy, renames};
+use super::{assignments, devices, machines, misfiled, past, people, policy, renames};
 use crate::access::assignments::EndCause;
 use crate::access::control::Control;
 use crate::access::freed_name::FreedName;
@@ -275,6 +275,7 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
                 return Ok(true);
             }
         }
+        Change::KeyMisfiled(key) => return Ok(misfiled::note(context, key, at)?),
         Change::KeyGuarded { fingerprint, past, .. } => {
             return Ok(machines::await_key(context, *fingerprint, past)?);
         }
@@ -320,6 +321,7 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
         Change::KeyMoved { key_id, .. } => {
             lookup::key(rows, *key_id)?.map_or(Ok(false), |key| holds::awaits_move(context, &key))?
         }
+        Change::KeyMisfiled(key) => misfiled::is_open(context, key, at)?,
         Change::MachineRenamed { from, to, .. } => renames::is_open(context, from, to)?,
         Change::ImportUndone { import } => {
             let last_step = Subject::Undo(*import).decided_at(rows)?;

@@ -15,7 +15,7 @@ use crate::apply::{ApplyContext, ApplyError, check_reason};
 use crate::audit::AuditEvent;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::Withdrawal;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Change, LostChange, Subject};
@@ -259,7 +259,17 @@ pub(super) fn withhold<S: State>(
     if has_arrived && !shares_name {
         return Ok(());
     }
-    holds::hold_for(context, id, Some(to).filter(|_| !shares_name))?;
+    await_move(context, &key, Some(to).filter(|_| !shares_name))
+}
+
+/// Keeps `key` from the users of its machine and from a purge, until an officer decides about it, or it reaches `home`.
+pub(super) fn await_move<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    home: Option<&MachineId>,
+) -> Result<(), StateError> {
+    let id = key.id;
+    holds::hold_for(context, id, home)?;
     edit_id(context, &key.machine, |access| {
         access.forget_proofs_of(id);
         access.withhold(&[id]);

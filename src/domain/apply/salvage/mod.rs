@@ -19,6 +19,7 @@ pub(super) mod changes;
 mod devices;
 mod earlier;
 mod machines;
+mod misfiled;
 mod past;
 mod people;
 mod policy;

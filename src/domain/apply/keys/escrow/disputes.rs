@@ -14,7 +14,7 @@
 
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
-use crate::access::freed_name::may_hold_two;
+use crate::access::freed_name::may_mix_two;
 use crate::access::{MachineAccess, control};
 use crate::apply::access::access_of;
 use crate::apply::control::leave::Leave;
@@ -136,6 +136,7 @@ pub(super) fn classify_copy<S: State>(
     let Some(import) = offer.import else {
         let joins = offer.is_of_device(context)
             && other.is_only_imported(copy)
+            && !holds::awaits_move(context, copy)?
             && is_other_record(context, copy, &other, &escrow.machine)?;
         return Ok(if joins { CopyCase::JoinsMachines } else { CopyCase::Stays });
     };
@@ -147,7 +148,7 @@ pub(super) fn classify_copy<S: State>(
     }
     let may_be_renamed = copy.id == escrow.key_id
         && !other.is_named_by(import)
-        && !may_hold_two(context.state, &copy.machine)?
+        && !may_mix_two(context.state, &copy.machine, &escrow.machine)?
         && (imports::is_new_machine(context, &escrow.machine)? || Leave::is_granted(context, &copy.machine, renaming_to(&escrow.machine))?)
         // One misfiled key must not join a computer in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()

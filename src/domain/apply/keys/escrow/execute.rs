@@ -7,7 +7,7 @@ use crate::apply::access::{AccessEdit, access_of, denials};
 use crate::apply::control::leave::Leave;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{capacity, copies, rotation};
-use crate::apply::machines::{imports, machine, merge};
+use crate::apply::machines::{freed_names, imports, machine, merge};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -164,7 +164,10 @@ fn resolve_copy<S: State>(
         CopyCase::Deferred => return Ok(Some(Reply::Unfinished)),
         CopyCase::Moves if offer.import.is_some() => imports::claim_move(context, offer, copy, here())?,
         CopyCase::Moves => drop(refile::to_place(context, copy, here())?),
-        CopyCase::JoinsMachines => merge::join(context, &copy.machine, machine)?,
+        CopyCase::JoinsMachines => {
+            merge::join(context, &copy.machine, machine)?;
+            freed_names::note_guess(context, copy, machine)?;
+        }
         CopyCase::RenamesMachine => {
             // It gets the users, the unit and the groups of the new name.
             let Some(leave) = Leave::for_other(context, &copy.machine, disputes::renaming_to(machine))?
@@ -181,6 +184,7 @@ fn resolve_copy<S: State>(
                 leave.use_up(context)?;
             }
             renamed?;
+            freed_names::note_guess(context, copy, machine)?;
         }
         CopyCase::Overruled(import) => overrule(context, copy, import)?,
     }

@@ -1,6 +1,7 @@
 //! The computer PC-1 has become OLD only in a lost history, and a namesake comes. Whatever happens before and after the salvage,
 //! the users of one must get no key of the other.
 
+mod misfiled;
 mod moves;
 mod oracle;
 mod purges;
