@@ -33,8 +33,8 @@ pub(crate) const FREED_NAMES_MAX: usize = 2 * FORMER_IDS_MAX;
 /// When a purged machine was first heard of. With this time, any holder of its id may be meant.
 pub(crate) const UNKNOWN_AGE: Timestamp = Timestamp(0);
 
-/// The end of each advice, after an "if".
-pub(crate) const HOW_TO_SORT: &str = "the record has several names or no key, run `strongroom machine release`, which revokes its devices. \
+/// How an officer sorts a record.
+pub(crate) const HOW_TO_SORT: &str = "If the record has several names or no key, run `strongroom machine release`, which revokes its devices. \
     Then check each key that is not withdrawn: run `strongroom key accept` if it is filed under its computer's present \
     name, and `strongroom key move` or `strongroom key withdraw` if not. Last, assign the users again";
 
@@ -84,7 +84,8 @@ pub struct FreedName {
     pub is_sorted: bool,
 }
 
-/// A machine has got a new id, because one of its keys has come under that. This is wrong if the key was misfiled.
+/// A machine has got a new id, because a key, or the source's id that brought it, has come under that.
+/// This is wrong if the key was misfiled.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Guess {
@@ -96,6 +97,8 @@ pub struct Guess {
     pub to: MachineId,
     /// The time.
     pub at: Timestamp,
+    /// When another import had last named the machine.
+    pub named_at: Timestamp,
 }
 
 /// What was known under one id of a machine at its last rename, merge or release.
@@ -198,13 +201,18 @@ impl Renames {
     }
 
     /// Notes that `key` is of the computer that has this record's id. Returns whether it was in doubt.
-    pub(crate) fn accept(&mut self, key: KeyId) -> bool {
+    pub(crate) fn accept(&mut self, key: KeyId, now: Timestamp) -> bool {
         let is_new = self.in_doubt_since().is_some() && !self.accepted.contains(&key);
         if is_new {
             self.accepted.insert(0, key);
             self.accepted.truncate(KEYS_PER_MACHINE_MAX);
         }
-        self.unsorted.extract_if(.., |own| *own == key).count() > 0 || is_new
+        let was_unsorted = self.unsorted.extract_if(.., |own| *own == key).count() > 0;
+        // The earlier users may be those of the other computer.
+        if was_unsorted && self.in_doubt_since().is_some() {
+            self.joined_at = Some(now);
+        }
+        was_unsorted || is_new
     }
 }
 
@@ -220,7 +228,7 @@ pub(crate) fn advice(from: &MachineId, to: &MachineId) -> String {
             "unless another computer is called {from} by now, run `strongroom machine rename {from} {to}`"
         )
     };
-    format!("{repeat}. If the salvage still lists this, and {HOW_TO_SORT}")
+    format!("{repeat}. If the salvage still lists this, sort the record. {HOW_TO_SORT}")
 }
 
 /// Whether `machine` waits for a lost rename to be repeated, or to be sorted.

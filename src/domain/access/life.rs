@@ -128,9 +128,10 @@ impl Rights {
         let Some(own) = self.life.retirement().filter(|_| self.life.is_retired_in_source) else {
             return Ok(false);
         };
-        // Level 12 has stored only the cause. From level 13 on, that may come from a salvage.
+        // Level 12 has stored only these signs. From level 13 on, the cause may come from a salvage.
+        let seems_so = own.cause == RetiredBy::Import || self.imports.iter().any(|row| row.at == own.since);
         Ok(self.usage.retired_by_import_at == Some(own.since)
-            || (own.cause == RetiredBy::Import && own.since <= recorded_since(rows)?))
+            || (seems_so && own.since <= recorded_since(rows)?))
     }
 
     /// Notes that an import began the current retirement.

@@ -84,7 +84,7 @@ pub struct Stated<T> {
 pub(crate) struct Listings<'a>(Vec<&'a Listing>);
 
 impl Rights {
-    /// Whether the listings keep `key`, which has this `past`, from the user of `assignment`.
+    /// Whether the listings or a lost undo keep `key`, which has this `past`, from the user of `assignment`.
     pub(crate) fn is_of_other_device<R: Rows>(
         &self,
         rows: &R,
@@ -92,6 +92,13 @@ impl Rights {
         (key, past): (&KeyRecord, &KeyPast),
     ) -> Result<bool, StateError> {
         let Assignment { user, source, .. } = assignment;
+        if let Some(joined) = &past.joined
+            && super::sources::awaits_undo(rows, &self.machine, &joined.source)?
+            && self.rests_on_imports(key)
+            && !KeySources::read(rows, key.id)?.is_vouched()
+        {
+            return Ok(true);
+        }
         if self.usage.listings.is_empty()
             || Mutation::IgnoreListings.is_active()
             || source.is_officer()

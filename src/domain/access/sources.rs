@@ -33,8 +33,9 @@ use super::{FORMER_IDS_MAX, MachineAccess, lookup};
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{CLAIMS_MAX, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::state::decision::Decision;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, StateError};
+use crate::state::{Rows, State, StateError};
 use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, UserName};
 use crate::{keys, machines};
 
@@ -368,6 +369,7 @@ impl SourceLink {
             && source_ids_of(rows, &id)?.is_empty()
             && has_no_device(rows, &id)?
             && !self.source.is_source_number()
+            && !awaits_undo(rows, &meant, &self.source)?
             && access.serial.iter().zip(&self.label.serial).all(|(known, stated)| known.has_host_of(stated))
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {
@@ -417,6 +419,36 @@ pub(crate) fn stated_ids_of<R: Rows>(
     machine: &MachineId,
 ) -> Result<BTreeMap<MachineId, Vec<RequestId>>, StateError> {
     Ok(Usage::read(rows, &machine.row_key())?.map(|own| own.source_imports).unwrap_or_default())
+}
+
+/// Whether a lost history has undone all imports that have given `machine` the id `source`. Then the id leads to no rename, and
+/// no user gets the keys that came by it.
+pub(super) fn awaits_undo<R: Rows>(
+    rows: &R,
+    machine: &MachineId,
+    source: &MachineId,
+) -> Result<bool, StateError> {
+    let stated = stated_ids_of(rows, machine)?.into_iter().find(|(id, _)| id.has_host_of(source));
+    let imports = stated.map(|(_, imports)| imports).unwrap_or_default();
+    for import in &imports {
+        if lost_undo(rows, *import)?.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok((1..CLAIMS_MAX).contains(&imports.len()))
+}
+
+/// When a lost history has undone `import`.
+pub(crate) fn lost_undo<R: Rows>(rows: &R, import: RequestId) -> Result<Option<Timestamp>, StateError> {
+    Ok(Decision::read(rows, &key_of_lost_undo(import))?.map(|own| own.at))
+}
+
+pub(crate) fn note_lost_undo<S: State>(state: &mut S, import: RequestId, at: Timestamp) {
+    Decision { at }.put(state, &key_of_lost_undo(import));
+}
+
+fn key_of_lost_undo(import: RequestId) -> [u8; 32] {
+    Decision::key_of_kind(24).uuid(import.0).sha256()
 }
 
 /// The ids that sources have for `machine`, the oldest first.

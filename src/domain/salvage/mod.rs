@@ -339,7 +339,8 @@ impl Change {
             }
             Self::MachineRenamed { from, to, .. } => freed_name::advice(from, to),
             Self::KeyMisfiled(Misfiled { from, .. }) => format!(
-                "{from} has got another name while it had this key, so it may hold two computers. If {}",
+                "{from} has got another name while it had this key, so its record may hold two computers. If that name is wrong, \
+                 rename it back, and move the key. If the salvage still lists this, sort the record. {}",
                 freed_name::HOW_TO_SORT
             ),
             _ => "repeat it".to_owned(),

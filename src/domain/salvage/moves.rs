@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Change, LostChange};
+use super::{Change, KEYS_PER_CHANGE_MAX, LostChange};
 use crate::access::names::resolve;
 use crate::audit::AuditEvent;
 use crate::audit::latest::AuditRecord;
+use crate::keys::KeyState;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord};
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
 use crate::reports::lookup;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId};
@@ -58,13 +58,19 @@ impl Misfiled {
             _ => return Ok(None),
         };
         let Some(from) = from.filter(|id| !id.is_stand_in()) else { return Ok(None) };
-        let leaves_nothing = lookup::machine(rows, &from)?.is_some()
-            && lookup::access(rows, &from)?.is_none_or(|own| own.current().next().is_none())
-            && first_keys_of(rows, &from, KEYS_PER_MACHINE_MAX)?
-                .iter()
-                .all(|key| key.state == KeyState::Withdrawn);
-        Ok(Some(Self { key_id, from, to, leaves_nothing }))
+        Ok(Some(Self { key_id, to, leaves_nothing: is_empty(rows, &from)?, from }))
     }
+}
+
+/// Whether `machine` is known, has no user, and at most a few keys, which are withdrawn.
+fn is_empty<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+    if lookup::machine(rows, machine)?.is_none()
+        || lookup::access(rows, machine)?.is_some_and(|own| own.current().next().is_some())
+    {
+        return Ok(false);
+    }
+    let keys = first_keys_of(rows, machine, KEYS_PER_CHANGE_MAX)?;
+    Ok(keys.len() < KEYS_PER_CHANGE_MAX && keys.iter().all(|key| key.state == KeyState::Withdrawn))
 }
 
 /// Reads the audit trail in its order.

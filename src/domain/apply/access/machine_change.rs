@@ -205,7 +205,7 @@ fn check_is_one_computer<S: State>(state: &S, rights: &Rights, typed: &MachineId
     }
     if renames.sorted_at.is_some() && resolve(state, typed, "")?.id() != *machine {
         return Err(Refusal::Conflict(format!(
-            "{typed} may be another computer than {machine}, because a rename or purge was lost: \
+            "{typed} may be another computer than {machine}, because a rename, purge or move was lost: \
              give the name {machine} if you mean that one"
         ))
         .into());

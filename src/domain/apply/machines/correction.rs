@@ -199,8 +199,9 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
     }
     imports::vouch(context, &key)?;
     holds::note_filed(context, &key)?;
+    let now = context.at;
     edit(context, &known(context, &key.machine)?, |access| {
-        access.usage.renames.accept(key.id);
+        access.usage.renames.accept(key.id, now);
         access.release_if_without_sender(key.id)
     })?;
     Ok(refile::change_state(context, key.id, Verdict::InUse, "")?)
@@ -209,7 +210,7 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
 /// Restores a key that is in use. That changes something only if it is withheld, [held](holds) or [in doubt](crate::access::freed_name).
 fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
     let mut edit = AccessEdit::without_caller(context, &known(context, &key.machine)?)?;
-    let was_in_doubt = edit.access.usage.renames.accept(key.id);
+    let was_in_doubt = edit.access.usage.renames.accept(key.id, context.at);
     let (key_id, machine, state) = (key.id, key.machine.clone(), key.state);
     let was_held = holds::is_lasting(context.state, key_id)?;
     if edit.access.release_if_without_sender(key_id) || was_in_doubt || was_held {

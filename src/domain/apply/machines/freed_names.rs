@@ -2,7 +2,7 @@
 //! still to come.
 
 use super::labels;
-use crate::access::freed_name::{Guess, NameUse, is_in_doubt, is_same_id};
+use crate::access::freed_name::{FreedName, Guess, NameUse, is_in_doubt, is_same_id};
 use crate::access::names::resolve;
 use crate::access::rights::Rights;
 use crate::access::usage::Usage;
@@ -73,15 +73,41 @@ pub(super) fn note_repeat<S: State>(
     Ok(is_in_time)
 }
 
-/// Notes that the machine of `key` has become `to`, only because that key has come under this id.
+/// Notes that the machine of `key` has become `to`, by a [`Guess`] that rests on that key.
 pub(crate) fn note_guess<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
     to: &MachineId,
 ) -> Result<(), StateError> {
-    let guess = Guess { key: key.id, from: key.machine.clone(), to: to.clone(), at: context.at };
+    let (at, import) = (context.at, context.import);
     change(context, to, |_, rights| {
-        rights.usage.renames.note_guess(guess);
+        let others = rights.imports.iter().filter(|row| Some(row.import) != import);
+        let named_at = others.map(|row| row.at).max().unwrap_or_default();
+        rights.usage.renames.note_guess(Guess {
+            key: key.id,
+            from: key.machine.clone(),
+            to: to.clone(),
+            at,
+            named_at,
+        });
+        Ok(())
+    })
+}
+
+/// Puts `machine` in doubt, if it has got its name after the time `at`, and was not sorted since.
+pub(super) fn doubt_rename<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    at: Timestamp,
+) -> Result<(), StateError> {
+    change(context, machine, |_, rights| {
+        let renames = &mut rights.usage.renames;
+        let since = at.max(renames.sorted_at.unwrap_or_default());
+        if let Some((old, _)) =
+            renames.uses.iter().find(|(id, own)| !id.has_host_of(machine) && own.at > since)
+        {
+            renames.note(FreedName::new((machine, old), false, at));
+        }
         Ok(())
     })
 }

@@ -162,8 +162,14 @@ pub(super) fn note_merged<S: State>(
         return note_filed(context, key);
     }
     // A source may send the keys of a retired computer before it sends its name.
-    let is_linked = from.machine.is_stand_in()
-        && access_of(context, &key.machine)?.is_retired_by_import(context.state)?;
+    let is_linked = from.machine.is_stand_in() && {
+        let into = access_of(context, &key.machine)?;
+        into.is_retired_by_import(context.state)?
+            && into
+                .life
+                .retirement()
+                .is_some_and(|own| context.at.0.saturating_sub(own.since.0) < SAME_IMPORT_MS)
+    };
     if !is_linked && (from.usage.renames.in_doubt_since().is_some() || is_held(context.state, from, key)?) {
         hold(context, key)?;
     }

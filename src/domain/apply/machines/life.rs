@@ -25,7 +25,7 @@ pub(crate) fn retire<S: State>(
     cause: RetiredBy,
     reason: &str,
 ) -> Result<(), StateError> {
-    // An officer's word replaces the cause.
+    // Note it now, because an officer's word replaces the cause.
     if edit.access.is_retired_by_import(context.state)? {
         edit.access.note_retired_by_import();
     }

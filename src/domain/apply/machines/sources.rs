@@ -1,12 +1,12 @@
 //! Joining the keys and the machines of an import by their [source's id](crate::access::sources). Repeating it changes nothing.
 
-use super::{imports, labels, listings, merge};
+use super::{freed_names, imports, labels, listings, merge};
 use crate::access::FORMER_IDS_MAX;
 use crate::access::control::need::{Joined, KeyPast, Namesake};
 use crate::access::listings::DeviceFact;
 use crate::access::names::MachineName;
 use crate::access::sources::{
-    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of, stated_ids_of,
+    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, lost_undo, source_ids_of, stated_ids_of,
 };
 use crate::access::usage::Usage;
 use crate::apply::access::{access_of, edit_id};
@@ -110,7 +110,15 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             let Some(leave) = Leave::for_other(context, &from, format!("it is renamed to {id}"))? else {
                 return Ok(());
             };
+            let keys = first_keys_of(context.state, &from, REFILED_PER_ENTRY_MAX)?;
             merge::rename(context, &from, &id)?;
+            for key in keys {
+                let joined = KeyPast::of(context.state, key.id)?.joined;
+                if link.key == Some(key.id) || joined.is_some_and(|own| own.source.has_host_of(&link.source))
+                {
+                    freed_names::note_guess(context, &key, &id)?;
+                }
+            }
             leave.use_up(context)?;
         }
     }
@@ -185,7 +193,11 @@ pub(super) fn undo<S: State>(
     if legacy::NO_SOURCE_IDS.holds(context.state)? {
         return Ok(true);
     }
+    let lost_at = lost_undo(context.state, import)?;
     for (source, mut imports) in stated_ids_of(context.state, machine)? {
+        if let Some(at) = lost_at.filter(|_| imports.first() == Some(&import)) {
+            freed_names::doubt_rename(context, machine, at)?;
+        }
         if imports.len() >= CLAIMS_MAX || !imports.contains(&import) {
             continue;
         }

@@ -8,6 +8,7 @@ use crate::access::freed_name::FreedName;
 use crate::access::leavers::FormerHolder;
 use crate::access::releases::NameDigest;
 use crate::access::revocation::ListRecord;
+use crate::access::sources::note_lost_undo;
 use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
 use crate::apply::machines::{holds, undo};
@@ -69,6 +70,9 @@ fn take<S: State>(
         }
         Change::CertificatesEnded { digest } => {
             !FormerHolder { until: lost.at }.is_news(context.state, *digest)?
+        }
+        Change::KeyMisfiled(key) => {
+            misfiled::wrongly_renamed(context, key, lost.at.min(context.at))?.is_empty()
         }
         _ => false,
     };
@@ -291,6 +295,9 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         }
         // The node has changed the keyring.
         Change::AuthorityChanged { .. } => return Ok(true),
+        Change::ImportUndone { import } if is_open(context, lost)? => {
+            note_lost_undo(context.state, *import, at)
+        }
         Change::NodeRemoved { .. }
         | Change::ListStored { .. }
         | Change::RecipientRemoved { .. }

@@ -4,10 +4,11 @@
 //! as if the rename back had been [lost](crate::access::freed_name).
 
 use super::machines::{await_move, once_called};
-use crate::access::freed_name::{FreedName, is_same_id};
+use crate::access::freed_name::{FreedName, Guess, is_same_id};
 use crate::access::rights::Rights;
 use crate::apply::ApplyContext;
 use crate::apply::access::{access_of, edit_id};
+use crate::apply::machines::freed_names;
 use crate::policy::Domains;
 use crate::reports::lookup;
 use crate::salvage::Misfiled;
@@ -30,6 +31,8 @@ pub(super) fn note<S: State>(
         {
             await_move(context, &key, None)?;
         }
+        // An officer may have renamed it back already.
+        freed_names::settle(context, &rights.machine)?;
     }
     Ok(!found.is_empty())
 }
@@ -42,11 +45,11 @@ pub(super) fn is_open<S: State>(
 ) -> Result<bool, StateError> {
     Ok(wrongly_renamed(context, lost, at)?
         .iter()
-        .any(|(rights, _)| rights.usage.renames.in_doubt_since().is_some()))
+        .any(|(rights, way_back)| rights.usage.renames.open().any(|own| own.from == way_back.from)))
 }
 
 /// Each such record, with the rename that would reverse the mistake.
-fn wrongly_renamed<S: State>(
+pub(super) fn wrongly_renamed<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &Misfiled,
     at: Timestamp,
@@ -60,9 +63,10 @@ fn wrongly_renamed<S: State>(
         }
         let domains = lookup::policy(context.state)?.domains;
         let Some((from, to)) = wrong_rename(&domains, &rights, lost, at) else { continue };
-        if !lost.leaves_nothing
-            || rights.usage.renames.uses.get(from).is_some_and(|own| own.last_arrival > at)
-        {
+        let renames = &rights.usage.renames;
+        let is_used_since = renames.uses.get(from).is_some_and(|own| own.last_arrival > at)
+            || renames.guesses.iter().any(|own| own.from == *from && own.named_at > at);
+        if !lost.leaves_nothing || is_used_since {
             let way_back = FreedName::new((to, from), false, at);
             found.push((rights, way_back));
         }
@@ -79,10 +83,12 @@ fn wrong_rename<'r>(
 ) -> Option<(&'r MachineId, &'r MachineId)> {
     let renames = &rights.usage.renames;
     let since = at.max(renames.sorted_at.unwrap_or_default());
-    let guess = renames
-        .guesses
-        .iter()
-        .find(|own| own.key == lost.key_id && own.at > since && Some(&own.from) != lost.to.as_ref());
+    // The lost history has made the same rename, the key was in its place already, or only the domain has come.
+    let is_right = |own: &Guess| {
+        own.to == lost.from
+            || lost.to.as_ref().map_or(is_same_id(domains, &own.from, &own.to), |to| own.from == *to)
+    };
+    let guess = renames.guesses.iter().find(|own| own.key == lost.key_id && own.at > since && !is_right(own));
     guess.map(|own| (&own.from, &own.to)).or_else(|| {
         let ids = || [&rights.machine].into_iter().chain(&rights.absorbing).chain(&rights.former_ids);
         let had = |name| ids().find(|id| !id.is_source_id() && is_same_id(domains, id, name));

@@ -68,10 +68,68 @@ fn or_gives_it_its_name_back_if_nothing_has_come_since() {
 #[test]
 fn a_wrong_id_of_entra_renames_the_record_likewise() {
     let right_row = Device(NEW_ID, "NEXT", Some(BEN));
-    for steps in [[right_row, Salvage, BENS], [Salvage, right_row, BENS]] {
-        let mut story = Story::new(&[Device(NEW_ID, "PC-1", None), LoneKey(NEW_ID, 1)], &[Move(1, "NEXT")]);
-        assert!(are_apart(&story.then(&steps)), "{steps:?}");
+    for lost in [&[Move(1, "NEXT")][..], &[Move(1, "TEMP")], &[Undo("PC-1"), Undo("PC-1")]] {
+        for steps in [[right_row, Salvage, BENS], [Salvage, right_row, BENS]] {
+            let mut story = Story::new(&[LoneKey(NEW_ID, 1), Device(NEW_ID, "PC-1", Some(ADA))], lost);
+            assert!(are_apart(&story.then(&steps)), "{lost:?} {steps:?}");
+        }
     }
+}
+
+#[test]
+fn so_does_one_that_has_brought_no_key_until_its_undo_is_repeated() {
+    let right_row = Device(NEW_ID, "NEXT", Some(BEN));
+    let story = || Story::new(&[Device(NEW_ID, "PC-1", Some(ADA))], &[Undo("PC-1")]);
+    assert_eq!(story().then(&[Salvage, right_row, LoneKey(NEW_ID, 1), BENS]), [vec![9], vec![], vec![1]]);
+
+    let mut story = story();
+    let import = lookup::access(&story.fleet.replica.state, &id("PC-1"))
+        .unwrap()
+        .unwrap()
+        .imports
+        .last()
+        .unwrap()
+        .import;
+    story.then(&[right_row, Salvage]);
+    assert!(story.has_open_step());
+    story.fleet.correct(Correction::UndoImport { import, keys: Vec::new(), machines: vec![id("NEXT")] });
+    assert!(are_apart(&story.then(&[BENS])));
+}
+
+#[test]
+fn nor_does_the_old_user_get_a_key_that_comes_by_that_id() {
+    let link = Device(NEW_ID, "PC-1", Some(ADA));
+    for steps in [[Salvage, LoneKey(NEW_ID, 1)], [LoneKey(NEW_ID, 1), Salvage]] {
+        let mut story = Story::new(&[link], &[Undo("PC-1")]);
+        assert_eq!(story.then(&steps)[0], [9]);
+        assert_eq!(story.then(&[link])[0], [1, 9], "another import says that the id is right");
+    }
+}
+
+#[test]
+fn the_old_user_does_not_get_the_key_that_is_accepted_first() {
+    assert!(are_apart(&Story::new(&[MISFILED], &[Move(1, "NEXT")]).then(&[RIGHT_ROW, Salvage, Sort(1)])));
+}
+
+#[test]
+fn no_doubt_comes_from_a_mistake_that_is_repaired_or_a_rename_of_both_histories() {
+    let mut story = Story::new(&[MISFILED], &[Move(1, "NEXT")]);
+    story.then(&[RIGHT_ROW]);
+    story.fleet.correct(Correction::Rename { machine: id("NEXT"), to: id("PC-1") });
+    assert_eq!(story.then(&[Move(1, "NEXT"), Salvage, BENS]), [vec![9], vec![], vec![1]]);
+    assert!(!story.has_open_step());
+
+    let mut story = Story::new(&[Key("PC-1", 8, None)], &[RenameByImport(8, "OLD"), Withdraw(8)]);
+    assert_eq!(story.then(&[RenameByImport(8, "OLD"), Salvage])[0], [9]);
+    assert!(!story.has_open_step());
+}
+
+#[test]
+fn a_record_that_an_undo_has_emptied_is_in_doubt_once_a_source_has_named_it_again() {
+    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
+    story.fleet.import("PC-1", &[(9, None, None), (1, None, None)]);
+    story.lost = story.fleet.losing(|fleet| take(fleet, Undo("PC-1"), &[]));
+    assert!(are_apart(&story.then(&[Key("PC-1", 9, None), RIGHT_ROW, Salvage, BENS])));
 }
 
 #[test]
@@ -119,6 +177,8 @@ const STEPS: &[Step] = &[
     MoveByImport(9, "PC-1"),
     Merge("PC-1", "OLD"),
     Sort(9),
+    Accept(1, "NEXT"),
+    Accept(1, "NEXT"),
     Salvage,
 ];
 

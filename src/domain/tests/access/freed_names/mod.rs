@@ -65,7 +65,9 @@ enum Step {
     SalvageTwice(&'static [Step]),
     /// An officer accepts the key if its record has a name of its computer, and moves it there otherwise.
     Sort(u128),
-    /// That for every key. A copy under another id is withdrawn.
+    /// An officer accepts the key if it is under this name.
+    Accept(u128, &'static str),
+    /// `Sort` for every key. A copy under another id is withdrawn.
     SortAll,
 }
 
@@ -196,6 +198,10 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
                 None => {}
             }
         }
+        Accept(key, name) if place_of(fleet, key) == Some(id(name)) => {
+            correct(fleet, Correction::RestoreKey { key_id: key_id(key) })
+        }
+        Accept(..) => {}
         SortAll => {
             for key in
                 fleet.replica.state.all::<KeyRecord>().unwrap().iter().filter(|key| key.id.0.as_u128() > 9)

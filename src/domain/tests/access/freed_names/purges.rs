@@ -121,14 +121,23 @@ fn a_later_key_is_held_unless_an_import_began_this_very_retirement() {
             story.fleet.upgrade_in_steps();
             assert_eq!(story.keeps(&[NAMESAKE, Purge("PC-1")]), [1, 9], "{saved:?}");
         }
-        let mut story = Story::at_level(level, &[by_import, RetireByImport(8, "PC-1")], &[]);
-        story.fleet.upgrade_in_steps();
-        assert_eq!(story.keeps(&[Retire("PC-1"), Rename("OLD"), Purge("OLD")]), NOTHING);
+        for saved in [&[by_import, RetireByImport(8, "PC-1")][..], &[by_import, Retire("PC-1")]] {
+            let mut story = Story::at_level(level, saved, &[]);
+            story.fleet.upgrade_in_steps();
+            assert_eq!(story.keeps(&[Retire("PC-1"), Rename("OLD"), Purge("OLD")]), NOTHING, "{saved:?}");
+        }
     }
     assert_eq!(
         Story::new(&[], &[by_import]).keeps(&[Salvage, Withdraw(9), by_import, NAMESAKE, Purge("PC-1")]),
         [1, 9]
     );
+}
+
+#[test]
+fn a_key_that_an_id_of_entra_brings_to_a_retired_computer_is_held() {
+    let mut story = Story::new(&[LoneKey(NEW_ID, 1), RetireByImport(9, "PC-1")], &[]);
+    story.fleet.wait(1);
+    assert_eq!(story.keeps(&[Device(NEW_ID, "PC-1", Some(BEN)), Purge("PC-1")]), [1, 9]);
 }
 
 #[test]
