@@ -20,6 +20,7 @@ use crate::access::usage::Usage;
 use crate::audit::earlier_releases::Leavers;
 use crate::audit::latest::{AddedEvent, AuditRecord, Event};
 use crate::audit::{AuditEvent, ChainHead, lookup};
+use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::number_key;
@@ -246,7 +247,13 @@ impl MachineReader {
             let change = Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec(), is_lasting };
             LostChange { origin: Some(record), at, by: None, change, first_seen: None }
         };
-        Ok(key_ids(rows, machine, KEYS_PER_MACHINE_MAX)?.chunks(KEYS_PER_CHANGE_MAX).map(in_use).collect())
+        let mut keys = Vec::new();
+        for id in key_ids(rows, machine, KEYS_PER_MACHINE_MAX)? {
+            keys.extend(
+                (KeySources::read(rows, id)?.withdrawal != Some(Withdrawal::ByOfficer)).then_some(id),
+            );
+        }
+        Ok(keys.chunks(KEYS_PER_CHANGE_MAX).map(in_use).collect())
     }
 
     /// The events that may have freed the id `from`. If another computer has it already, its users must not get these keys.

@@ -187,6 +187,8 @@ pub enum Change {
     KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_lasting: bool },
     /// A key was moved or withdrawn, so no rename may rest on it.
     KeyMisfiled(Misfiled),
+    /// This `import` has withdrawn a key. Without one, the key became disputed, as when a device sends another secret for its id.
+    KeyOverruled { key_id: KeyId, fingerprint: Fingerprint, import: Option<RequestId> },
 }
 
 // The kinds that can hold a key. The audit trail has only these texts.
@@ -283,6 +285,7 @@ impl Change {
             Self::MachineRenamed { .. } => "machine-renamed",
             Self::CertificatesEnded { .. } => "certificates-ended",
             Self::KeysInUse { .. } => KEYS_IN_USE,
+            Self::KeyOverruled { .. } => "key-overruled",
             Self::KeyMisfiled(_) => KEY_MISFILED,
         }
     }
@@ -384,6 +387,7 @@ impl fmt::Display for Change {
             Self::KeyWithdrawn { key_id, .. }
             | Self::KeyUnimported { key_id, .. }
             | Self::KeyGuarded { key_id, .. }
+            | Self::KeyOverruled { key_id, .. }
             | Self::KeyMisfiled(Misfiled { key_id, .. })
             | Self::KeyMoved { key_id, .. } => key_id.fmt(f),
             Self::PolicySet { .. } => f.write_str("the policy of reveals"),

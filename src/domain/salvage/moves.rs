@@ -1,4 +1,4 @@
-//! Finds the keys that have left a machine, also for one that has taken an id of that machine.
+//! Finds the keys that are out of use or have left a machine, also for one that has taken an id of that machine.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::audit::AuditEvent;
 use crate::audit::latest::AuditRecord;
 use crate::keys::KeyState;
 use crate::keys::rotation::first_keys_of;
-use crate::keys::sources::{KeySources, SecretRecord};
+use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::reports::lookup;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId};
@@ -27,6 +27,31 @@ pub struct Misfiled {
     pub to: Option<MachineId>,
     /// No key and no user has stayed, so `from` may only have been a wrong name.
     pub leaves_nothing: bool,
+}
+
+/// What has taken the key `stored` out of use, if it still is. The cluster may have it under `key_id`.
+pub(super) fn out_of_use<R: Rows>(
+    rows: &R,
+    (stored, key_id): (KeyId, KeyId),
+    reason: String,
+) -> Result<Option<Change>, StateError> {
+    let Some(key) = lookup::key(rows, stored)?.filter(|key| key.state.is_disputed_or_withdrawn()) else {
+        return Ok(None);
+    };
+    let fingerprint = key.fingerprint;
+    // That is a move.
+    if stored != key_id && lookup::key(rows, key_id)?.is_some_and(|holder| holder.fingerprint == fingerprint)
+    {
+        return Ok(None);
+    }
+    Ok(Some(match KeySources::read(rows, stored)?.withdrawal.filter(|_| key.state == KeyState::Withdrawn) {
+        Some(Withdrawal::ByOfficer) => Change::KeyWithdrawn { key_id, fingerprint, reason },
+        Some(Withdrawal::Undone(import)) => Change::KeyUnimported { key_id, import },
+        Some(Withdrawal::Overruled(import)) => {
+            Change::KeyOverruled { key_id, fingerprint, import: Some(import) }
+        }
+        None => Change::KeyOverruled { key_id, fingerprint, import: None },
+    }))
 }
 
 /// `changes` of the audit trail, with a [`Misfiled`] before each move and withdrawal.

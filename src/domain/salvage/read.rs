@@ -10,6 +10,7 @@ use data_encoding::HEXLOWER;
 use uuid::Uuid;
 
 use super::machines::{MachineReader, first_seen};
+use super::moves;
 use super::{Change, LostChange, RETURNED_PART_BYTES, Subject};
 use crate::access::control;
 use crate::access::credential::SessionGeneration;
@@ -27,8 +28,7 @@ use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalP
 use crate::audit::latest::{AddedEvent, AuditRecord};
 use crate::audit::{AuditEvent, lookup};
 use crate::cluster::recipients::OfflineRecipients;
-use crate::keys::sources::{KeySources, Withdrawal};
-use crate::keys::{self, KeyState};
+use crate::keys;
 use crate::state::growth::Grown;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp, UserName, person_of};
@@ -301,7 +301,7 @@ fn of_records<R: Rows>(
         let first_seen = change.machine().map(|id| first_seen(rows, id)).transpose()?.flatten();
         changes.push(LostChange { origin, at, by: Some(record.by), change, first_seen });
     }
-    super::moves::with_misfiled(rows, changes)
+    moves::with_misfiled(rows, changes)
 }
 
 /// The mark that the holder of `name` still has.
@@ -404,13 +404,11 @@ fn of_event<R: Rows>(
             }
             Some(Change::MachinePurged { machine, keys })
         }
-        KeyStateChanged { key_id, state: KeyState::Withdrawn, reason, .. } => {
-            match KeySources::read(rows, key_id)?.withdrawal {
-                Some(Withdrawal::ByOfficer) => keys::lookup::key(rows, key_id)?
-                    .map(|key| Change::KeyWithdrawn { key_id, fingerprint: key.fingerprint, reason }),
-                Some(Withdrawal::Undone(import)) => Some(Change::KeyUnimported { key_id, import }),
-                _ => None,
-            }
+        KeyStateChanged { key_id, state, reason, .. } if state.is_disputed_or_withdrawn() => {
+            moves::out_of_use(rows, (key_id, key_id), reason)?
+        }
+        KeyMoved { key_id, from_key_id, .. } if key_id != from_key_id => {
+            moves::out_of_use(rows, (key_id, from_key_id), "another secret has its id".to_owned())?
         }
         ImportUndone { import } => Some(Change::ImportUndone { import }),
         PolicySet { version, policy } => {

@@ -162,7 +162,9 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
     let subjects = match (&lost.change, id) {
         (Change::Device { device, .. }, _) if !device.is_revoked => vec![Subject::Enrolment(&device.machine)],
         (Change::DeviceRejected { device, .. }, _) => vec![Subject::Device(*device)],
-        (Change::KeyUnimported { key_id, .. }, _) => vec![Subject::Key(*key_id)],
+        (Change::KeyUnimported { key_id, .. } | Change::KeyOverruled { key_id, .. }, _) => {
+            vec![Subject::Key(*key_id)]
+        }
         (Change::KeyWithdrawn { key_id, .. } | Change::KeyMoved { key_id, .. }, _) => {
             vec![Subject::Filing(*key_id)]
         }
@@ -280,6 +282,9 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
             }
         }
         Change::KeyMisfiled(key) => return Ok(misfiled::note(context, key, at)?),
+        Change::KeyOverruled { key_id, fingerprint, import } => {
+            return Ok(machines::overrule_key(context, *key_id, *fingerprint, *import)?);
+        }
         Change::KeyGuarded { fingerprint, past, .. } => {
             return Ok(machines::await_key(context, *fingerprint, past)?);
         }

@@ -14,14 +14,14 @@ use crate::apply::machines::{holds, life};
 use crate::apply::{ApplyContext, ApplyError, check_reason};
 use crate::audit::AuditEvent;
 use crate::keys::rotation::first_keys_of;
-use crate::keys::sources::Withdrawal;
+use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Change, LostChange, Subject};
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
-use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp};
 use crate::values::sealed::Fingerprint;
 
 /// The machine that `name` means.
@@ -222,10 +222,42 @@ pub(super) fn withdraw_key<S: State>(
     reason: &str,
 ) -> Result<(), ApplyError> {
     check(reason)?;
-    if lookup::key(context.state, id)?.is_some_and(|key| key.fingerprint == fingerprint) {
+    // A second withdrawal would end the hold that a later change has brought.
+    if lookup::key(context.state, id)?.is_some_and(|key| key.fingerprint == fingerprint)
+        && KeySources::read(context.state, id)?.withdrawal != Some(Withdrawal::ByOfficer)
+    {
         refile::change_state(context, id, Verdict::Withdrawn(Withdrawal::ByOfficer), reason)?;
     }
     Ok(())
+}
+
+/// Takes a key out of use, unless a device or an officer speaks for it. Returns whether it did.
+pub(super) fn overrule_key<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    fingerprint: Fingerprint,
+    import: Option<RequestId>,
+) -> Result<bool, StateError> {
+    let Some(key) = lookup::key(context.state, id)?.filter(|key| key.fingerprint == fingerprint) else {
+        return Ok(false);
+    };
+    let sources = KeySources::read(context.state, id)?;
+    // After an undo, any import would bring it back.
+    let is_news = (!key.state.is_disputed_or_withdrawn()
+        || matches!(sources.withdrawal, Some(Withdrawal::Undone(_))))
+        && !sources.is_vouched()
+        && access_of(context, &key.machine)?.rests_on_imports(&key);
+    if is_news {
+        let verdict =
+            import.map_or(Verdict::Disputed, |import| Verdict::Withdrawn(Withdrawal::Overruled(import)));
+        refile::change_state(
+            context,
+            id,
+            verdict,
+            "it was overruled in a history that the cluster has lost",
+        )?;
+    }
+    Ok(is_news)
 }
 
 /// Keeps the past of a lost secret until it comes back. Returns whether that is news.

@@ -66,7 +66,8 @@ impl Fleet {
     pub(super) fn merge(&mut self, changes: &[LostChange]) -> Vec<String> {
         let kinds = self.offer_changes(changes, false);
         let head = lookup::heads(&self.replica.state).unwrap().audit;
-        assert!(self.offer_changes(changes, false).iter().all(|kind| kind.ends_with('?')));
+        let again = self.offer_changes(changes, false);
+        assert!(again.iter().all(|kind| kind.ends_with('?')), "{kinds:?}, and then {again:?}");
         assert_eq!(lookup::heads(&self.replica.state).unwrap().audit, head);
         kinds
     }

@@ -15,6 +15,7 @@ pub(super) const NOT_DRAWN: [(&str, &[&str]); 6] = [
             "MachinePast",
             "MachineRetired",
             "KeyMoved",
+            "KeyOverruled",
             "KeyMisfiled",
             "KeyUnimported",
             "KeyGuarded",

@@ -4,6 +4,7 @@
 mod misfiled;
 mod moves;
 mod oracle;
+mod overruled;
 mod purges;
 mod stories;
 
@@ -50,6 +51,12 @@ enum Step {
     RenameByImport(u128, &'static str),
     /// The same with `--correct`.
     MoveByImport(u128, &'static str),
+    /// A row has the secret of the first key under the id of the second, perhaps with `--correct`.
+    Secret(&'static str, u128, u128, bool),
+    /// An agent of PC-1 proves key 9, and sends such a key.
+    SecretOfAgent(u128, u128),
+    /// An officer accepts each disputed key.
+    AcceptRivals,
     Merge(&'static str, &'static str),
     Release(&'static str),
     Retire(&'static str),
@@ -134,13 +141,12 @@ fn correct(fleet: &mut Fleet, correction: Correction) {
 }
 
 fn import_row(fleet: &mut Fleet, (name, key, owner): (&str, u128, Option<&str>), notes: RowNotes) {
+    import_escrow(fleet, fleet.key(name, "", key, owner), notes);
+}
+
+fn import_escrow(fleet: &mut Fleet, escrow: Escrow, notes: RowNotes) {
     let request = RequestId(Uuid::from_u128(u128::MAX - u128::from(fleet.replica.index)));
-    let row = ImportedKey {
-        request,
-        escrow: fleet.key(name, "", key, owner),
-        domain: String::new(),
-        made_at: None,
-    };
+    let row = ImportedKey { request, escrow, domain: String::new(), made_at: None };
     let rows = vec![(row, notes)];
     fleet.try_to(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
 }
@@ -155,6 +161,29 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
         }
         MoveByImport(key, name) => {
             import_row(fleet, (name, key, None), RowNotes { overrules: true, ..RowNotes::default() })
+        }
+        Secret(name, secret, key, overrules) => {
+            let escrow = Escrow { key_id: key_id(key), ..fleet.key(name, "", secret, None) };
+            import_escrow(fleet, escrow, RowNotes { overrules, ..RowNotes::default() });
+        }
+        SecretOfAgent(secret, key) => {
+            let agent = fleet.enrol(EnrolmentScope::Machine(id("PC-1")), "PC-1", 9).unwrap();
+            for (secret, key) in [(9, 9), (secret, key)] {
+                let escrow = Escrow { key_id: key_id(key), ..fleet.key("PC-1", "", secret, Some(ADA)) };
+                fleet.try_to(&agent, Action::Escrow(escrow));
+            }
+        }
+        AcceptRivals => {
+            for key in fleet
+                .replica
+                .state
+                .all::<KeyRecord>()
+                .unwrap()
+                .iter()
+                .filter(|key| key.state == KeyState::Disputed)
+            {
+                correct(fleet, Correction::RestoreKey { key_id: key.id });
+            }
         }
         List(name, owner) => fleet.import_users(name, &[owner]),
         Device(source, name, owner) => {

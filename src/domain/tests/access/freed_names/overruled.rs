@@ -1,0 +1,96 @@
+//! A salvage takes from a user every secret that the lost history has taken, whatever id it has by then.
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::*;
+
+const WRONG_ROW: Step = Key("PC-1", 1, None);
+const RIGHT_ROW: Step = Secret("PC-1", 7, 1, false);
+const CORRECTED: Step = Secret("PC-1", 7, 1, true);
+
+/// The secrets that Ada gets, by the number of their own key.
+fn adas_secrets(story: &mut Story) -> Vec<u128> {
+    let keys = story.fleet.replica.state.all::<KeyRecord>().unwrap();
+    let hers = story.fleet.keys_for(ADA, Vec::from_iter(keys.iter().map(|key| key.id.0.as_u128())));
+    let gets = |secret: &u128| {
+        let fingerprint = story.fleet.key("PC-1", "", *secret, None).fingerprint;
+        keys.iter().any(|key| key.fingerprint == fingerprint && hers.contains(&key.id.0.as_u128()))
+    };
+    (1..10).filter(gets).collect()
+}
+
+#[test]
+fn a_wrong_secret_stays_out_of_use_and_the_right_one_can_come_again() {
+    for lost in [
+        &[CORRECTED][..],
+        &[Secret("NEXT", 1, 2, true)],
+        &[SecretOfAgent(7, 1)],
+        &[RIGHT_ROW, AcceptRivals],
+        &[Withdraw(1), RIGHT_ROW],
+        &[Undo("PC-1"), RIGHT_ROW],
+    ] {
+        for salvage in [Salvage, SalvageTwice(&[])] {
+            let mut story = Story::new(&[WRONG_ROW], lost);
+            story.then(&[salvage]);
+            assert_eq!(adas_secrets(&mut story), [9], "{lost:?} {salvage:?}");
+            story.then(&[CORRECTED, Salvage]);
+            assert_eq!(adas_secrets(&mut story), [7, 9], "{lost:?} {salvage:?}");
+        }
+    }
+}
+
+#[test]
+fn a_secret_that_its_device_has_sent_since_stays_in_use() {
+    let mut story = Story::new(&[WRONG_ROW], &[CORRECTED]);
+    assert!(story.then(&[SecretOfAgent(1, 1), Salvage])[0].contains(&1));
+}
+
+const STEPS: &[Step] = &[
+    WRONG_ROW,
+    RIGHT_ROW,
+    CORRECTED,
+    Secret("PC-1", 1, 1, true),
+    Secret("NEXT", 1, 2, true),
+    Secret("NEXT", 1, 2, false),
+    Secret("NEXT", 4, 1, true),
+    Key("NEXT", 1, None),
+    MoveByImport(1, "NEXT"),
+    Move(1, "NEXT"),
+    Move(1, "PC-1"),
+    Withdraw(1),
+    Accept(1, "PC-1"),
+    AcceptRivals,
+    Undo("PC-1"),
+    Undo("NEXT"),
+    Device(NEW_ID, "PC-1", Some(BEN)),
+    Device(NEW_ID, "NEXT", Some(BEN)),
+    Device(OLD_ID, "PC-1", Some(ADA)),
+    LoneKey(NEW_ID, 1),
+    List("PC-1", ADA),
+    Rename("OLD"),
+];
+
+/// What Ada gets only because of the restore. Entra's rows are repeated, because no salvage brings its listings back.
+fn regained(saved: &[Step], lost: &[Step]) -> Vec<u128> {
+    let saved = [&[WRONG_ROW], saved].concat();
+    let rows = Vec::from_iter(lost.iter().copied().filter(|step| matches!(step, Device(..) | LoneKey(..))));
+    let rightful = adas_secrets(&mut Story::new(&[&saved, lost, &rows].concat(), &[]));
+    let mut story = Story::new(&saved, lost);
+    story.then(&[&[Salvage], &rows[..]].concat());
+    adas_secrets(&mut story).into_iter().filter(|secret| !rightful.contains(secret)).collect()
+}
+
+#[test]
+fn nor_does_a_stale_row_revive_an_overruled_key_whose_import_was_undone() {
+    assert_eq!(regained(&[Undo("PC-1")], &[LoneKey(NEW_ID, 1), CORRECTED]), NOTHING);
+    assert_eq!(regained(&[], &[Undo("PC-1"), Withdraw(1), Rename("OLD")]), NOTHING);
+}
+
+proptest! {
+    #[test]
+    fn no_secret_comes_back_by_a_restore(saved in vec(select(STEPS), 0..3), lost in vec(select(STEPS), 1..5)) {
+        prop_assert_eq!(regained(&saved, &lost), NOTHING);
+    }
+}
