@@ -435,6 +435,7 @@ pub(crate) fn awaits_undo<R: Rows>(
             return Ok(false);
         }
     }
+    // With more imports, no undo takes the id away.
     Ok((1..CLAIMS_MAX).contains(&imports.len()))
 }
 

@@ -187,8 +187,8 @@ pub enum Change {
     KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_lasting: bool },
     /// A key was moved or withdrawn, so no rename may rest on it.
     KeyMisfiled(Misfiled),
-    /// This `import` has withdrawn a key. Without one, the key became disputed, as when a device sends another secret for its id.
-    KeyOverruled { key_id: KeyId, fingerprint: Fingerprint, import: Option<RequestId> },
+    /// An import has overruled a key, or it became disputed, as when a device sends another secret for its id.
+    KeyOverruled { key_id: KeyId, fingerprint: Fingerprint },
 }
 
 // The kinds that can hold a key. The audit trail has only these texts.

@@ -39,18 +39,15 @@ pub(super) fn out_of_use<R: Rows>(
         return Ok(None);
     };
     let fingerprint = key.fingerprint;
-    // That is a move.
+    // If the same secret has the old id, the key has only moved.
     if stored != key_id && lookup::key(rows, key_id)?.is_some_and(|holder| holder.fingerprint == fingerprint)
     {
         return Ok(None);
     }
-    Ok(Some(match KeySources::read(rows, stored)?.withdrawal.filter(|_| key.state == KeyState::Withdrawn) {
+    Ok(Some(match KeySources::read(rows, stored)?.withdrawal {
         Some(Withdrawal::ByOfficer) => Change::KeyWithdrawn { key_id, fingerprint, reason },
         Some(Withdrawal::Undone(import)) => Change::KeyUnimported { key_id, import },
-        Some(Withdrawal::Overruled(import)) => {
-            Change::KeyOverruled { key_id, fingerprint, import: Some(import) }
-        }
-        None => Change::KeyOverruled { key_id, fingerprint, import: None },
+        Some(Withdrawal::Overruled(_)) | None => Change::KeyOverruled { key_id, fingerprint },
     }))
 }
 
@@ -78,7 +75,9 @@ impl Misfiled {
                 (*key_id, Some(from.clone()), (!shares_name && !has_had_name).then(|| to.clone()))
             }
             Change::KeyWithdrawn { key_id, .. } | Change::KeyUnimported { key_id, .. } => {
-                (*key_id, lookup::key(rows, *key_id)?.map(|key| key.machine), None)
+                // Another secret may have the id by now.
+                let key = lookup::key(rows, *key_id)?.filter(|key| key.state == KeyState::Withdrawn);
+                (*key_id, key.map(|key| key.machine), None)
             }
             _ => return Ok(None),
         };

@@ -142,6 +142,10 @@ fn is_too_much_for_old_node<S: State>(
                 && LostMark::of(context.state, (name, other_names), mark)?.is_of_stranger(context.state)?
         }
         Change::CertificatesEnded { digest } => FormerHolder::is_of_staff(*digest) && is_half_used()?,
+        // One import can overrule many keys. They must leave room for revocations.
+        Change::KeyOverruled { .. } => {
+            HandedOver::current(context.state)?.used.endings >= HANDED_OVER_MAX.endings / 2
+        }
         Change::SignedOut { cluster, .. } => people::is_own_cluster(context, *cluster)?,
         _ => false,
     })
@@ -219,6 +223,10 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
         Change::ProfileReplaced(new) if people::reduced(context, new)?.is_some() => Cost::People(1),
         Change::PersonForgotten { name } => people::cost_of_erasure(context, name)?,
         Change::RotationDue { keys, .. } | Change::KeysInUse { keys, .. } => Cost::Records(keys.len() as u64),
+        // It can take keys from the users of all its machines.
+        Change::ImportUndone { import } => Cost::Endings(
+            context.state.row::<ImportLog>(&import.row_key())?.map_or(1, |log| log.machines.max(1)),
+        ),
         Change::MachinePast(lost) => past::cost(context, lost)?,
         _ => Cost::Endings(1),
     })
@@ -282,8 +290,8 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
             }
         }
         Change::KeyMisfiled(key) => return Ok(misfiled::note(context, key, at)?),
-        Change::KeyOverruled { key_id, fingerprint, import } => {
-            return Ok(machines::overrule_key(context, *key_id, *fingerprint, *import)?);
+        Change::KeyOverruled { key_id, fingerprint } => {
+            return Ok(machines::overrule_key(context, *key_id, *fingerprint)?);
         }
         Change::KeyGuarded { fingerprint, past, .. } => {
             return Ok(machines::await_key(context, *fingerprint, past)?);

@@ -21,7 +21,7 @@ use crate::reports::lookup;
 use crate::salvage::{AwaitedPast, Change, LostChange, Subject};
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
-use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp};
+use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp};
 use crate::values::sealed::Fingerprint;
 
 /// The machine that `name` means.
@@ -232,32 +232,31 @@ pub(super) fn withdraw_key<S: State>(
 }
 
 /// Takes a key out of use, unless a device or an officer speaks for it. Returns whether it did.
+/// The key is only disputed, because the lost import may be the wrong one, and nobody can undo that.
 pub(super) fn overrule_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
     fingerprint: Fingerprint,
-    import: Option<RequestId>,
 ) -> Result<bool, StateError> {
     let Some(key) = lookup::key(context.state, id)?.filter(|key| key.fingerprint == fingerprint) else {
         return Ok(false);
     };
     let sources = KeySources::read(context.state, id)?;
-    // After an undo, any import would bring it back.
-    let is_news = (!key.state.is_disputed_or_withdrawn()
-        || matches!(sources.withdrawal, Some(Withdrawal::Undone(_))))
-        && !sources.is_vouched()
-        && access_of(context, &key.machine)?.rests_on_imports(&key);
-    if is_news {
-        let verdict =
-            import.map_or(Verdict::Disputed, |import| Verdict::Withdrawn(Withdrawal::Overruled(import)));
-        refile::change_state(
+    if sources.is_vouched() || !access_of(context, &key.machine)?.rests_on_imports(&key) {
+        return Ok(false);
+    }
+    match sources.withdrawal {
+        // With this cause, any import would bring it back.
+        Some(Withdrawal::Undone(_)) => context.state.put(&KeySources { withdrawal: None, ..sources }),
+        _ if key.state.is_disputed_or_withdrawn() => return Ok(false),
+        _ => refile::change_state(
             context,
             id,
-            verdict,
+            Verdict::Disputed,
             "it was overruled in a history that the cluster has lost",
-        )?;
+        )?,
     }
-    Ok(is_news)
+    Ok(true)
 }
 
 /// Keeps the past of a lost secret until it comes back. Returns whether that is news.

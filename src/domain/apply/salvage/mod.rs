@@ -26,7 +26,7 @@ mod policy;
 mod renames;
 
 use super::access::AccessEdit;
-use super::keys::{capacity, copies, escrow, rotation};
+use super::keys::{capacity, copies, escrow, refile, rotation};
 use super::machines::{holds, machine};
 use super::{ApplyContext, ApplyError, check_count};
 use crate::access::MachineAccess;
@@ -310,6 +310,10 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
     copies::note(context, key.id, key.fingerprint)?;
     if let Some(id) = *instead_of {
         copies::replace(context, &KeyRecord { id, ..key.clone() }, None)?;
+        // The locked screen shows the id that it had.
+        if key.id == id.beside(&key.fingerprint) && !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
+            refile::link_rival(context, id, key.id)?;
+        }
     }
     let seen_at = history.as_ref().and_then(|history| history.disclosed_at);
     seen_at.map_or(Ok(()), |seen_at| copies::disclose(context, key, seen_at))

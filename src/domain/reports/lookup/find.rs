@@ -222,7 +222,7 @@ impl<S: Rows> KeySearch<'_, S> {
             let mut rivals = Vec::new();
             for rival in KeySources::read(search.rows, key.id)?.rivals {
                 rivals.extend(
-                    super::key(search.rows, rival)?.filter(|rival| rival.state == KeyState::Disputed),
+                    super::key(search.rows, rival)?.filter(|rival| rival.state != KeyState::Withdrawn),
                 );
             }
             for key in [key].into_iter().chain(rivals) {

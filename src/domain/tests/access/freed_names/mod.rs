@@ -12,7 +12,7 @@ use self::Step::*;
 use super::*;
 use crate::access::labels::MachineLabel;
 use crate::access::sources::{RowDetails, SourceLink};
-use crate::apply::salvaged;
+use crate::apply::{missing, salvaged};
 use crate::command::filing::{Correction, Filing, Renaming, RowNotes};
 use crate::keys::KeyRecord;
 use crate::salvage::LostChange;
@@ -108,6 +108,11 @@ impl Story {
                 for key in self.old_disk.all::<KeyRecord>().unwrap() {
                     let mut own = salvaged(&self.old_disk, key).unwrap();
                     own.key.machine = sealed_for(&self.fleet.replica.state, &own.key.machine, "").unwrap();
+                    let free =
+                        missing(&self.fleet.replica.state, own.key.id, &own.key.fingerprint, None).unwrap();
+                    if let Some(free) = free.filter(|free| *free != own.key.id) {
+                        own.instead_of = Some(std::mem::replace(&mut own.key.id, free));
+                    }
                     self.fleet.run(&caller(Role::Officer, "olga"), Action::Salvage(vec![own]));
                 }
             }

@@ -35,9 +35,32 @@ fn a_wrong_secret_stays_out_of_use_and_the_right_one_can_come_again() {
             let mut story = Story::new(&[WRONG_ROW], lost);
             story.then(&[salvage]);
             assert_eq!(adas_secrets(&mut story), [9], "{lost:?} {salvage:?}");
-            story.then(&[CORRECTED, Salvage]);
+            // No import releases a salvaged key of a device.
+            story.then(&[if lost == [SecretOfAgent(7, 1)] { lost[0] } else { CORRECTED }, Salvage]);
             assert_eq!(adas_secrets(&mut story), [7, 9], "{lost:?} {salvage:?}");
         }
+    }
+}
+
+#[test]
+fn the_help_desk_finds_the_right_secret_by_the_id_on_the_screen() {
+    let mut story = Story::new(&[WRONG_ROW], &[CORRECTED]);
+    story.then(&[Salvage]);
+    let query = Query { key_id_prefix: Some(key_id(1).to_string().parse().unwrap()), ..Query::default() };
+    let found = lookup::find(&story.fleet.replica.state, &query).unwrap().keys;
+    let secret = |number| story.fleet.key("PC-1", "", number, None).fingerprint;
+    assert_eq!(
+        Vec::from_iter(found.iter().map(|own| (own.key.fingerprint, own.key.state))),
+        [(secret(7), KeyState::Active), (secret(1), KeyState::Disputed)]
+    );
+}
+
+#[test]
+fn a_lost_correction_that_was_wrong_itself_can_be_reversed() {
+    for step in [Accept(1, "PC-1"), Secret("PC-1", 1, 1, true)] {
+        let mut story = Story::new(&[WRONG_ROW], &[CORRECTED]);
+        story.then(&[Salvage, step, Salvage]);
+        assert_eq!(adas_secrets(&mut story), [1, 9], "{step:?}");
     }
 }
 
