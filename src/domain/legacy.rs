@@ -117,6 +117,8 @@ pub(crate) const SIX_SECOND_PERSONS: LegacyRule = before(FeatureLevel::VERSION_0
 pub(crate) const IMPORTED_DRIVES_ARE_FIXED: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, no former id of a machine is a source's, and an undo keeps them all.
 pub(crate) const NO_SOURCE_IDS: LegacyRule = before(FeatureLevel::VERSION_0_3);
+/// Up to level 12, a row without a machine keeps its key on the machine of an undone import.
+pub(crate) const ANY_ROW_CLAIMS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, the changes of an import are not counted.
 pub(crate) const UNCOUNTED_IMPORTS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, each reveal in a journal is a single one, whatever request id its caller has chosen.

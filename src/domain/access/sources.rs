@@ -31,7 +31,7 @@ use super::names::{NamedMachine, machines_of_host, resolve};
 use super::usage::Usage;
 use super::{FORMER_IDS_MAX, MachineAccess, lookup};
 use crate::keys::rotation::first_keys_of;
-use crate::keys::sources::{CLAIMS_MAX, KeySources};
+use crate::keys::sources::{CLAIMS_MAX, KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::decision::Decision;
 use crate::state::growth::AddedRow as _;
@@ -155,7 +155,13 @@ impl SourceLink {
         if row.is_replaced {
             return Ok(LinkPlan { facts: self.new_facts(rows, import, None, row)?, ..LinkPlan::default() });
         }
-        let stored = self.stored_key(rows)?.map(|key| key.machine);
+        // The place that an undone import has given a key says nothing.
+        let withdrawal =
+            self.key.map(|id| KeySources::read(rows, id)).transpose()?.and_then(|own| own.withdrawal);
+        let stored = self
+            .stored_key(rows)?
+            .filter(|_| !matches!(withdrawal, Some(Withdrawal::Undone(_))))
+            .map(|key| key.machine);
         let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
         let access_of = |id: &MachineId| {

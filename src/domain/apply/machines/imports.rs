@@ -105,8 +105,12 @@ pub(crate) fn claim<S: State>(
 ) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, key.id)?;
     let before = sources.clone();
+    // A row without a machine does not speak for the one that its key has.
+    let only_follows = offer.escrow.machine.is_stand_in()
+        && !key.machine.is_stand_in()
+        && !legacy::ANY_ROW_CLAIMS.holds(context.state)?;
     // A key without claims is there to stay.
-    if is_new || !sources.claims.is_empty() {
+    if is_new || !(sources.claims.is_empty() || only_follows) {
         sources.claim(claim_of(context, offer, key));
     }
     if sources != before {

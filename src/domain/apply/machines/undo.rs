@@ -4,6 +4,7 @@
 //! A key cannot go back to a machine that was purged or has lost its name. It stays where it is, and is disputed.
 
 use super::{erase, life, machine, sources};
+use crate::access::control::need::KeyPast;
 use crate::access::disclosure;
 use crate::access::life::RetiredBy;
 use crate::apply::access::{AccessEdit, access_of, edit_id};
@@ -17,13 +18,13 @@ use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::command::filing::KeyPlace;
 use crate::keys::rotation::recent_keys_of;
-use crate::keys::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
-use crate::keys::{KeyOrigin, KeyState};
+use crate::keys::sources::{ImportLog, KeyClaim, KeySources, SecretRecord, Withdrawal};
+use crate::keys::{KeyOrigin, KeyRecord, KeyState};
 use crate::legacy;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::salvage::Subject;
-use crate::state::State;
+use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 use crate::values::refusal::Refusal;
 
@@ -103,6 +104,9 @@ fn undo_key<S: State>(
     let claims = sources.claims.len();
     sources.claims.retain(|claim| claim.import != Some(import));
     if sources.claims.len() < claims {
+        if only_follow(context, &key, &sources.claims)? {
+            sources.claims.clear();
+        }
         let is_free = access_of(context, &key.machine)?.rests_on_imports(&key);
         let is_taken = is_free
             && !key.state.is_disputed_or_withdrawn()
@@ -174,8 +178,11 @@ pub(crate) fn withdraw_only<S: State>(
     let Some(key) = lookup::key(context.state, id)?.filter(|key| key.state != KeyState::Withdrawn) else {
         return Ok(());
     };
-    let claims = KeySources::read(context.state, id)?.claims;
-    let is_only_source = !claims.is_empty() && claims.iter().all(|claim| claim.import == Some(import));
+    let (own, others): (Vec<_>, Vec<_>) = KeySources::read(context.state, id)?
+        .claims
+        .into_iter()
+        .partition(|claim| claim.import == Some(import));
+    let is_only_source = !own.is_empty() && only_follow(context, &key, &others)?;
     if is_only_source && access_of(context, &key.machine)?.rests_on_imports(&key) {
         refile::change_state(
             context,
@@ -185,6 +192,24 @@ pub(crate) fn withdraw_only<S: State>(
         )?;
     }
     Ok(())
+}
+
+/// Whether none of `claims` speaks for the machine of `key`. A row that has only an unknown id of Entra goes wherever its key is.
+fn only_follow<S: State>(
+    context: &ApplyContext<'_, S>,
+    key: &KeyRecord,
+    claims: &[KeyClaim],
+) -> Result<bool, StateError> {
+    let (rights, mut devices) =
+        (access_of(context, &key.machine)?, KeyPast::of(context.state, key.id)?.devices);
+    devices.retain(|device| {
+        rights.former_ids.iter().chain([&key.machine]).all(|id| id.guid() != Some(device.fact))
+            && rights.usage.listings.iter().all(|own| own.fact.device != device.fact)
+    });
+    Ok(claims.iter().all(|claim| {
+        claim.machine == key.machine
+            && claim.import.is_some_and(|import| devices.iter().any(|own| own.imports.contains(&import)))
+    }))
 }
 
 /// Gives `id` to the only rival that is left, if its holder is withdrawn. The keys of the import `undone` do not count.

@@ -83,16 +83,10 @@ fn so_does_one_that_has_brought_no_key_until_its_undo_is_repeated() {
     assert_eq!(story().then(&[Salvage, right_row, LoneKey(NEW_ID, 1), BENS]), [vec![9], vec![], vec![1]]);
 
     let mut story = story();
-    let import = lookup::access(&story.fleet.replica.state, &id("PC-1"))
-        .unwrap()
-        .unwrap()
-        .imports
-        .last()
-        .unwrap()
-        .import;
+    let undo = last_undo(&story.fleet, "PC-1").unwrap();
     story.then(&[right_row, Salvage]);
     assert!(story.has_open_step());
-    story.fleet.correct(Correction::UndoImport { import, keys: Vec::new(), machines: vec![id("NEXT")] });
+    story.fleet.correct(undo);
     assert!(are_apart(&story.then(&[BENS])));
 }
 
@@ -103,6 +97,25 @@ fn nor_does_the_old_user_get_a_key_that_comes_by_that_id() {
         let mut story = Story::new(&[link], &[Undo("PC-1")]);
         assert_eq!(story.then(&steps)[0], [9]);
         assert_eq!(story.then(&[link])[0], [1, 9], "another import says that the id is right");
+    }
+}
+
+#[test]
+fn a_row_without_a_computer_keeps_no_key_where_an_undone_import_has_put_it() {
+    for row in [LoneKey(NEW_ID, 1), Key("NO-MACHINE-1", 1, None)] {
+        for (before, after) in [(&[row][..], &[][..]), (&[], &[row]), (&[row], &[row])] {
+            let mut story = Story::new(&[MISFILED], &[]);
+            let undo = last_undo(&story.fleet, "PC-1").unwrap();
+            story.then(before);
+            story.fleet.correct(undo);
+            assert_eq!(story.then(after)[0], [9], "{before:?} {after:?}");
+            assert_eq!(
+                story.then(&[Device(NEW_ID, "NEXT", Some(BEN)), RIGHT_ROW])[2],
+                [1],
+                "{before:?} {after:?}"
+            );
+        }
+        assert_eq!(Story::new(&[MISFILED], &[Undo("PC-1")]).then(&[row, Salvage])[0], [9], "{row:?}");
     }
 }
 

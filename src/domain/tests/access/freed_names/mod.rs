@@ -145,6 +145,16 @@ fn correct(fleet: &mut Fleet, correction: Correction) {
     fleet.try_to(&caller(Role::Officer, "olga"), Action::Filing(Filing::Correct(correction), Vec::new()));
 }
 
+/// The undo of the last import that has named the computer.
+fn last_undo(fleet: &Fleet, name: &str) -> Option<Correction> {
+    let import = lookup::access(&fleet.replica.state, &id(name)).unwrap()?.imports.last()?.import;
+    Some(Correction::UndoImport {
+        import,
+        keys: (1..10).map(key_id).collect(),
+        machines: NAMES.map(id).into(),
+    })
+}
+
 fn import_row(fleet: &mut Fleet, (name, key, owner): (&str, u128, Option<&str>), notes: RowNotes) {
     import_escrow(fleet, fleet.key(name, "", key, owner), notes);
 }
@@ -215,13 +225,7 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
                 fleet.try_to(&agent, Action::ReportCompliance(vec![report]));
             }
         }
-        Undo(name) => {
-            let access = lookup::access(&fleet.replica.state, &id(name)).unwrap();
-            if let Some(import) = access.and_then(|own| Some(own.imports.last()?.import)) {
-                let keys = (1..10).map(key_id).collect();
-                correct(fleet, Correction::UndoImport { import, keys, machines: NAMES.map(id).into() });
-            }
-        }
+        Undo(name) => last_undo(fleet, name).into_iter().for_each(|undo| correct(fleet, undo)),
         Sort(key) => {
             let homes = if key < FIRST_OLD_KEY { &NAMES[2..] } else { &NAMES[..2] };
             match place_of(fleet, key) {
