@@ -330,6 +330,9 @@ test("the help desk is offered the device's key first, and the one in doubt afte
   const [own, other] = await page.locator(".found li").allInnerTexts();
   assert.ok(own.startsWith(short(pc)) && !own.includes("in doubt"), own);
   assert.match(other, /Key for C: in doubt/);
+  await Promise.all([page.waitForEvent("load"), page.locator(".found li a").first().click()]);
+  assert.equal(await page.locator("p.id").innerText(), short(pc), "the form shows the key that it will reveal");
+  await search(page, short(pc));
   await Promise.all([page.waitForEvent("load"), page.locator(".found li a").last().click()]);
   await page.getByLabel("Reason").fill("The first key failed");
   await press(page, "Reveal the key");

@@ -55,8 +55,11 @@ pub(super) async fn at_the_desk(v: &PageRequest) -> PageResult {
     if let Some(reason) = recorded.filter(|_| !lacks_user) {
         return key::reveal(v, identity, Reveal { key_id, user, reason }).await;
     }
-    let query = FindRequest { key_id_prefix: key_id.to_string(), ..FindRequest::default() };
-    let key = find(v, identity, query).await?.keys.pop().ok_or_else(unknown)?;
+    let id = key_id.to_string();
+    let query = FindRequest { key_id_prefix: id.clone(), ..FindRequest::default() };
+    // The search also gives the rivals of a key.
+    let key =
+        find(v, identity, query).await?.keys.into_iter().find(|key| key.key_id == id).ok_or_else(unknown)?;
     form(
         v,
         &DeskForm {

@@ -111,7 +111,9 @@ async fn stores_package(v: &PageRequest, to: &Identity, key_id: KeyId) -> bool {
         return key.sealed_package.is_some();
     }
     let query = FindRequest { key_id_prefix: key_id.to_string(), ..FindRequest::default() };
-    super::search::find(v, to, query).await.is_ok_and(|found| found.keys.iter().any(|key| key.has_package))
+    super::search::find(v, to, query)
+        .await
+        .is_ok_and(|found| found.keys.iter().any(|key| key.has_package && key.key_id == key_id.to_string()))
 }
 
 fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -> PageResult {
