@@ -257,12 +257,22 @@ pub(crate) fn link_rival<S: State>(
     id: KeyId,
     rival: KeyId,
 ) -> Result<(), StateError> {
+    list_rival(context, id, rival)?;
+    let sources = KeySources::read(context.state, rival)?;
+    context.state.put(&KeySources { stands_for: Some(id), ..sources });
+    Ok(())
+}
+
+/// Lets a search for `id` find the key `rival` too.
+pub(crate) fn list_rival<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: KeyId,
+    rival: KeyId,
+) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, id)?;
     sources.rivals.push(rival);
     sources.rivals.drain(..sources.rivals.len().saturating_sub(RIVALS_MAX));
     context.state.put(&sources);
-    let sources = KeySources::read(context.state, rival)?;
-    context.state.put(&KeySources { stands_for: Some(id), ..sources });
     Ok(())
 }
 

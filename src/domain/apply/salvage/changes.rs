@@ -64,7 +64,11 @@ fn take<S: State>(
     is_handed_over: bool,
 ) -> Result<SalvageOutcome, ApplyError> {
     let change = &lost.change;
+    if is_in_trail(context.state, lost)? {
+        return Ok(SalvageOutcome::KnownBefore);
+    }
     let is_stored = match change {
+        Change::ImportUndone { .. } => !is_open(context, lost)?,
         Change::KeyGuarded { key_id, fingerprint, .. } => {
             super::missing(context.state, *key_id, fingerprint, None)?.is_none()
         }
@@ -76,7 +80,7 @@ fn take<S: State>(
         }
         _ => false,
     };
-    if is_stored || is_in_trail(context.state, lost)? || is_overruled(context, lost)? {
+    if is_stored || is_overruled(context, lost)? {
         return Ok(SalvageOutcome::KnownBefore);
     }
     let is_policy = matches!(change, Change::PolicySet { .. } | Change::CompliancePolicySet { .. });
@@ -142,10 +146,10 @@ fn is_too_much_for_old_node<S: State>(
                 && LostMark::of(context.state, (name, other_names), mark)?.is_of_stranger(context.state)?
         }
         Change::CertificatesEnded { digest } => FormerHolder::is_of_staff(*digest) && is_half_used()?,
-        // One import can overrule many keys. They must leave room for revocations.
-        Change::KeyOverruled { .. } => {
-            HandedOver::current(context.state)?.used.endings >= HANDED_OVER_MAX.endings / 2
-        }
+        // One import can concern many keys. They must leave room for revocations.
+        Change::KeyOverruled { .. } | Change::ImportUndone { .. } => HandedOver::current(context.state)?
+            .with(cost(context, &lost.change)?)
+            .is_none_or(|own| own.used.endings > HANDED_OVER_MAX.endings / 2),
         Change::SignedOut { cluster, .. } => people::is_own_cluster(context, *cluster)?,
         _ => false,
     })
@@ -308,13 +312,8 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         }
         // The node has changed the keyring.
         Change::AuthorityChanged { .. } => return Ok(true),
-        Change::ImportUndone { import } if is_open(context, lost)? => {
-            note_lost_undo(context.state, *import, at)
-        }
-        Change::NodeRemoved { .. }
-        | Change::ListStored { .. }
-        | Change::RecipientRemoved { .. }
-        | Change::ImportUndone { .. } => {}
+        Change::ImportUndone { import } => note_lost_undo(context.state, *import, at),
+        Change::NodeRemoved { .. } | Change::ListStored { .. } | Change::RecipientRemoved { .. } => {}
     }
     Ok(false)
 }

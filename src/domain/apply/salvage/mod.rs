@@ -312,7 +312,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
         copies::replace(context, &KeyRecord { id, ..key.clone() }, None)?;
         // The locked screen shows the id that it had.
         if key.id == id.beside(&key.fingerprint) && !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
-            refile::link_rival(context, id, key.id)?;
+            refile::list_rival(context, id, key.id)?;
         }
     }
     let seen_at = history.as_ref().and_then(|history| history.disclosed_at);

@@ -219,18 +219,26 @@ impl<S: Rows> KeySearch<'_, S> {
                 return Ok(true);
             }
             // Other secrets that came with this id. One of them may be the key of the locked screen.
-            let mut rivals = Vec::new();
+            let (id, mut rivals) = (key.id, Vec::new());
+            // A salvaged one is in use, and its secret may have come again.
+            let counts = |rival: &KeyRecord| match rival.state {
+                KeyState::Disputed => true,
+                KeyState::Withdrawn => false,
+                _ => rival.fingerprint != key.fingerprint,
+            };
             for rival in KeySources::read(search.rows, key.id)?.rivals {
-                rivals.extend(
-                    super::key(search.rows, rival)?.filter(|rival| rival.state != KeyState::Withdrawn),
-                );
+                rivals.extend(super::key(search.rows, rival)?.filter(counts));
             }
             for key in [key].into_iter().chain(rivals) {
                 let is_wanted = search.query.machine.is_none() || search.machines.contains(&key.machine);
                 let Some(machine) = search.machine(&key.machine)?.filter(|_| is_wanted) else { continue };
-                let made_at = search.made_at(&key)?;
+                let (made_at, rival) = (search.made_at(&key)?, Some(key.id).filter(|own| *own != id));
                 if !search.take(key, made_at, &machine)? {
                     return Ok(false);
+                }
+                // No report lists the id that the cluster has made up.
+                if let Some(found) = search.found.keys.last_mut().filter(|own| Some(own.key.id) == rival) {
+                    found.is_on_disk = None;
                 }
             }
             Ok(true)

@@ -115,6 +115,11 @@ fn a_row_without_a_computer_keeps_no_key_where_an_undone_import_has_put_it() {
                 "{before:?} {after:?}"
             );
         }
+        let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[MISFILED], &[]);
+        let undo = last_undo(&story.fleet, "PC-1").unwrap();
+        story.then(&[row]);
+        story.fleet.correct(undo);
+        assert_eq!(story.keeps(&[Purge("PC-1")]), [1], "the undo does not retire a computer with such a key");
         assert_eq!(Story::new(&[MISFILED], &[Undo("PC-1")]).then(&[row, Salvage])[0], [9], "{row:?}");
     }
 }

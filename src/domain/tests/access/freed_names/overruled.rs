@@ -5,6 +5,9 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
+use crate::salvage::{HANDED_OVER_MAX, HandedOver};
+use crate::state::growth::AddedRow as _;
+use crate::state::rows::ONLY_ROW;
 
 const WRONG_ROW: Step = Key("PC-1", 1, None);
 const RIGHT_ROW: Step = Secret("PC-1", 7, 1, false);
@@ -53,6 +56,8 @@ fn the_help_desk_finds_the_right_secret_by_the_id_on_the_screen() {
         Vec::from_iter(found.iter().map(|own| (own.key.fingerprint, own.key.state))),
         [(secret(7), KeyState::Active), (secret(1), KeyState::Disputed)]
     );
+    story.then(&[CORRECTED]);
+    assert_eq!(lookup::find(&story.fleet.replica.state, &query).unwrap().keys.len(), 1);
 }
 
 #[test]
@@ -61,6 +66,20 @@ fn a_lost_correction_that_was_wrong_itself_can_be_reversed() {
         let mut story = Story::new(&[WRONG_ROW], &[CORRECTED]);
         story.then(&[Salvage, step, Salvage]);
         assert_eq!(adas_secrets(&mut story), [1, 9], "{step:?}");
+    }
+}
+
+#[test]
+fn an_old_node_keeps_half_of_its_endings_for_revocations() {
+    for (step, kind) in [(CORRECTED, "key-overruled!"), (Undo("PC-1"), "import-undone!")] {
+        for (room, is_refused) in [(2, false), (0, true)] {
+            let Story { mut fleet, lost, .. } = Story::new(&[WRONG_ROW], &[step]);
+            let mut quota = HandedOver::current(&fleet.replica.state).unwrap();
+            quota.used.endings = HANDED_OVER_MAX.endings / 2 - room;
+            quota.put(&mut fleet.replica.state, ONLY_ROW);
+            let kinds = fleet.offer_changes(&lost, true);
+            assert_eq!(kinds.iter().any(|own| own == kind), is_refused, "{kinds:?}");
+        }
     }
 }
 
