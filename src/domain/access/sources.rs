@@ -429,7 +429,7 @@ pub(crate) fn stated_ids_of<R: Rows>(
 
 /// Whether a lost history has undone all imports that have given `machine` the id `source`. Then the id leads to no rename, and
 /// no user gets the keys that came by it.
-pub(crate) fn awaits_undo<R: Rows>(
+pub(super) fn awaits_undo<R: Rows>(
     rows: &R,
     machine: &MachineId,
     source: &MachineId,

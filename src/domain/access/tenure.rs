@@ -13,12 +13,28 @@ use super::people::UserNames;
 use super::reason::Reason;
 use super::releases::{recorded_since, released_at};
 use super::rights::Rights;
+use super::sources::lost_undo;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
 use crate::state::{Rows, StateError};
 use crate::values::ids::Timestamp;
 
 impl Rights {
+    /// The time of a lost undo that will end the imported assignment `own` once it is repeated. A salvage cannot find every such end,
+    /// because an undo leaves no trace of an earlier owner's return.
+    fn end_by_lost_undo<R: Rows>(&self, rows: &R, own: &Assignment) -> Result<Option<Timestamp>, StateError> {
+        let mut undone = Vec::new();
+        for row in self.imports.iter().filter(|row| row.users.contains(&own.user)) {
+            undone.extend(lost_undo(rows, row.import)?.map(|at| (row.import, at)));
+        }
+        Ok(undone.last().map(|(_, at)| *at).filter(|_| {
+            let (released, usage) = (self.released.clone(), self.usage.clone());
+            let mut after = Self { released, usage, never: Default::default(), ..*self };
+            undone.iter().for_each(|(import, at)| after.undo_import(*import, *at));
+            !after.current().any(|other| other.user == own.user)
+        }))
+    }
+
     /// What keeps `known` from the person who has these `names`, and the current assignment `own`.
     pub(super) fn obstacle_for<R: Rows>(
         &self,
@@ -37,6 +53,9 @@ impl Rights {
         }
         if let Some((at, cause)) = self.bar_under_other_name(names, &own.user).and_then(|bar| bar.end) {
             return Ok(Some(Reason::Ended(cause, at)));
+        }
+        if let Some(at) = self.end_by_lost_undo(rows, own)? {
+            return Ok(Some(Reason::Ended(EndCause::Undone, at)));
         }
         if self.is_reinstalled_after_lost(rows, names.current().chain([&own.user]), &known.key)? {
             return Ok(Some(Reason::OtherInstallation));

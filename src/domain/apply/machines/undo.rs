@@ -7,6 +7,7 @@ use super::{erase, life, machine, sources};
 use crate::access::control::need::KeyPast;
 use crate::access::disclosure;
 use crate::access::life::RetiredBy;
+use crate::access::sources::lost_undo;
 use crate::apply::access::{AccessEdit, access_of, edit_id};
 use crate::apply::control::leave::{self, Leave};
 use crate::apply::control::names;
@@ -168,8 +169,8 @@ fn undo_key<S: State>(
     if settle(context, id, import)? { undo_key(context, (import, began_at), id) } else { Ok(()) }
 }
 
-/// The part of a lost undo that gives nobody anything: withdraws a key that only `import` has brought. Its claim stays, so
-/// that the real undo still finds it.
+/// The part of a lost undo that gives nobody anything: withdraws a key that only `import` and other undone ones have
+/// brought. Its claims stay, so that the real undo still finds it.
 pub(crate) fn withdraw_only<S: State>(
     context: &mut ApplyContext<'_, S>,
     import: RequestId,
@@ -178,11 +179,17 @@ pub(crate) fn withdraw_only<S: State>(
     let Some(key) = lookup::key(context.state, id)?.filter(|key| key.state != KeyState::Withdrawn) else {
         return Ok(());
     };
-    let (own, others): (Vec<_>, Vec<_>) = KeySources::read(context.state, id)?
-        .claims
-        .into_iter()
-        .partition(|claim| claim.import == Some(import));
-    let is_only_source = !own.is_empty() && only_follow(context, &key, &others)?;
+    let (claims, mut others) = (KeySources::read(context.state, id)?.claims, Vec::new());
+    for claim in &claims {
+        let is_undone = match claim.import {
+            Some(own) => own == import || lost_undo(context.state, own)?.is_some(),
+            None => false,
+        };
+        others.extend((!is_undone).then(|| claim.clone()));
+    }
+    // A disputed key of other imports has lost its id there, so `import` has meant another secret.
+    let is_meant = key.state != KeyState::Disputed || claims.iter().any(|claim| claim.import == Some(import));
+    let is_only_source = is_meant && others.len() < claims.len() && only_follow(context, &key, &others)?;
     if is_only_source && access_of(context, &key.machine)?.rests_on_imports(&key) {
         refile::change_state(
             context,

@@ -7,7 +7,6 @@ use crate::access::assignments::Assignment;
 use crate::access::lost_users::LostUser;
 use crate::access::releases::{NameDigest, released_at};
 use crate::access::rights::Rights;
-use crate::access::sources::awaits_undo;
 use crate::access::{FORMER_IDS_MAX, lookup};
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::machine;
@@ -104,7 +103,8 @@ fn machines<S: State>(
     let (mut all, mut given_up) = (Vec::new(), Vec::new());
     for id in past.ids().take(1 + FORMER_IDS_MAX) {
         if let Some(machine) = known(context, id)?.filter(|own| !all.contains(own) && !given_up.contains(id))
-            && !(id.is_source_id() && awaits_undo(context.state, &machine.id, id)?)
+            // A source's id may have left an older machine.
+            && !(id.is_source_id() && machine.id != *id && machine.first_seen < past.first_seen)
         {
             given_up.extend(
                 lookup::access(context.state, &machine.id)?.into_iter().flat_map(|own| own.former_ids),

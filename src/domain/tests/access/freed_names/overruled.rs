@@ -111,13 +111,16 @@ const STEPS: &[Step] = &[
     Device(OLD_ID, "PC-1", Some(ADA)),
     LoneKey(NEW_ID, 1),
     List("PC-1", ADA),
+    List("PC-1", BEN),
     Rename("OLD"),
 ];
 
-/// What Ada gets only because of the restore. Entra's rows are repeated, because no salvage brings its listings back.
+/// What Ada gets only because of the restore. Lists and Entra's rows are repeated, because no salvage brings them back.
 fn regained(saved: &[Step], lost: &[Step]) -> Vec<u128> {
     let saved = [&[WRONG_ROW], saved].concat();
-    let rows = Vec::from_iter(lost.iter().copied().filter(|step| matches!(step, Device(..) | LoneKey(..))));
+    let rows = Vec::from_iter(
+        lost.iter().copied().filter(|step| matches!(step, Device(..) | LoneKey(..) | List(..))),
+    );
     let rightful = adas_secrets(&mut Story::new(&[&saved, lost, &rows].concat(), &[]));
     let mut story = Story::new(&saved, lost);
     story.then(&[&[Salvage], &rows[..]].concat());
@@ -128,6 +131,31 @@ fn regained(saved: &[Step], lost: &[Step]) -> Vec<u128> {
 fn nor_does_a_stale_row_revive_an_overruled_key_whose_import_was_undone() {
     assert_eq!(regained(&[Undo("PC-1")], &[LoneKey(NEW_ID, 1), CORRECTED]), NOTHING);
     assert_eq!(regained(&[], &[Undo("PC-1"), Withdraw(1), Rename("OLD")]), NOTHING);
+}
+
+#[test]
+fn a_key_of_two_undone_imports_stays_withdrawn() {
+    assert_eq!(regained(&[], &[CORRECTED, Undo("PC-1"), Undo("PC-1")]), NOTHING);
+    let steps = [Secret("PC-1", 1, 1, true), Undo("PC-1"), Undo("PC-1")];
+    for backup in 0..steps.len() {
+        assert_eq!(regained(&steps[..backup], &steps[backup..]), NOTHING, "{backup}");
+    }
+}
+
+#[test]
+fn a_computer_comes_back_although_an_older_one_still_has_its_id_of_entra() {
+    let lost = [Key("NEXT", 2, None), List("PC-1", ADA), Device(NEW_ID, "NEXT", Some(BEN))];
+    let mut story = Story::new(&[Device(NEW_ID, "PC-1", Some(BEN))], &lost);
+    story.fleet.merge(&story.lost);
+    assert!(lookup::machine(&story.fleet.replica.state, &id("NEXT")).unwrap().is_some());
+}
+
+#[test]
+fn a_stale_list_that_was_undone_brings_no_former_owner_back() {
+    let mut story = Story::new(&[List("PC-1", BEN), List("PC-1", ADA)], &[Undo("PC-1")]);
+    assert_eq!(story.then(&[Salvage])[0], NOTHING);
+    assert_eq!(story.then(&[List("PC-1", ADA)])[0], [9], "another list says that she is back");
+    assert_eq!(Story::new(&[List("PC-1", ADA)], &[Undo("PC-1")]).then(&[Salvage])[0], [9]);
 }
 
 proptest! {
