@@ -429,7 +429,7 @@ pub(crate) fn stated_ids_of<R: Rows>(
 
 /// Whether a lost history has undone all imports that have given `machine` the id `source`. Then the id leads to no rename, and
 /// no user gets the keys that came by it.
-pub(super) fn awaits_undo<R: Rows>(
+pub(crate) fn awaits_undo<R: Rows>(
     rows: &R,
     machine: &MachineId,
     source: &MachineId,
@@ -452,6 +452,14 @@ pub(crate) fn lost_undo<R: Rows>(rows: &R, import: RequestId) -> Result<Option<T
 
 pub(crate) fn note_lost_undo<S: State>(state: &mut S, import: RequestId, at: Timestamp) {
     Decision { at }.put(state, &key_of_lost_undo(import));
+}
+
+/// For an import that runs again after its undo.
+pub(crate) fn forget_lost_undo<S: State>(state: &mut S, import: RequestId) -> Result<(), StateError> {
+    if lost_undo(state, import)?.is_some() {
+        Decision::delete(state, &key_of_lost_undo(import));
+    }
+    Ok(())
 }
 
 fn key_of_lost_undo(import: RequestId) -> [u8; 32] {

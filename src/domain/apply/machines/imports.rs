@@ -2,6 +2,7 @@
 
 use super::life;
 use crate::access::imports::ImportStatement;
+use crate::access::sources::forget_lost_undo;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::control::leave;
 use crate::apply::keys::escrow::Offer;
@@ -34,6 +35,7 @@ pub(crate) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), S
             machines: 0,
             undone_at: None,
         });
+        forget_lost_undo(context.state, id)?;
         context.audit(AuditEvent::ImportBegun { import: id });
     }
     Ok(())

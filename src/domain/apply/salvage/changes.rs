@@ -147,9 +147,13 @@ fn is_too_much_for_old_node<S: State>(
         }
         Change::CertificatesEnded { digest } => FormerHolder::is_of_staff(*digest) && is_half_used()?,
         // One import can concern many keys. They must leave room for revocations.
-        Change::KeyOverruled { .. } | Change::ImportUndone { .. } => HandedOver::current(context.state)?
-            .with(cost(context, &lost.change)?)
-            .is_none_or(|own| own.used.endings > HANDED_OVER_MAX.endings / 2),
+        Change::KeyOverruled { .. } | Change::ImportUndone { .. }
+            if Subject::Change(lost).decided_at(context.state)?.is_none() =>
+        {
+            HandedOver::current(context.state)?
+                .with(cost(context, &lost.change)?)
+                .is_none_or(|own| own.used.endings > HANDED_OVER_MAX.endings / 2)
+        }
         Change::SignedOut { cluster, .. } => people::is_own_cluster(context, *cluster)?,
         _ => false,
     })

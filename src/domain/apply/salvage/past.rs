@@ -7,6 +7,7 @@ use crate::access::assignments::Assignment;
 use crate::access::lost_users::LostUser;
 use crate::access::releases::{NameDigest, released_at};
 use crate::access::rights::Rights;
+use crate::access::sources::awaits_undo;
 use crate::access::{FORMER_IDS_MAX, lookup};
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::machine;
@@ -15,7 +16,7 @@ use crate::machines::MachineRecord;
 use crate::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
 use crate::salvage::{Cost, MachinePast, Subject};
 use crate::state::{State, StateError};
-use crate::values::ids::{Timestamp, UserName};
+use crate::values::ids::{MachineId, Timestamp, UserName};
 
 /// So many users take about a KiB.
 const USERS_PER_RECORD: usize = 10;
@@ -103,8 +104,7 @@ fn machines<S: State>(
     let (mut all, mut given_up) = (Vec::new(), Vec::new());
     for id in past.ids().take(1 + FORMER_IDS_MAX) {
         if let Some(machine) = known(context, id)?.filter(|own| !all.contains(own) && !given_up.contains(id))
-            // A source's id may have left an older machine.
-            && !(id.is_source_id() && machine.id != *id && machine.first_seen < past.first_seen)
+            && !has_left(context, id, &machine, past)?
         {
             given_up.extend(
                 lookup::access(context.state, &machine.id)?.into_iter().flat_map(|own| own.former_ids),
@@ -113,6 +113,19 @@ fn machines<S: State>(
         }
     }
     Ok(all)
+}
+
+/// Whether `id` is a source's, and the lost history has taken it from `holder` to the machine of `past`.
+fn has_left<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: &MachineId,
+    holder: &MachineRecord,
+    past: &MachinePast,
+) -> Result<bool, StateError> {
+    Ok(id.is_source_id()
+        && *id != past.machine
+        && *id != holder.id
+        && (holder.first_seen < past.first_seen || awaits_undo(context.state, &holder.id, id)?))
 }
 
 /// The users of `past` of whom the machine knows less, unless they were erased since.

@@ -224,7 +224,10 @@ impl<S: Rows> KeySearch<'_, S> {
             let counts = |rival: &KeyRecord| match rival.state {
                 KeyState::Disputed => true,
                 KeyState::Withdrawn => false,
-                _ => rival.fingerprint != key.fingerprint,
+                _ => {
+                    key.state.is_disputed_or_withdrawn()
+                        || (rival.fingerprint, &rival.machine) != (key.fingerprint, &key.machine)
+                }
             };
             for rival in KeySources::read(search.rows, key.id)?.rivals {
                 rivals.extend(super::key(search.rows, rival)?.filter(counts));

@@ -6,6 +6,7 @@ use proptest::sample::select;
 
 use super::*;
 use crate::salvage::{HANDED_OVER_MAX, HandedOver};
+use crate::state::LogPosition;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 
@@ -156,6 +157,21 @@ fn a_stale_list_that_was_undone_brings_no_former_owner_back() {
     assert_eq!(story.then(&[Salvage])[0], NOTHING);
     assert_eq!(story.then(&[List("PC-1", ADA)])[0], [9], "another list says that she is back");
     assert_eq!(Story::new(&[List("PC-1", ADA)], &[Undo("PC-1")]).then(&[Salvage])[0], [9]);
+}
+
+#[test]
+fn an_import_counts_again_if_it_runs_after_its_repeated_undo() {
+    let mut story = Story::new(&[List("PC-1", BEN)], &[Undo("PC-1")]);
+    let Some(Correction::UndoImport { import, .. }) = last_undo(&story.fleet, "PC-1") else { panic!() };
+    assert_eq!(story.then(&[Salvage, Undo("PC-1")])[2], NOTHING);
+    let row =
+        ImportedMachine { machine: id("PC-1"), description: Description::default(), users: vec![user(BEN)] };
+    let mut command =
+        story.fleet.command(&caller(Role::Importer, "import"), Action::ImportMachines(vec![row]));
+    command.request = import;
+    let position = LogPosition { term: 2, index: story.fleet.replica.index };
+    crate::latest::Command::from(&command).apply(&mut story.fleet.replica.state, position).unwrap();
+    assert_eq!(story.then(&[])[2], [9]);
 }
 
 proptest! {
