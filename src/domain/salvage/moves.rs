@@ -8,12 +8,12 @@ use super::{Change, KEYS_PER_CHANGE_MAX, LostChange};
 use crate::access::names::resolve;
 use crate::audit::AuditEvent;
 use crate::audit::latest::AuditRecord;
-use crate::keys::KeyState;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
-use crate::reports::lookup;
+use crate::keys::{KeyState, lookup};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId};
+use crate::{access, machines};
 
 /// A key that another history has taken from a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +71,8 @@ impl Misfiled {
     fn of<R: Rows>(rows: &R, change: &Change) -> Result<Option<Self>, StateError> {
         let (key_id, from, to) = match change {
             Change::KeyMoved { key_id, from, to, shares_name, .. } => {
-                let has_had_name = lookup::access(rows, to)?.is_some_and(|own| own.former_ids.contains(from));
+                let has_had_name =
+                    access::lookup::access(rows, to)?.is_some_and(|own| own.former_ids.contains(from));
                 (*key_id, Some(from.clone()), (!shares_name && !has_had_name).then(|| to.clone()))
             }
             Change::KeyWithdrawn { key_id, .. } | Change::KeyUnimported { key_id, .. } => {
@@ -88,8 +89,8 @@ impl Misfiled {
 
 /// Whether `machine` is known, has no user, and at most a few keys, which are withdrawn.
 fn is_empty<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
-    if lookup::machine(rows, machine)?.is_none()
-        || lookup::access(rows, machine)?.is_some_and(|own| own.current().next().is_some())
+    if machines::lookup::machine(rows, machine)?.is_none()
+        || access::lookup::access(rows, machine)?.is_some_and(|own| own.current().next().is_some())
     {
         return Ok(false);
     }
