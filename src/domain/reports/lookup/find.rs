@@ -235,13 +235,9 @@ impl<S: Rows> KeySearch<'_, S> {
             for key in [key].into_iter().chain(rivals) {
                 let is_wanted = search.query.machine.is_none() || search.machines.contains(&key.machine);
                 let Some(machine) = search.machine(&key.machine)?.filter(|_| is_wanted) else { continue };
-                let (made_at, rival) = (search.made_at(&key)?, Some(key.id).filter(|own| *own != id));
-                if !search.take(key, made_at, &machine)? {
+                let (made_at, is_rival) = (search.made_at(&key)?, key.id != id);
+                if !search.take((key, made_at), &machine, is_rival)? {
                     return Ok(false);
-                }
-                // No report lists the id that the cluster has made up.
-                if let Some(found) = search.found.keys.last_mut().filter(|own| Some(own.key.id) == rival) {
-                    found.is_on_disk = None;
                 }
             }
             Ok(true)
@@ -287,7 +283,7 @@ impl<S: Rows> KeySearch<'_, S> {
             && self.each(&OlderKey::prefix(id), |search, row: OlderKey| read(search, row.key_id))?;
         keys.sort_by(|(one, made), (other, other_made)| newest_first((one, *made), (other, *other_made)));
         for (key, made_at) in keys {
-            if !self.take(key, made_at, &machine)? {
+            if !self.take((key, made_at), &machine, false)? {
                 return Ok(false);
             }
         }
@@ -309,9 +305,9 @@ impl<S: Rows> KeySearch<'_, S> {
 
     fn take(
         &mut self,
-        key: KeyRecord,
-        made_at: Option<Timestamp>,
+        (key, made_at): (KeyRecord, Option<Timestamp>),
         machine: &MachineRecord,
+        is_rival: bool,
     ) -> Result<bool, StateError> {
         let known = MachineKeyState::of(self.rows, key)?;
         if !self.users.admits_key(self.rows, machine, &known)? {
@@ -329,7 +325,8 @@ impl<S: Rows> KeySearch<'_, S> {
             users.extend(self.users.name_on_machine(self.query.names_asked_only));
         }
         // A report lists ids, and cannot tell which of two secrets has one.
-        let is_on_disk = if key.state.is_disputed_or_withdrawn() { None } else { self.is_on_disk(&key)? };
+        let is_on_disk =
+            if is_rival || key.state.is_disputed_or_withdrawn() { None } else { self.is_on_disk(&key)? };
         self.found.keys.push(FoundKey {
             key,
             history,
