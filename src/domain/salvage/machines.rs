@@ -157,8 +157,7 @@ impl MachineReader {
         let origin = |at| last.as_ref().is_none_or(|last| at <= last.at).then_some(heads.audit);
         let mut endings =
             [self.of_life(access, &past), self.of_assignments(rows, (access, &past), origin)?].concat();
-        let mut rights = Rights::by_name(access.clone());
-        rights.usage = Usage::read(rows, &access.machine.row_key())?.unwrap_or(rights.usage);
+        let rights = with_usage(rows, access.clone())?;
         let holds = self.of_holds(rows, &rights)?;
         let was_mistake = access.life.retirement().is_some_and(|own| own.cause == RetiredBy::Undo)
             && access.assignments.iter().all(Assignment::is_undone);
@@ -172,7 +171,7 @@ impl MachineReader {
         let users = rights.all_users_ever(rows, heads.last_stamp)?;
         let mut parts = Vec::from_iter(users.chunks(USERS_PER_CHANGE_MAX));
         parts.extend((users.is_empty() && !endings.is_empty()).then_some(&[][..]));
-        let (mut records, mut changes) = (vec![past.clone()], Vec::new());
+        let mut records = vec![past.clone()];
         for id in access.former_ids.iter().filter(|id| !id.is_source_id()) {
             if resolve(rows, id, "")?.id() == past.machine {
                 // Its device may still call under this id. That gets a record of its own, because a link would give rights.
@@ -181,25 +180,31 @@ impl MachineReader {
                 endings.extend(self.of_freed_name(rows, (&rights, &past), id)?);
             }
         }
-        for (record, users) in records.iter().flat_map(|record| parts.iter().map(move |part| (record, part)))
-        {
-            let at = users.iter().map(|own| own.since).max().unwrap_or(past.first_seen);
+        let past_with = |record: &MachinePast, users: &[LostUser]| {
+            let at = users.iter().map(|own| own.since).max().unwrap_or(record.first_seen);
             let change =
                 Change::MachinePast(Box::new(MachinePast { users: users.to_vec(), ..record.clone() }));
-            changes.push(LostChange {
-                origin: origin(at),
-                at,
-                by: None,
-                change,
-                first_seen: Some(past.first_seen),
-            });
-        }
-        // An ending may take the only assignment by which the cluster knows a current user. Then the past is news after it.
-        let is_of_current_user = |lost: &LostChange| {
-            matches!(&lost.change, Change::AssignmentEnded { assignment, .. }
-                if access.current().any(|own| own.user == assignment.user))
+            LostChange { origin: origin(at), at, by: None, change, first_seen: Some(record.first_seen) }
         };
-        let again = if endings.iter().any(is_of_current_user) { changes.clone() } else { Vec::new() };
+        let changes = Vec::from_iter(
+            records.iter().flat_map(|record| parts.iter().map(|part| past_with(record, part))),
+        );
+        // An ending may take the only assignment by which the cluster knows a current user. Then the past is news after it.
+        let ends_user_of = |holder: &MachineAccess| {
+            endings.iter().any(|lost| {
+                matches!(&lost.change, Change::AssignmentEnded { assignment, .. }
+                    if holder.current().any(|own| own.user == assignment.user))
+            })
+        };
+        let mut again = if ends_user_of(access) { changes.clone() } else { Vec::new() };
+        // The cluster may have one record for this machine and the next holder of its id.
+        for id in &access.former_ids {
+            if let Some(holder) = other_holder(rows, access, id)?.filter(ends_user_of) {
+                let record = past_of(rows, &holder)?;
+                let users = with_usage(rows, holder)?.all_users_ever(rows, heads.last_stamp)?;
+                again.extend(users.chunks(USERS_PER_CHANGE_MAX).map(|part| past_with(&record, part)));
+            }
+        }
         Ok([changes, endings, again, holds, self.of_keys_in_use(rows, access)?].concat())
     }
 
@@ -419,6 +424,22 @@ fn renamed<R: Rows>(
     let keys = key_ids(rows, &past.machine, KEYS_PER_CHANGE_MAX)?;
     let change = Change::MachineRenamed { from: from.clone(), to: to.clone(), is_taken, keys };
     Ok(LostChange { origin: Some(record), at, by: None, change, first_seen: Some(first_seen) })
+}
+
+fn with_usage<R: Rows>(rows: &R, access: MachineAccess) -> Result<Rights, StateError> {
+    let mut rights = Rights::by_name(access);
+    rights.usage = Usage::read(rows, &rights.machine.row_key())?.unwrap_or(rights.usage);
+    Ok(rights)
+}
+
+/// The machine that `id` means, unless that is the one of `access`.
+fn other_holder<R: Rows>(
+    rows: &R,
+    access: &MachineAccess,
+    id: &MachineId,
+) -> Result<Option<MachineAccess>, StateError> {
+    let holder = resolve(rows, id, "")?.id();
+    if holder == access.machine { Ok(None) } else { rows.row(&holder.row_key()) }
 }
 
 fn key_ids<R: Rows>(rows: &R, machine: &MachineId, limit: usize) -> Result<Vec<KeyId>, StateError> {
