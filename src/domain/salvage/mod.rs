@@ -191,7 +191,8 @@ pub enum Change {
     KeyOverruled { key_id: KeyId, fingerprint: Fingerprint },
 }
 
-// The kinds that can hold a key. The audit trail has only these texts.
+// The kinds whose traces a later salvage brings back. The audit trail has only these texts.
+const IMPORT_UNDONE: &str = "import-undone";
 const KEY_MOVED: &str = "key-moved";
 const KEY_MISFILED: &str = "key-misfiled";
 const KEYS_IN_USE: &str = "keys-in-use";
@@ -274,7 +275,7 @@ impl Change {
             Self::MachinePurged { .. } => "machine-purged",
             Self::KeyWithdrawn { .. } | Self::KeyUnimported { .. } => "key-withdrawn",
             Self::KeyMoved { .. } => KEY_MOVED,
-            Self::ImportUndone { .. } => "import-undone",
+            Self::ImportUndone { .. } => IMPORT_UNDONE,
             Self::PolicySet { .. } => "policy-set",
             Self::CompliancePolicySet { .. } => "compliance-policy-set",
             Self::ControlSwitchedOn => "control-switched-on",

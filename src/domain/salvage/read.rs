@@ -22,6 +22,7 @@ use crate::access::names::resolve;
 use crate::access::people::Person;
 use crate::access::releases::{self, NameDigest};
 use crate::access::revocation::{DELTA_MARK, ListRecord};
+use crate::access::sources::lost_undo;
 use crate::access::{self, MachineAccess};
 use crate::audit::earlier_releases::{Leavers, pending_leavers};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
@@ -286,6 +287,15 @@ fn of_records<R: Rows>(
                     control::is_on(rows)?.then_some(Change::ControlSwitchedOn)
                 }
                 Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => of_mark(rows, name)?,
+                // The source has itself salvaged it, and nobody may have repeated it.
+                Grown::Added(AddedEvent::ChangeSalvaged { kind, about, .. })
+                    if kind == super::IMPORT_UNDONE =>
+                {
+                    match about.parse().map(RequestId) {
+                        Ok(import) => lost_undo(rows, import)?.map(|_| Change::ImportUndone { import }),
+                        Err(_) => None,
+                    }
+                }
                 _ => None,
             },
         };
