@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::FORMER_IDS_MAX;
 use super::assignments::Assignment;
+use super::guesses::Guess;
 use super::names::is_same_domain;
 use super::reason::Reason;
 use super::rights::Rights;
@@ -57,7 +58,7 @@ pub struct Renames {
     /// Those of its present and former ids that a rename, a merge or a release has concerned.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub uses: BTreeMap<MachineId, NameUse>,
-    /// The last renames and merges for which one key was the evidence.
+    /// What imports have concluded about its names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub guesses: Vec<Guess>,
     /// When it last got keys or users from another record or a salvage. Those bring their old times along.
@@ -82,23 +83,9 @@ pub struct FreedName {
     pub at: Timestamp,
     /// The record has been sorted since, or has never had the old id.
     pub is_sorted: bool,
-}
-
-/// A machine has got a new id, because a key, or the source's id that brought it, has come under that.
-/// This is wrong if the key was misfiled.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Guess {
-    /// The key.
-    pub key: KeyId,
-    /// The old id.
-    pub from: MachineId,
-    /// The new id.
-    pub to: MachineId,
-    /// The time.
-    pub at: Timestamp,
-    /// When another import had last named the machine.
-    pub named_at: Timestamp,
+    /// Nothing was lost, but a [`Guess`] is refuted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_guess: bool,
 }
 
 /// What was known under one id of a machine at its last rename, merge or release.
@@ -115,7 +102,7 @@ pub struct NameUse {
 
 impl FreedName {
     pub(crate) fn new((from, to): (&MachineId, &MachineId), is_taken: bool, at: Timestamp) -> Self {
-        Self { from: from.clone(), to: to.clone(), is_taken, at, is_sorted: false }
+        Self { from: from.clone(), to: to.clone(), is_taken, at, is_sorted: false, is_of_guess: false }
     }
 
     pub(crate) fn is_purge(&self) -> bool {
@@ -124,10 +111,26 @@ impl FreedName {
 
     /// The answer to a command that needs `machine` to be one computer.
     pub(crate) fn refusal(&self, machine: &MachineId) -> Refusal {
-        let advice = advice(&self.from, &self.to);
-        Refusal::Conflict(format!(
-            "{machine} may hold two computers, because a rename, purge or move was lost: {advice}"
-        ))
+        Refusal::Conflict(format!("{machine} {}", self.explanation()))
+    }
+
+    pub(super) fn explanation(&self) -> String {
+        let Self { from, to, .. } = self;
+        let why = if self.is_of_guess {
+            format!(
+                "an import took {from} and {to} for one, and that is taken back. If the next import leaves this doubt, sort \
+                 the record. {HOW_TO_SORT}"
+            )
+        } else {
+            format!("a rename, purge or move was lost: {}", advice(from, to))
+        };
+        format!("may hold two computers, because {why}")
+    }
+
+    /// Whether both tell of the same thing, at whatever time.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        (&self.from, &self.to, self.is_sorted, self.is_of_guess)
+            == (&other.from, &other.to, other.is_sorted, other.is_of_guess)
     }
 }
 
@@ -149,9 +152,7 @@ impl Renames {
     /// Adds a lost rename, and returns whether it is news.
     pub(crate) fn note(&mut self, new: FreedName) -> bool {
         let before = self.lost.clone();
-        let is_same =
-            |own: &FreedName| (&own.from, &own.to, own.is_sorted) == (&new.from, &new.to, new.is_sorted);
-        match self.lost.iter_mut().find(|own| is_same(own)) {
+        match self.lost.iter_mut().find(|own| own.is_like(&new)) {
             Some(own) => own.at = own.at.min(new.at),
             None => self.lost.push(new),
         }
@@ -164,13 +165,6 @@ impl Renames {
         let own = self.uses.entry(id).or_insert(new);
         (own.at, own.last_arrival) = (own.at.max(new.at), own.last_arrival.max(new.last_arrival));
         own
-    }
-
-    /// Adds `new`, and keeps the last [`FORMER_IDS_MAX`].
-    pub(crate) fn note_guess(&mut self, new: Guess) {
-        self.guesses.push(new);
-        self.guesses.sort_by_key(|own| own.at);
-        self.guesses.drain(..self.guesses.len().saturating_sub(FORMER_IDS_MAX));
     }
 
     /// Takes over the doubt of `other`, whose keys come to this record. They were accepted for another id.
@@ -257,13 +251,20 @@ pub(crate) fn may_mix_two<R: Rows>(
 
 impl Rights {
     /// What keeps `key` from the user of `own`, if the two may be of different computers.
-    pub(super) fn obstacle_of_freed_name(&self, own: &Assignment, key: &KeyRecord) -> Option<Reason> {
+    pub(super) fn obstacle_of_freed_name<R: Rows>(
+        &self,
+        rows: &R,
+        own: &Assignment,
+        key: &KeyRecord,
+    ) -> Result<Option<Reason>, StateError> {
         let renames = &self.usage.renames;
         let together_since = own.rights_from.max(key.escrowed_at).max(renames.joined_at.unwrap_or_default());
         let is_in_doubt = renames.in_doubt_since().is_some_and(|since| since < together_since)
             || renames.unsorted.contains(&key.id)
-            || self.must_be_named_again(own);
-        (is_in_doubt && !self.has_proved(own.source.device(), key.id)).then_some(Reason::OtherInstallation)
+            || self.must_be_named_again(own)
+            || self.coming_doubt(rows)?.is_some();
+        Ok((is_in_doubt && !self.has_proved(own.source.device(), key.id))
+            .then_some(Reason::OtherInstallation))
     }
 
     /// Whether nobody has named the user of `own` since the record was sorted.
@@ -291,9 +292,10 @@ impl Rights {
     }
 
     /// The lost change because of which a purge may take the keys of a computer that is in use.
-    pub(crate) fn doubt_about_purge<R: Rows>(&self, rows: &R) -> Result<Option<&FreedName>, StateError> {
+    pub(crate) fn doubt_about_purge<R: Rows>(&self, rows: &R) -> Result<Option<FreedName>, StateError> {
         let may_hold_two = self.may_hold_two(rows)?;
-        Ok(self.usage.renames.open().find(|own| may_hold_two || !own.is_purge()))
+        let stored = self.usage.renames.open().find(|own| may_hold_two || !own.is_purge());
+        Ok(stored.cloned().or(self.coming_doubt(rows)?))
     }
 
     /// Whether the record is in doubt, and can still make up for its lost renames by taking the id `to`.

@@ -92,8 +92,11 @@ impl Rights {
         (key, past): (&KeyRecord, &KeyPast),
     ) -> Result<bool, StateError> {
         let Assignment { user, source, .. } = assignment;
+        if self.witnesses_of(rows, key, past)?.await_undo(rows)? {
+            return Ok(true);
+        }
         if let Some(joined) = &past.joined
-            && super::sources::awaits_undo(rows, &self.machine, &joined.source)?
+            && super::sources::witnesses_of_id(&self.usage, &joined.source).await_undo(rows)?
             && self.rests_on_imports(key)
             && !KeySources::read(rows, key.id)?.is_vouched()
         {

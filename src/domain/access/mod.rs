@@ -65,6 +65,8 @@ mod earlier;
 pub mod enrolment;
 #[doc(hidden)]
 pub mod freed_name;
+#[doc(hidden)]
+pub mod guesses;
 pub mod imports;
 pub(crate) mod installations;
 pub mod invitations;

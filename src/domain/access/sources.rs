@@ -24,14 +24,15 @@ use uuid::Uuid;
 
 use super::control::need::KeyPast;
 use super::enrolment::devices_of;
-use super::freed_name::may_mix_two;
+use super::freed_name::{Renames, may_mix_two};
+use super::guesses::{Guess, Witnesses};
 use super::labels::MachineLabel;
 use super::listings::{DeviceFact, Listing, Listings, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
 use super::usage::Usage;
 use super::{FORMER_IDS_MAX, MachineAccess, lookup};
 use crate::keys::rotation::first_keys_of;
-use crate::keys::sources::{CLAIMS_MAX, KeySources, Withdrawal};
+use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::decision::Decision;
 use crate::state::growth::AddedRow as _;
@@ -155,13 +156,7 @@ impl SourceLink {
         if row.is_replaced {
             return Ok(LinkPlan { facts: self.new_facts(rows, import, None, row)?, ..LinkPlan::default() });
         }
-        // The place that an undone import has given a key says nothing.
-        let withdrawal =
-            self.key.map(|id| KeySources::read(rows, id)).transpose()?.and_then(|own| own.withdrawal);
-        let stored = self
-            .stored_key(rows)?
-            .filter(|_| !matches!(withdrawal, Some(Withdrawal::Undone(_))))
-            .map(|key| key.machine);
+        let stored = self.place_of_key(rows)?;
         let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
         let access_of = |id: &MachineId| {
@@ -282,7 +277,10 @@ impl SourceLink {
         let is_unstated = imports
             .zip(import)
             .is_some_and(|((_, imports), own)| imports.len() < CLAIMS_MAX && !imports.contains(&own));
-        let restated = is_unstated.then_some(LinkChange::Restated);
+        let renames = renames_of(rows, &id)?;
+        let confirms = |import| renames.guesses.iter().any(|own| self.says(own) && own.said_by.lack(import));
+        let restated =
+            (is_unstated || (has_id && import.is_some_and(confirms))).then_some(LinkChange::Restated);
         if self.is_apart && !(has_id && ids.len() == 1) {
             let keys = self.keys_of_namesake(rows, &id, has_id)?;
             return Ok((!keys.is_empty()).then_some(LinkChange::OfNamesake(keys)));
@@ -290,6 +288,10 @@ impl SourceLink {
         if !self.lacks_machine() {
             return Ok(self.change_of_machine(rows)?.or(restated));
         }
+        let is_of_id = |claim: &KeyClaim| {
+            claim.import == import
+                || imports.zip(claim.import).is_some_and(|((_, all), own)| all.contains(&own))
+        };
         let mut new = Vec::new();
         for key in if has_id { self.keys_on(rows, &id)? } else { Vec::new() } {
             if KeyPast::of(rows, key.id)?.joined.is_some() {
@@ -298,7 +300,11 @@ impl SourceLink {
             match &KeySources::read(rows, key.id)?.claims[..] {
                 [only] if only.import == import => new.push(key),
                 // It may be another key than the row's.
-                _ if self.key.is_none() && self.source.is_source_number() => {}
+                _ if self.key.is_none() => {}
+                // Only a salvage has put it there.
+                [] if self.place_of_key(rows)?.is_none() => new.push(key),
+                // It has come together with the id, and may be as wrong.
+                claims if is_unstated && !claims.is_empty() && claims.iter().all(is_of_id) => new.push(key),
                 // The key was there before, so this row shows that the id is right.
                 _ => return Ok(restated),
             }
@@ -375,7 +381,7 @@ impl SourceLink {
             && source_ids_of(rows, &id)?.is_empty()
             && has_no_device(rows, &id)?
             && !self.source.is_source_number()
-            && !awaits_undo(rows, &meant, &self.source)?
+            && !Usage::read(rows, &meant.row_key())?.map_or(Ok(false), |own| witnesses_of_id(&own, &self.source).await_undo(rows))?
             && access.serial.iter().zip(&self.label.serial).all(|(known, stated)| known.has_host_of(stated))
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {
@@ -400,12 +406,27 @@ impl SourceLink {
         }
     }
 
+    /// Whether the row says what `guess` does.
+    pub(crate) fn says(&self, guess: &Guess) -> bool {
+        !self.is_apart && guess.is_said_by_row(&self.label.machine, &self.source)
+    }
+
     pub(crate) fn lacks_machine(&self) -> bool {
         self.label.serial.is_none() && self.source.has_host_of(&self.label.machine)
     }
 
     fn stored_key<R: Rows>(&self, rows: &R) -> Result<Option<KeyRecord>, StateError> {
         Ok(self.key.map(|id| keys::lookup::key(rows, id)).transpose()?.flatten())
+    }
+
+    /// The machine of the row's key. A place that only an undone import or a salvage has given it says nothing.
+    fn place_of_key<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
+        let Some(key) = self.stored_key(rows)? else { return Ok(None) };
+        let is_void = matches!(KeySources::read(rows, key.id)?.withdrawal, Some(Withdrawal::Undone(_)))
+            || (self.lacks_machine()
+                && lookup::access(rows, &key.machine)?
+                    .is_some_and(|own| own.is_withheld_without_sender(key.id)));
+        Ok((!is_void).then_some(key.machine))
     }
 
     fn meant<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
@@ -427,22 +448,17 @@ pub(crate) fn stated_ids_of<R: Rows>(
     Ok(Usage::read(rows, &machine.row_key())?.map(|own| own.source_imports).unwrap_or_default())
 }
 
-/// Whether a lost history has undone all imports that have given `machine` the id `source`. Then the id leads to no rename, and
-/// no user gets the keys that came by it.
-pub(crate) fn awaits_undo<R: Rows>(
-    rows: &R,
-    machine: &MachineId,
-    source: &MachineId,
-) -> Result<bool, StateError> {
-    let stated = stated_ids_of(rows, machine)?.into_iter().find(|(id, _)| id.has_host_of(source));
-    let imports = stated.map(|(_, imports)| imports).unwrap_or_default();
-    for import in &imports {
-        if lost_undo(rows, *import)?.is_none() {
-            return Ok(false);
-        }
-    }
-    // With more imports, no undo takes the id away.
-    Ok((1..CLAIMS_MAX).contains(&imports.len()))
+/// [`Usage::renames`] of `machine`.
+pub(crate) fn renames_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Renames, StateError> {
+    Ok(Usage::read(rows, &machine.row_key())?.map(|own| own.renames).unwrap_or_default())
+}
+
+/// The imports that have given a machine the id `source`. While they await a lost undo, the id leads to no rename, and no user gets
+/// the keys that came by it.
+pub(crate) fn witnesses_of_id(usage: &Usage, source: &MachineId) -> Witnesses {
+    let stated =
+        usage.source_imports.iter().find(|(id, all)| id.has_host_of(source) && all.len() < CLAIMS_MAX);
+    Witnesses::of(stated.into_iter().flat_map(|(_, all)| all.clone()))
 }
 
 /// When a lost history has undone `import`.

@@ -31,7 +31,7 @@ impl Rights {
             let (released, usage) = (self.released.clone(), self.usage.clone());
             let mut after = Self { released, usage, never: Default::default(), ..*self };
             undone.iter().for_each(|(import, at)| after.undo_import(*import, *at));
-            !after.current().any(|other| other.user == own.user)
+            !after.current().any(|other| other.user == own.user && other.source.is_import())
         }))
     }
 
@@ -45,7 +45,7 @@ impl Rights {
         if let Some(at) = self.end_without_link(names, own) {
             return Ok(Some(Reason::Ended(EndCause::NewerImport, at)));
         }
-        if let Some(obstacle) = self.obstacle_of_freed_name(own, &known.key) {
+        if let Some(obstacle) = self.obstacle_of_freed_name(rows, own, &known.key)? {
             return Ok(Some(obstacle));
         }
         if self.is_by_name || !own.source.is_import() {

@@ -10,6 +10,7 @@ use super::installations::host_of;
 use super::listings::{Listing, Stated};
 use super::lost_users::LostUser;
 use crate::access::control::need::{FormerUser, KEPT_PATTERNS_MAX};
+use crate::keys::sources::CLAIMS_MAX;
 use crate::state::Table;
 use crate::state::growth::AddedRow;
 use crate::values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
@@ -40,7 +41,7 @@ pub struct Usage {
     /// time, also if the name itself waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_needs: Option<(WaitingTime, Vec<String>)>,
-    /// The imports that have stated each id of a source. An id that [`CLAIMS_MAX`](crate::keys::sources::CLAIMS_MAX) have stated, or
+    /// The imports that have stated each id of a source. An id that [`CLAIMS_MAX`] have stated, or
     /// that is missing here, stays when they are undone. An id that has gone to another machine is here while its keys are.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_imports: BTreeMap<MachineId, Vec<RequestId>>,
@@ -201,6 +202,13 @@ impl Usage {
 
     pub(super) fn order_for(&self, user: &UserName) -> Option<&Order> {
         self.orders.iter().find(|order| order.user == *user)
+    }
+
+    /// Whether an undo of `import` changes it. The machine may have dropped that import's statement as a repetition.
+    pub fn rests_on(&self, import: RequestId) -> bool {
+        self.unit_import == Some(import)
+            || self.source_imports.values().any(|all| all.len() < CLAIMS_MAX && all.contains(&import))
+            || self.renames.rests_on(import)
     }
 
     /// Adds what is known of `other`, which is the same machine under another id.

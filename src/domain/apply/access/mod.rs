@@ -95,6 +95,11 @@ impl AccessEdit {
         }
         if is_importer(context) {
             edit.users_before = UsersBefore::of(context, &edit.access)?;
+        } else if !edit.access.usage.renames.guesses.is_empty()
+            && let Ok(name) = context.by().name.parse::<MachineId>()
+        {
+            // A Mac calls under its serial number.
+            edit.access.usage.renames.use_label(&name);
         }
         Ok(edit)
     }

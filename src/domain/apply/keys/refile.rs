@@ -5,9 +5,10 @@ use super::batch::keys_changed;
 use super::{capacity, copies, reseal};
 use crate::access::approval::{APPROVALS_MAX, Approval};
 use crate::access::control::need::KeyPast;
+use crate::access::guesses::Evidence;
 use crate::apply::access::edit_id;
 use crate::apply::control::need;
-use crate::apply::machines::{freed_names, holds, machine};
+use crate::apply::machines::{freed_names, guesses, holds, machine};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -130,6 +131,7 @@ fn move_key<S: State>(
     store(context, old, new)?;
     if !stays {
         holds::note_moved(context, old, new)?;
+        guesses::note_moved(context, (&old.machine, &new.machine), &Evidence::Key(old.id))?;
     } else if old.id == new.id {
         return Ok(());
     }

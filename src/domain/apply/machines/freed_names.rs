@@ -2,14 +2,15 @@
 //! still to come.
 
 use super::labels;
-use crate::access::freed_name::{FreedName, Guess, NameUse, is_in_doubt, is_same_id};
+use crate::access::freed_name::{NameUse, is_in_doubt, is_same_id};
+use crate::access::guesses::Guess;
 use crate::access::names::resolve;
 use crate::access::rights::Rights;
 use crate::access::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::keys::rotation::first_keys_of;
-use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::reports::lookup;
@@ -73,45 +74,6 @@ pub(super) fn note_repeat<S: State>(
     Ok(is_in_time)
 }
 
-/// Notes that the machine of `key` has become `to`, by a [`Guess`] that rests on that key.
-pub(crate) fn note_guess<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    key: &KeyRecord,
-    to: &MachineId,
-) -> Result<(), StateError> {
-    let (at, import) = (context.at, context.import);
-    change(context, to, |_, rights| {
-        let others = rights.imports.iter().filter(|row| Some(row.import) != import);
-        let named_at = others.map(|row| row.at).max().unwrap_or_default();
-        rights.usage.renames.note_guess(Guess {
-            key: key.id,
-            from: key.machine.clone(),
-            to: to.clone(),
-            at,
-            named_at,
-        });
-        Ok(())
-    })
-}
-
-/// Puts `machine` in doubt, if it has got its name after the time `at`, and was not sorted since.
-pub(super) fn doubt_rename<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-    at: Timestamp,
-) -> Result<(), StateError> {
-    change(context, machine, |_, rights| {
-        let renames = &mut rights.usage.renames;
-        let since = at.max(renames.sorted_at.unwrap_or_default());
-        if let Some((old, _)) =
-            renames.uses.iter().find(|(id, own)| !id.has_host_of(machine) && own.at > since)
-        {
-            renames.note(FreedName::new((machine, old), false, at));
-        }
-        Ok(())
-    })
-}
-
 /// Notes that `machine` is about to get a key of another machine.
 pub(crate) fn take_key<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -136,7 +98,7 @@ pub(crate) fn release<S: State>(
     })
 }
 
-/// Ends the doubt about `machine`, if its lost renames are repeated in time, or if it is sorted. Nothing else ends one.
+/// Ends the doubt about `machine`, if its lost renames are repeated in time, or if it is sorted. Nothing else ends that of a loss.
 pub(crate) fn settle<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -153,11 +115,17 @@ pub(crate) fn settle<S: State>(
     let mut others = first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX + 1)?;
     others.retain(|key| !renames.accepted.contains(&key.id));
     if is_in_time && !renames.open().any(|own| names.iter().any(|id| is_same_id(&domains, id, &own.from))) {
+        renames
+            .guesses
+            .iter_mut()
+            .filter(|own| own.is_refuted() && own.alone_until.is_some())
+            .for_each(Guess::close);
         renames.lost.retain(|own| own.is_sorted);
     } else if names.iter().all(|id| id.has_host_of(machine))
         && others.iter().all(|key| key.state == KeyState::Withdrawn)
     {
-        renames.lost.iter_mut().for_each(|own| own.is_sorted = true);
+        renames.lost.iter_mut().for_each(|own| (own.is_sorted, own.is_of_guess) = (true, false));
+        renames.guesses.iter_mut().for_each(Guess::close);
         (renames.sorted_at, renames.unsorted) = (Some(context.at), others.iter().map(|key| key.id).collect());
         for id in access.former_ids.iter().chain(&access.serial).filter(|id| !id.has_host_of(machine)) {
             labels::free_id(context, machine, id);
@@ -191,7 +159,7 @@ fn names_in_use<R: Rows>(rows: &R, rights: &Rights) -> Result<Vec<MachineId>, St
 }
 
 /// Changes the usage of the machine `id`, if it is known, and the cluster stores that.
-fn change<S: State>(
+pub(super) fn change<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     change: impl FnOnce(&S, &mut Rights) -> Result<(), StateError>,

@@ -1,6 +1,6 @@
 //! The record of an import, and what it claims about keys and machines. [`undo`](super::undo) takes that back.
 
-use super::life;
+use super::{guesses, life};
 use crate::access::imports::ImportStatement;
 use crate::access::sources::forget_lost_undo;
 use crate::apply::access::{AccessEdit, access_of};
@@ -10,7 +10,7 @@ use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
-use crate::command::filing::{KeyPlace, RowNotes};
+use crate::command::filing::{KeyPlace, Renaming, RowNotes};
 use crate::keys::sources::{ImportLog, KeyClaim, KeySources, Withdrawal};
 use crate::keys::{KeyOrigin, KeyRecord};
 use crate::legacy;
@@ -107,16 +107,18 @@ pub(crate) fn claim<S: State>(
 ) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, key.id)?;
     let before = sources.clone();
-    // A row without a machine does not speak for the one that its key has.
-    let only_follows = offer.escrow.machine.is_stand_in()
-        && !key.machine.is_stand_in()
-        && !legacy::ANY_ROW_CLAIMS.holds(context.state)?;
+    let only_follows = offer.only_follows(key) && !legacy::ANY_ROW_CLAIMS.holds(context.state)?;
     // A key without claims is there to stay.
     if is_new || !(sources.claims.is_empty() || only_follows) {
         sources.claim(claim_of(context, offer, key));
     }
     if sources != before {
         context.state.put(&sources);
+    }
+    // A row may rename only if it has the machine's own name.
+    if sources.refiled_at > 0 && offer.notes.rename != Renaming::Never && offer.escrow.machine == key.machine
+    {
+        guesses::confirm(context, &key.machine, |own| own.is_said_by_key(key))?;
     }
     if offer.notes.is_disclosed {
         copies::disclose(context, key, context.at)?;

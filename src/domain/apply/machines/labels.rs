@@ -1,7 +1,8 @@
 //! Storing the names and serial numbers of machines. A node proposes this before the keys or reports that carry them,
 //! because a key is sealed for its machine. Repeating it changes nothing.
 
-use super::{earlier, imports, machine, merge};
+use super::{earlier, guesses, imports, machine, merge};
+use crate::access::guesses::{Guess, Witnesses};
 use crate::access::labels::MachineLabel;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
 use crate::access::{FORMER_IDS_MAX, MachineAccess};
@@ -74,11 +75,11 @@ pub(super) fn store<S: State>(
             context.state.put(&InventoryRecord { machine: id.clone(), description });
         }
     }
-    if let Some(serial) = label
-        .serial
-        .as_ref()
-        .filter(|serial| takes_serial && edit.access.note_serial(edit.device, serial, is_import))
-    {
+    if let Some(serial) = label.serial.as_ref().filter(|serial| {
+        takes_serial
+            && (edit.access.note_serial(edit.device, serial, is_import)
+                || (is_import && edit.access.has_undone_serial(serial)))
+    }) {
         if let Some(old) = edit.access.serial.replace(serial.clone()) {
             serial_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
             if edit.access.is_by_name {
@@ -88,8 +89,13 @@ pub(super) fn store<S: State>(
         // Only an importer's serial number is a name under which keys are stored, and only if it means nothing yet.
         let is_name = is_import && matches!(resolve(context.state, serial, "")?, NamedMachine::New(_));
         put_name(context, serial_rows(&id, serial).find(|row| row.is_told != is_name));
-        if is_name && known.is_some() && !edit.access.is_by_name {
-            edit.access.usage.renames.labelled_at = Some(context.at);
+        if !edit.access.is_by_name {
+            let renames = &mut edit.access.usage.renames;
+            renames.guesses.retain(|own| own.alone_until.is_some() || !own.is_of_label(serial));
+            if is_name {
+                renames.labelled_at = renames.labelled_at.max(known.as_ref().map(|_| context.at));
+                renames.note_guess(Guess::of_label((&id, serial), Witnesses::of(context.import), context.at));
+            }
         }
     }
     if edit.access.accepts_tpm(edit.device, label.tpm) {
@@ -104,7 +110,12 @@ pub(super) fn store<S: State>(
         edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
         edit.access.usage.unit_import = context.import.filter(|_| !edit.access.is_by_name);
     }
-    Ok(edit.finish(context)?)
+    let confirms = context.import.is_some_and(|import| edit.access.is_news_for_guess(import, label));
+    edit.finish(context)?;
+    if confirms {
+        guesses::confirm(context, &id, |own| own.is_said_by_label(label))?;
+    }
+    Ok(())
 }
 
 /// Makes the new `name` of a renamed computer one of its machine's own, since its device and an importer agree. A reinstallation

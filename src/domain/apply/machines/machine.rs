@@ -1,6 +1,6 @@
 //! Storing what is heard of machines: contacts, names and users.
 
-use super::earlier;
+use super::{earlier, guesses};
 use crate::access::MachineAccess;
 use crate::access::names::{
     MachineName, NamedMachine, machines_of_host, real_domain, reported_names, resolve,
@@ -63,7 +63,8 @@ pub(crate) fn addressed<S: State>(
             note_domain(context, id, domain)?;
         }
     }
-    Ok(machine.id())
+    let id = machine.id();
+    guesses::use_label(context, &id, name).map(|()| id)
 }
 
 /// Stores that the device or an import changed the name of a machine from `before` to `after`. The caller has

@@ -5,6 +5,7 @@ pub(super) mod correction;
 pub(super) mod earlier;
 pub(super) mod erase;
 pub(super) mod freed_names;
+pub(super) mod guesses;
 pub(super) mod holds;
 pub(super) mod imports;
 pub(super) mod inventory;

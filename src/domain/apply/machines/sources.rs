@@ -1,12 +1,15 @@
 //! Joining the keys and the machines of an import by their [source's id](crate::access::sources). Repeating it changes nothing.
 
-use super::{freed_names, imports, labels, listings, merge};
+use uuid::Uuid;
+
+use super::{guesses, imports, labels, listings, merge};
 use crate::access::FORMER_IDS_MAX;
 use crate::access::control::need::{Joined, KeyPast, Namesake};
-use crate::access::listings::DeviceFact;
+use crate::access::guesses::{Evidence, Guess, just_before};
+use crate::access::listings::{DeviceFact, Tie};
 use crate::access::names::MachineName;
 use crate::access::sources::{
-    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, lost_undo, source_ids_of, stated_ids_of,
+    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of, stated_ids_of, witnesses_of_id,
 };
 use crate::access::usage::Usage;
 use crate::apply::access::{access_of, edit_id};
@@ -17,7 +20,7 @@ use crate::command::Reply;
 use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::{first_keys_of, keys_of};
-use crate::keys::sources::{CLAIMS_MAX, KeySources};
+use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeySources};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
@@ -45,6 +48,13 @@ pub(crate) fn apply<S: State>(
     // First, so that they move with a machine that is renamed or joined.
     facts.iter().try_for_each(|fact| listings::store(context, fact))?;
     refile::for_each(&uncontested(context, links)?, |link| store(context, link))?;
+    for fact in facts {
+        if let DeviceFact::Listed(machine, listing) = fact
+            && listing.tie != Tie::Namesake
+        {
+            note_row_by_id(context, machine, listing.device, facts)?;
+        }
+    }
     Ok(Reply::AccessChanged)
 }
 
@@ -76,7 +86,8 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
     let joined = |at| Some(Joined { source: link.source.clone(), at });
     match change {
         LinkChange::Restated => {
-            return Ok(edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?);
+            edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?;
+            return Ok(guesses::confirm(context, &id, |own| link.says(own))?);
         }
         LinkChange::Followed(keys) => {
             return Ok(edit_pasts(context, &keys, |key, past| past.joined = joined(key.escrowed_at))?);
@@ -92,6 +103,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             if !first_keys_of(context.state, &before, 1)?.is_empty() {
                 edit_id(context, &before, |access| note_import(&mut access.usage, &link.source, None))?;
             }
+            guesses::note_moved(context, (&before, &id), &Evidence::Id(link.source.clone()))?;
             // The keys that came by the id are under it again, and now join the row's machine.
             return store(context, link);
         }
@@ -111,12 +123,15 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
                 return Ok(());
             };
             let keys = first_keys_of(context.state, &from, REFILED_PER_ENTRY_MAX)?;
-            merge::rename(context, &from, &id)?;
+            let mut guess =
+                guesses::make(context, (&from, &id), Evidence::Id(link.source.clone()), merge::rename)?;
+            // A lost move of a key refutes it too.
+            guess.close();
             for key in keys {
                 let joined = KeyPast::of(context.state, key.id)?.joined;
                 if link.key == Some(key.id) || joined.is_some_and(|own| own.source.has_host_of(&link.source))
                 {
-                    freed_names::note_guess(context, &key, &id)?;
+                    guesses::note(context, &id, Guess { evidence: Evidence::Key(key.id), ..guess.clone() })?;
                 }
             }
             leave.use_up(context)?;
@@ -143,7 +158,38 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             context.state.delete::<MachineName>(&row.key());
         }
     }
-    Ok(())
+    Ok(guesses::confirm(context, &id, |own| link.says(own))?)
+}
+
+/// Notes a guess if the row of `device` comes to `machine` by an id or a key that only earlier imports have put there.
+fn note_row_by_id<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    device: Uuid,
+    facts: &[DeviceFact],
+) -> Result<(), ApplyError> {
+    let (mut rights, id) = (access_of(context, machine)?, &device.to_string().parse::<MachineId>()?);
+    let key = facts.iter().find_map(|fact| match fact {
+        DeviceFact::Key(key, own) if *own == device => Some(*key),
+        _ => None,
+    });
+    let said_by = match key.map(|id| lookup::key(context.state, id)).transpose()?.flatten() {
+        Some(key)
+            if key.machine == *machine
+                && !rights.former_ids.iter().chain([machine]).any(|own| own.has_host_of(id)) =>
+        {
+            // The earlier rows of this device have only followed the key too.
+            rights.usage.listings.retain(|own| own.fact.device != device);
+            rights.witnesses_of(context.state, &key, &KeyPast::of(context.state, key.id)?)?
+        }
+        _ => witnesses_of_id(&rights.usage, id),
+    };
+    let is_new = context.import.is_some_and(|own| said_by.lack(own))
+        && !rights.usage.renames.guesses.iter().any(|own| own.is_of_label(id));
+    let Some(first) = said_by.all().first().filter(|_| is_new) else { return Ok(()) };
+    let at = context.state.row::<ImportLog>(&first.row_key())?.map_or(Timestamp(0), |log| log.began_at);
+    let guess = Guess::of_label((machine, id), said_by, at);
+    Ok(guesses::note(context, machine, Guess { alone_until: Some(just_before(at)), ..guess })?)
 }
 
 /// Keeps `keys` from the users of `machine`. While that waits for a second person, it holds for new users only.
@@ -193,11 +239,7 @@ pub(super) fn undo<S: State>(
     if legacy::NO_SOURCE_IDS.holds(context.state)? {
         return Ok(true);
     }
-    let lost_at = lost_undo(context.state, import)?;
     for (source, mut imports) in stated_ids_of(context.state, machine)? {
-        if let Some(at) = lost_at.filter(|_| imports.first() == Some(&import)) {
-            freed_names::doubt_rename(context, machine, at)?;
-        }
         if imports.len() >= CLAIMS_MAX || !imports.contains(&import) {
             continue;
         }

@@ -3,10 +3,12 @@
 //!
 //! A key cannot go back to a machine that was purged or has lost its name. It stays where it is, and is disputed.
 
-use super::{erase, life, machine, sources};
+use super::{erase, guesses, life, machine, sources};
 use crate::access::control::need::KeyPast;
 use crate::access::disclosure;
+use crate::access::guesses::Guess;
 use crate::access::life::RetiredBy;
+use crate::access::rights::Rights;
 use crate::access::sources::lost_undo;
 use crate::apply::access::{AccessEdit, access_of, edit_id};
 use crate::apply::control::leave::{self, Leave};
@@ -25,7 +27,7 @@ use crate::legacy;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::salvage::Subject;
-use crate::state::{State, StateError};
+use crate::state::{Rows, State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 use crate::values::refusal::Refusal;
 
@@ -53,7 +55,10 @@ pub(crate) fn apply<S: State>(
         context.audit(AuditEvent::ImportUndone { import });
     }
     batch::run(context, |context| refile::for_each(keys, |id| undo_key(context, (import, began_at), *id)))?;
-    refile::for_each(machines, |machine| undo_machine(context, import, machine))?;
+    refile::for_each(machines, |machine| {
+        undo_machine(context, import, machine)?;
+        Ok(guesses::undo(context, import, machine)?)
+    })?;
     // Only the first step has an audit record. Without this, `salvage` would not notice that a restore has lost the others.
     if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
         Subject::Undo(import).decide(context.state, context.at);
@@ -105,10 +110,11 @@ fn undo_key<S: State>(
     let claims = sources.claims.len();
     sources.claims.retain(|claim| claim.import != Some(import));
     if sources.claims.len() < claims {
-        if only_follow(context, &key, &sources.claims)? {
+        let rights = access_of(context, &key.machine)?;
+        if only_follow(context.state, (&rights, &key), &sources.claims)? {
             sources.claims.clear();
         }
-        let is_free = access_of(context, &key.machine)?.rests_on_imports(&key);
+        let is_free = rights.rests_on_imports(&key);
         let is_taken = is_free
             && !key.state.is_disputed_or_withdrawn()
             && (sources.claims.is_empty() || sources.ruling().is_some_and(|own| own.machine != key.machine));
@@ -189,8 +195,10 @@ pub(crate) fn withdraw_only<S: State>(
     }
     // A disputed key of other imports has lost its id there, so `import` has meant another secret.
     let is_meant = key.state != KeyState::Disputed || claims.iter().any(|claim| claim.import == Some(import));
-    let is_only_source = is_meant && others.len() < claims.len() && only_follow(context, &key, &others)?;
-    if is_only_source && access_of(context, &key.machine)?.rests_on_imports(&key) {
+    let rights = access_of(context, &key.machine)?;
+    let is_only_source =
+        is_meant && others.len() < claims.len() && only_follow(context.state, (&rights, &key), &others)?;
+    if is_only_source && rights.rests_on_imports(&key) {
         refile::change_state(
             context,
             id,
@@ -201,22 +209,14 @@ pub(crate) fn withdraw_only<S: State>(
     Ok(())
 }
 
-/// Whether none of `claims` speaks for the machine of `key`. A row that has only an unknown id of Entra goes wherever its key is.
-fn only_follow<S: State>(
-    context: &ApplyContext<'_, S>,
-    key: &KeyRecord,
+/// Whether none of `claims` speaks for the machine of `key`.
+fn only_follow<R: Rows>(
+    rows: &R,
+    (rights, key): (&Rights, &KeyRecord),
     claims: &[KeyClaim],
 ) -> Result<bool, StateError> {
-    let (rights, mut devices) =
-        (access_of(context, &key.machine)?, KeyPast::of(context.state, key.id)?.devices);
-    devices.retain(|device| {
-        rights.former_ids.iter().chain([&key.machine]).all(|id| id.guid() != Some(device.fact))
-            && rights.usage.listings.iter().all(|own| own.fact.device != device.fact)
-    });
-    Ok(claims.iter().all(|claim| {
-        claim.machine == key.machine
-            && claim.import.is_some_and(|import| devices.iter().any(|own| own.imports.contains(&import)))
-    }))
+    let past = if claims.is_empty() { return Ok(true) } else { KeyPast::of(rows, key.id)? };
+    Ok(claims.iter().all(|claim| rights.only_follows(claim, &past)))
 }
 
 /// Gives `id` to the only rival that is left, if its holder is withdrawn. The keys of the import `undone` do not count.
@@ -270,10 +270,7 @@ fn undo_machine<S: State>(
             access.usage.unit_import = None;
         })?;
     }
-    if !known.is_named_by(import) {
-        return Ok(());
-    }
-    if !sources::undo(context, import, id)? {
+    if !sources::undo(context, import, id)? || !known.is_named_by(import) {
         return Ok(());
     }
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
@@ -301,6 +298,7 @@ fn undo_machine<S: State>(
         // Its keys stay, and a rule on approvals may know them by such a name.
         edit.access.claimed_names.retain(|name| !names.contains(name));
         edit.access.claimed_names.extend(names);
+        edit.access.usage.renames.guesses.iter_mut().for_each(Guess::close);
         life::retire(context, &mut edit, RetiredBy::Undo, "")?;
     }
     Ok(edit.finish(context)?)

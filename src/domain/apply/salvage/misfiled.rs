@@ -4,7 +4,8 @@
 //! as if the rename back had been [lost](crate::access::freed_name).
 
 use super::machines::{await_move, once_called};
-use crate::access::freed_name::{FreedName, Guess, is_same_id};
+use crate::access::freed_name::{FreedName, is_same_id};
+use crate::access::guesses::{Evidence, Guess};
 use crate::access::rights::Rights;
 use crate::apply::ApplyContext;
 use crate::apply::access::{access_of, edit_id};
@@ -88,7 +89,10 @@ fn wrong_rename<'r>(
         own.to == lost.from
             || lost.to.as_ref().map_or(is_same_id(domains, &own.from, &own.to), |to| own.from == *to)
     };
-    let guess = renames.guesses.iter().find(|own| own.key == lost.key_id && own.at > since && !is_right(own));
+    let guess = renames
+        .guesses
+        .iter()
+        .find(|own| own.evidence == Evidence::Key(lost.key_id) && own.at > since && !is_right(own));
     guess.map(|own| (&own.from, &own.to)).or_else(|| {
         let ids = || [&rights.machine].into_iter().chain(&rights.absorbing).chain(&rights.former_ids);
         let had = |name| ids().find(|id| !id.is_source_id() && is_same_id(domains, id, name));

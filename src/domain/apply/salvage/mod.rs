@@ -33,6 +33,7 @@ use crate::access::MachineAccess;
 use crate::access::assignments::Assignment;
 use crate::access::names::domain_by;
 use crate::access::sign_ins::{Call, Sighting};
+use crate::access::sources::renames_of;
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
 use crate::command::{Reply, SalvageOutcome, SalvagedKey};
@@ -140,7 +141,10 @@ fn presence<R: Rows>(
 /// [`StateError`] if the storage fails.
 pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateError> {
     let mut seen = Vec::new();
-    if let Some(machine) = lookup::machine(rows, &key.machine)? {
+    // No undo would find the users whom a guess has brought there.
+    let is_guessed =
+        renames_of(rows, &key.machine)?.guesses.iter().any(|own| own.is_open() && own.alone_until.is_some());
+    if let Some(machine) = lookup::machine(rows, &key.machine)?.filter(|_| !is_guessed) {
         // They come back as users of all its keys, so those who had only the keys of their device must sign in again.
         let mut access = MachineAccess::read(rows, &machine, lookup::heads(rows)?.last_stamp)?;
         let is_by_name = legacy::RIGHTS_BY_NAME.holds(rows)?;

@@ -7,9 +7,9 @@ use crate::access::assignments::Assignment;
 use crate::access::lost_users::LostUser;
 use crate::access::releases::{NameDigest, released_at};
 use crate::access::rights::Rights;
-use crate::access::sources::awaits_undo;
+use crate::access::sources::witnesses_of_id;
 use crate::access::{FORMER_IDS_MAX, lookup};
-use crate::apply::access::AccessEdit;
+use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::machines::MachineRecord;
@@ -125,7 +125,8 @@ fn has_left<S: State>(
     Ok(id.is_source_id()
         && *id != past.machine
         && *id != holder.id
-        && (holder.first_seen < past.first_seen || awaits_undo(context.state, &holder.id, id)?))
+        && (holder.first_seen < past.first_seen
+            || witnesses_of_id(&access_of(context, &holder.id)?.usage, id).await_undo(context.state)?))
 }
 
 /// The users of `past` of whom the machine knows less, unless they were erased since.

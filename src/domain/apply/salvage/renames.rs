@@ -4,14 +4,13 @@ use super::machines::{known, once_called};
 use crate::access::freed_name::{FREED_NAMES_MAX, FreedName, NameUse, is_same_id};
 use crate::access::releases::recorded_since;
 use crate::access::rights::Rights;
-use crate::access::usage::Usage;
+use crate::access::sources::renames_of;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::freed_names;
 use crate::machines::MachineRecord;
 use crate::policy::Domains;
 use crate::reports::lookup;
-use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 
@@ -26,11 +25,17 @@ pub(super) fn note<S: State>(
     for key in keys {
         places.extend(lookup::key(context.state, *key)?.map(|key| key.machine));
     }
-    let domains = &lookup::policy(context.state)?.domains;
+    let (domains, mut is_guess) = (&lookup::policy(context.state)?.domains, false);
     for id in once_called(context, &lost.from)? {
         let Some(machine) = lookup::machine(context.state, &id)? else { continue };
         let mut edit = AccessEdit::without_caller(context, &machine)?;
         let rights = &mut edit.access;
+        // It is the doubt about a guess that the record has too. The lost undo brings one that an import can end.
+        let of_guess = Some(FreedName { is_of_guess: true, ..lost.clone() });
+        if rights.usage.renames.guesses.iter().any(|own| own.doubt() == of_guess) {
+            is_guess = true;
+            continue;
+        }
         if (holder.as_ref() == Some(&id)
             || rights.former_ids.iter().any(|own| is_same_id(domains, own, &lost.from)))
             && (places.contains(&id)
@@ -46,7 +51,8 @@ pub(super) fn note<S: State>(
             }
         }
     }
-    Ok(is_news || (!is_open(context, &lost.from, &lost.to)? && note_under_new_id(context, lost)?))
+    Ok(is_news
+        || (!is_guess && !is_open(context, &lost.from, &lost.to)? && note_under_new_id(context, lost)?))
 }
 
 /// A record that has come back only under its new id is not in doubt, until a stale source renames it back.
@@ -71,7 +77,7 @@ pub(super) fn is_open<S: State>(
     to: &MachineId,
 ) -> Result<bool, StateError> {
     for id in once_called(context, from)? {
-        let renames = Usage::read(context.state, &id.row_key())?.map(|own| own.renames).unwrap_or_default();
+        let renames = renames_of(context.state, &id)?;
         if renames.open().count() == FREED_NAMES_MAX
             || renames.open().any(|own| (&own.from, &own.to) == (from, to))
         {

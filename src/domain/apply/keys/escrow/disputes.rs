@@ -148,6 +148,7 @@ pub(super) fn classify_copy<S: State>(
     }
     let may_be_renamed = copy.id == escrow.key_id
         && !other.is_named_by(import)
+        && !other.is_only_salvaged(copy.id)
         && !may_mix_two(context.state, &copy.machine, &escrow.machine)?
         && (imports::is_new_machine(context, &escrow.machine)? || Leave::is_granted(context, &copy.machine, renaming_to(&escrow.machine))?)
         // One misfiled key must not join a computer in use with another that has keys.

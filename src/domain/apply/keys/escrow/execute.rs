@@ -3,11 +3,12 @@
 use super::classify::{self, Case, differences, has_package, sealed_with_old_key};
 use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
 use super::{DISPUTED_MAX, Offer, store};
+use crate::access::guesses::Evidence;
 use crate::apply::access::{AccessEdit, access_of, denials};
 use crate::apply::control::leave::Leave;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{capacity, copies, rotation};
-use crate::apply::machines::{freed_names, imports, machine, merge};
+use crate::apply::machines::{guesses, imports, machine, merge};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -165,8 +166,7 @@ fn resolve_copy<S: State>(
         CopyCase::Moves if offer.import.is_some() => imports::claim_move(context, offer, copy, here())?,
         CopyCase::Moves => drop(refile::to_place(context, copy, here())?),
         CopyCase::JoinsMachines => {
-            merge::join(context, &copy.machine, machine)?;
-            freed_names::note_guess(context, copy, machine)?;
+            guesses::make(context, (&copy.machine, machine), Evidence::Key(copy.id), merge::join)?;
         }
         CopyCase::RenamesMachine => {
             // It gets the users, the unit and the groups of the new name.
@@ -179,12 +179,12 @@ fn resolve_copy<S: State>(
                 );
                 return Err(Refusal::Conflict(why).into());
             };
-            let renamed = merge::rename(context, &copy.machine, machine);
+            let renamed =
+                guesses::make(context, (&copy.machine, machine), Evidence::Key(copy.id), merge::rename);
             if !matches!(renamed, Err(ApplyError::Unsealed(_))) {
                 leave.use_up(context)?;
             }
             renamed?;
-            freed_names::note_guess(context, copy, machine)?;
         }
         CopyCase::Overruled(import) => overrule(context, copy, import)?,
     }

@@ -26,6 +26,7 @@ use crate::apply::control::leave::Leave;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::filing::RowNotes;
 use crate::command::{Escrow, Reply};
+use crate::keys::KeyRecord;
 use crate::keys::KeyState;
 use crate::legacy;
 use crate::policy::Operation;
@@ -76,6 +77,11 @@ pub(crate) struct Offer<'a> {
 }
 
 impl<'a> Offer<'a> {
+    /// Whether its row has no machine, and so does not speak for the one that `key` has.
+    pub fn only_follows(&self, key: &KeyRecord) -> bool {
+        self.escrow.machine.is_stand_in() && !key.machine.is_stand_in()
+    }
+
     /// An escrow by a device or from a command line.
     pub fn direct(escrow: &'a Escrow, state: KeyState) -> Self {
         Self { escrow, state, import: None, domain: "", made_at: None, notes: RowNotes::default() }

@@ -81,7 +81,9 @@ pub(super) fn already_escrowed<S: State>(
     note_origin(context, stored.id, offer)?;
     let machine = context.state.required(&stored.machine.row_key())?;
     let mut edit = AccessEdit::begin(context, &stored.machine, Some(&machine))?;
-    if let Some(edit) = &mut edit {
+    if let Some(edit) =
+        edit.as_mut().filter(|own| !(offer.only_follows(stored) && own.access.is_only_salvaged(stored.id)))
+    {
         edit.note_resent_key(context, &machine, (stored, &offer.escrow.volume))?;
     }
     note_machine(context, Some(machine), stored, (offer, false), edit)?;

@@ -5,7 +5,7 @@ use super::*;
 use crate::access::labels::MachineLabel;
 use crate::access::sources::{LinkPlan, RowDetails, SourceLink};
 use crate::apply::{ForeseenRow, ImportChanges};
-use crate::command::filing::RowNotes;
+use crate::command::filing::{Renaming, RowNotes};
 use crate::latest::Command;
 use crate::values::refusal::Refusal;
 
@@ -49,18 +49,41 @@ impl Fleet {
 
     /// A file with one key, whose machine is called `name`. Returns its import.
     pub(crate) fn import_key(&mut self, source: &str, name: &str, number: u128) -> RequestId {
+        self.import_owned_key(source, name, number, None)
+    }
+
+    pub(in crate::tests) fn import_owned_key(
+        &mut self,
+        source: &str,
+        name: &str,
+        number: u128,
+        owner: Option<&str>,
+    ) -> RequestId {
         let (import, own) =
             (self.next_import(), SourceLink { key: Some(key_id(number)), ..link(source, name) });
-        let machine = self.join_row(import, own.clone(), &RowDetails::default());
+        let details = RowDetails { users: Vec::from_iter(owner.map(user)), ..RowDetails::default() };
+        let machine = self.join_row(import, own.clone(), &details);
         let row = ImportedKey {
             request: RequestId(Uuid::from_u128(number << 64 | u128::from(self.replica.index))),
-            escrow: self.key(machine.as_str(), "", number, None),
+            escrow: self.key(machine.as_str(), "", number, owner),
             domain: String::new(),
             made_at: None,
         };
         self.send_as(import, &importer(), Action::ImportKeys(vec![row]).into());
-        self.join_row(import, own, &RowDetails::default());
+        self.join_row(import, own, &details);
         import
+    }
+
+    /// A directory's file with one key, whose row has this `label` and this `owner`.
+    pub(in crate::tests) fn import_labelled(&mut self, label: &MachineLabel, number: u128, owner: &str) {
+        let import = self.next_import();
+        self.send_as(import, &importer(), Action::Access(AccessAction::Label(vec![label.clone()])).into());
+        let escrow =
+            self.key(label.place(&self.replica.state).unwrap().id().as_str(), "", number, Some(owner));
+        let row = ImportedKey { request: self.next_import(), escrow, domain: String::new(), made_at: None };
+        let rename = if row.escrow.machine == label.machine { Renaming::Now } else { Renaming::Never };
+        let rows = vec![(row, RowNotes { rename, ..RowNotes::default() })];
+        self.send_as(import, &importer(), Action::Filing(Filing::ImportKeys(rows), Vec::new()).into());
     }
 
     /// A file of keys that knows their machine only by `source`.
@@ -84,8 +107,10 @@ impl Fleet {
 
     pub(crate) fn import_device(&mut self, mut own: SourceLink, details: &RowDetails) -> RequestId {
         let import = self.next_import();
-        own.label.machine = self.join_row(import, own.clone(), details);
-        let (machine, users) = (own.label.machine.clone(), details.users.clone());
+        let (machine, users) = (self.join_row(import, own.clone(), details), details.users.clone());
+        if machine == own.source {
+            own.label.machine = machine.clone();
+        }
         let row = ImportedMachine { machine, description: Description::default(), users };
         self.send_as(import, &importer(), Action::ImportMachines(vec![row]).into());
         self.join_row(import, own, details);

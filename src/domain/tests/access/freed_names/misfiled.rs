@@ -27,7 +27,7 @@ const CORRECTIONS: &[&[Step]] = &[
     &[Move(1, "NEXT"), Retire("PC-1"), Purge("PC-1")],
 ];
 
-fn are_apart([ada, carl, ben]: &[Vec<u128>; 3]) -> bool {
+pub(super) fn are_apart([ada, carl, ben]: &[Vec<u128>; 3]) -> bool {
     ada.iter().chain(carl).all(|key| *key >= FIRST_OLD_KEY) && ben.iter().all(|key| *key < FIRST_OLD_KEY)
 }
 
@@ -77,17 +77,10 @@ fn a_wrong_id_of_entra_renames_the_record_likewise() {
 }
 
 #[test]
-fn so_does_one_that_has_brought_no_key_until_its_undo_is_repeated() {
-    let right_row = Device(NEW_ID, "NEXT", Some(BEN));
-    let story = || Story::new(&[Device(NEW_ID, "PC-1", Some(ADA))], &[Undo("PC-1")]);
-    assert_eq!(story().then(&[Salvage, right_row, LoneKey(NEW_ID, 1), BENS]), [vec![9], vec![], vec![1]]);
-
-    let mut story = story();
-    let undo = last_undo(&story.fleet, "PC-1").unwrap();
-    story.then(&[right_row, Salvage]);
-    assert!(story.has_open_step());
-    story.fleet.correct(undo);
-    assert!(are_apart(&story.then(&[BENS])));
+fn after_the_salvage_one_that_has_brought_no_key_renames_nothing() {
+    let mut story = Story::new(&[Device(NEW_ID, "PC-1", Some(ADA))], &[Undo("PC-1")]);
+    let steps = [Salvage, Device(NEW_ID, "NEXT", Some(BEN)), LoneKey(NEW_ID, 1), BENS];
+    assert_eq!(story.then(&steps), [vec![9], vec![], vec![1]]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod oracle;
 mod overruled;
 mod purges;
 mod stories;
+mod undone;
 
 use self::Step::*;
 use super::*;
@@ -38,7 +39,13 @@ enum Step {
     Device(&'static str, &'static str, Option<&'static str>),
     /// A key that has only an id of Entra.
     LoneKey(&'static str, u128),
+    /// The same with its user.
+    OwnedKey(&'static str, u128, &'static str),
+    /// A key with such an id and a name.
+    DeviceKey(&'static str, &'static str, u128),
     Serial(&'static str, &'static str),
+    /// One row with a name, a serial number, a key and its user.
+    WholeRow(&'static str, &'static str, u128, &'static str),
     /// An agent enrols, and sends this key and this user.
     Agent(&'static str, u8, &'static str),
     /// Undoes the last import that has named the computer.
@@ -155,8 +162,16 @@ fn last_undo(fleet: &Fleet, name: &str) -> Option<Correction> {
     })
 }
 
-fn import_row(fleet: &mut Fleet, (name, key, owner): (&str, u128, Option<&str>), notes: RowNotes) {
-    import_escrow(fleet, fleet.key(name, "", key, owner), notes);
+fn import_row(fleet: &mut Fleet, (name, key, owner): (&'static str, u128, Option<&str>), notes: RowNotes) {
+    let escrow = fleet.key(name, "", key, owner);
+    if escrow.machine.has_host_of(&id(name)) {
+        return import_escrow(fleet, escrow, notes);
+    }
+    // A node does this for a row that reaches its machine by another name.
+    if [OLD_SERIAL, NEW_SERIAL].contains(&name) {
+        take(fleet, Serial(name, ""), &[]);
+    }
+    import_escrow(fleet, escrow, RowNotes { rename: Renaming::Never, ..notes });
 }
 
 fn import_escrow(fleet: &mut Fleet, escrow: Escrow, notes: RowNotes) {
@@ -209,6 +224,9 @@ fn take(fleet: &mut Fleet, step: Step, lost: &[LostChange]) {
             );
         }
         LoneKey(source, key) => drop(fleet.import_key(source, source, key)),
+        OwnedKey(source, key, owner) => drop(fleet.import_owned_key(source, source, key, Some(owner))),
+        DeviceKey(source, name, key) => drop(fleet.import_key(source, name, key)),
+        WholeRow(name, serial, key, owner) => fleet.import_labelled(&label(name, serial), key, owner),
         Serial(name, serial) => {
             fleet.run(
                 &caller(Role::Importer, "import"),

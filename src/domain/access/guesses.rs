@@ -1,0 +1,307 @@
+//! The cluster has taken two names for one computer, because imports said so. If they are undone, the record may hold two, and is
+//! [in doubt](super::freed_name). Nothing is moved back, because nobody knows whose the later keys and users are.
+//!
+//! | guess | what refutes it |
+//! |---|---|
+//! | a key or an id has come under a new name, so the machine is renamed | the imports of either name are undone, or it goes back to the old one |
+//! | a key or a user has come by a serial number or an id | the imports that gave it to the machine are undone |
+//!
+//! The doubt also ends when another import says the same.
+
+use serde::{Deserialize, Serialize};
+
+use super::FORMER_IDS_MAX;
+use super::control::need::KeyPast;
+use super::freed_name::{FreedName, Renames};
+use super::labels::MachineLabel;
+use super::rights::Rights;
+use super::sources::lost_undo;
+use crate::keys::KeyRecord;
+use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources};
+use crate::state::{Rows, StateError};
+use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
+
+/// Most guesses that one record keeps.
+const GUESSES_MAX: usize = 2 * FORMER_IDS_MAX;
+
+/// The machine `from` is also called `to`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Guess {
+    /// What speaks for it.
+    pub evidence: Evidence,
+    /// The id that the machine had.
+    pub from: MachineId,
+    /// Its new id, or its label.
+    pub to: MachineId,
+    /// The time.
+    pub at: Timestamp,
+    /// When another import had last named the machine.
+    pub named_at: Timestamp,
+    /// Until this time, nothing had come under `to`. `None` if that is still so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alone_until: Option<Timestamp>,
+    /// The imports that had the evidence under `from`.
+    #[serde(default, skip_serializing_if = "Witnesses::is_none")]
+    pub placed_by: Witnesses,
+    /// The imports that have given the machine the name `to`.
+    #[serde(default, skip_serializing_if = "Witnesses::is_none")]
+    pub said_by: Witnesses,
+    /// The evidence has once gone to another record that was called `from`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_reversed: bool,
+}
+
+/// The imports on which one half of a guess rests. No undo takes it back if there is no list, or one longer than [`CLAIMS_MAX`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Witnesses(Option<Vec<RequestId>>);
+
+/// What two names have in common.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Evidence {
+    /// A key.
+    Key(KeyId),
+    /// The id of a source.
+    Id(MachineId),
+    /// One row: the second name is a serial number, or the id of a source.
+    Row,
+}
+
+impl Witnesses {
+    pub(crate) const GONE: Self = Self(Some(Vec::new()));
+
+    pub(crate) fn of(imports: impl IntoIterator<Item = RequestId>) -> Self {
+        Self(Some(Vec::from_iter(imports)).filter(|all| !all.is_empty()))
+    }
+
+    pub(crate) fn is_none(&self) -> bool {
+        self.0.is_none()
+    }
+
+    pub(crate) fn are_gone(&self) -> bool {
+        *self == Self::GONE
+    }
+
+    /// Whether undos can take all of them, or have done so.
+    pub(crate) fn are_few(&self) -> bool {
+        self.0.as_ref().is_some_and(|all| all.len() <= CLAIMS_MAX)
+    }
+
+    pub(crate) fn all(&self) -> &[RequestId] {
+        self.0.as_deref().unwrap_or_default()
+    }
+
+    /// Whether it changes anything to add `import`.
+    pub(crate) fn lack(&self, import: RequestId) -> bool {
+        self.are_few() && !self.all().contains(&import)
+    }
+
+    pub(crate) fn add(&mut self, import: RequestId) {
+        if self.lack(import) {
+            self.0.get_or_insert_default().push(import);
+        }
+    }
+
+    pub(crate) fn strike(&mut self, import: RequestId) {
+        if self.are_few() {
+            self.0.get_or_insert_default().retain(|own| *own != import);
+        }
+    }
+
+    /// Whether some are left, and a lost history has undone all of those.
+    pub(crate) fn await_undo<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+        for import in self.all() {
+            if lost_undo(rows, *import)?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(self.are_few() && !self.are_gone())
+    }
+}
+
+impl Guess {
+    /// The imports `said_by` have given `machine` the `label`.
+    pub(crate) fn of_label(
+        (machine, label): (&MachineId, &MachineId),
+        said_by: Witnesses,
+        at: Timestamp,
+    ) -> Self {
+        Self {
+            evidence: Evidence::Row,
+            from: machine.clone(),
+            to: label.clone(),
+            at,
+            named_at: Timestamp(0),
+            alone_until: None,
+            placed_by: Witnesses::default(),
+            said_by,
+            was_reversed: false,
+        }
+    }
+
+    pub(crate) fn is_of_label(&self, label: &MachineId) -> bool {
+        self.evidence == Evidence::Row && self.to.has_host_of(label)
+    }
+
+    /// Whether a row with this `name` and this serial number or source's `id` says the same.
+    pub(crate) fn is_said_by_row(&self, name: &MachineId, id: &MachineId) -> bool {
+        match &self.evidence {
+            Evidence::Key(_) => false,
+            Evidence::Id(own) => own.has_host_of(id) && self.to.has_host_of(name),
+            Evidence::Row => self.to.has_host_of(id) && self.from.has_host_of(name),
+        }
+    }
+
+    /// Whether a row that has `key` under its machine's id says the same.
+    pub(crate) fn is_said_by_key(&self, key: &KeyRecord) -> bool {
+        self.evidence == Evidence::Key(key.id) && self.to == key.machine
+    }
+
+    /// Whether `label` gives the machine this serial number too. The source of a Mac has it as the machine, beside the name.
+    pub(crate) fn is_said_by_label(&self, label: &MachineLabel) -> bool {
+        label.serial.iter().any(|serial| self.is_said_by_row(&label.machine, serial))
+            || (self.is_of_label(&label.machine)
+                && MachineId::called(&label.name).is_ok_and(|name| name.has_host_of(&self.from)))
+    }
+
+    /// The doubt that it casts once it is refuted.
+    pub(crate) fn doubt(&self) -> Option<FreedName> {
+        let ids =
+            if self.evidence == Evidence::Row { (&self.from, &self.to) } else { (&self.to, &self.from) };
+        Some(FreedName { is_of_guess: true, ..FreedName::new(ids, self.was_reversed, self.alone_until?) })
+    }
+
+    /// Whether an undo can refute it, or has done so.
+    pub(crate) fn is_open(&self) -> bool {
+        self.said_by.are_few() || self.placed_by.are_few()
+    }
+
+    pub(crate) fn is_refuted(&self) -> bool {
+        self.said_by.are_gone() || self.placed_by.are_gone()
+    }
+
+    /// Ends its dependence on imports.
+    pub(crate) fn close(&mut self) {
+        (self.placed_by, self.said_by) = Default::default();
+    }
+}
+
+impl Renames {
+    /// Adds `new`. Beyond the bound, the oldest one goes that no undo concerns.
+    pub(crate) fn note_guess(&mut self, new: Guess) {
+        self.guesses.push(new);
+        self.guesses.sort_by_key(|own| own.at);
+        if self.guesses.len() > GUESSES_MAX {
+            let spare = self.guesses.iter().position(|own| !own.is_open());
+            self.guesses.remove(spare.unwrap_or(0));
+        }
+    }
+
+    /// Whether `name` is a label that an undo can take back, and by which nothing has come.
+    pub fn is_unused_label(&self, name: &MachineId) -> bool {
+        self.guesses.iter().any(|own| own.alone_until.is_none() && !own.is_refuted() && own.is_of_label(name))
+    }
+
+    /// Notes that something comes under `name`. It may repeat a key or a user that has come with the label.
+    pub(crate) fn use_label(&mut self, name: &MachineId) {
+        for own in self.guesses.iter_mut().filter(|own| !own.is_refuted() && own.is_of_label(name)) {
+            own.alone_until.get_or_insert(just_before(own.at));
+        }
+    }
+
+    /// Whether an undo of `import` may refute a guess.
+    pub(super) fn rests_on(&self, import: RequestId) -> bool {
+        let mut halves = self.guesses.iter().flat_map(|own| [&own.placed_by, &own.said_by]);
+        halves.any(|own| own.are_few() && own.all().contains(&import))
+    }
+
+    /// Whether `key` has led to a rename that no import speaks for, and that its row would confirm.
+    pub fn doubts_rename_by(&self, key: &KeyRecord) -> bool {
+        self.guesses.iter().any(|own| own.is_said_by_key(key) && own.said_by.are_gone())
+    }
+
+    /// What an undo tells of a refuted guess, after the name of the machine.
+    pub fn warning(&self) -> Option<String> {
+        let FreedName { from, to, .. } = self.open().find(|own| own.is_of_guess)?;
+        Some(format!("may hold two computers, {from} and {to}: users get no key that is in doubt"))
+    }
+}
+
+impl Rights {
+    /// Whether the `label` of `import` is news to a guess.
+    pub fn is_news_for_guess(&self, import: RequestId, label: &MachineLabel) -> bool {
+        let renames = &self.usage.renames;
+        (renames.is_unused_label(&label.machine) && !self.machine.has_host_of(&label.machine))
+            || label.serial.iter().any(|serial| self.has_undone_serial(serial))
+            || renames.guesses.iter().any(|own| own.is_said_by_label(label) && own.said_by.lack(import))
+    }
+
+    /// Whether the machine has `serial`, which an undo has freed.
+    pub(crate) fn has_undone_serial(&self, serial: &MachineId) -> bool {
+        let is_freed = |own: &Guess| own.is_of_label(serial) && own.is_refuted() && own.alone_until.is_none();
+        self.serial.iter().any(|own| own.has_host_of(serial))
+            && self.usage.renames.guesses.iter().any(is_freed)
+    }
+
+    /// Whether a believed device of the machine `from` says that it is `to`. It knows better than any import.
+    pub(crate) fn is_reported(&self, guess: &Guess) -> bool {
+        let is_called = |name: &str, id| MachineId::called(name).is_ok_and(|name| name.has_host_of(id));
+        self.devices.iter().any(|device| {
+            let has_old_name =
+                is_called(&device.identity.name, &guess.from) && !guess.from.has_host_of(&guess.to);
+            (has_old_name || guess.alone_until.is_none_or(|at| device.first_seen <= at))
+                && self.is_authoritative(Some(device.id))
+                && self.usage.of(Some(device.id)).is_some_and(|own| {
+                    is_called(&own.name, &guess.to) || own.serial.iter().any(|id| id.has_host_of(&guess.to))
+                })
+        })
+    }
+
+    /// The doubt that a lost undo will store once it is repeated. No index tells a salvage which records that concerns.
+    pub(crate) fn coming_doubt<R: Rows>(&self, rows: &R) -> Result<Option<FreedName>, StateError> {
+        for guess in self.usage.renames.guesses.iter().filter(|own| own.alone_until.is_some()) {
+            if (guess.said_by.await_undo(rows)? || guess.placed_by.await_undo(rows)?)
+                && !self.is_reported(guess)
+            {
+                return Ok(guess.doubt());
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether only a salvage has said that `key` is of this machine. It does not know which import had guessed so.
+    pub(crate) fn is_only_salvaged(&self, key: KeyId) -> bool {
+        !self.is_by_name
+            && self.is_withheld_without_sender(key)
+            && !self.usage.renames.unsorted.contains(&key)
+    }
+
+    /// The imports on which the place of `key` rests.
+    pub(crate) fn witnesses_of<R: Rows>(
+        &self,
+        rows: &R,
+        key: &KeyRecord,
+        past: &KeyPast,
+    ) -> Result<Witnesses, StateError> {
+        if !self.rests_on_imports(key) {
+            return Ok(Witnesses::default());
+        }
+        let mut claims = KeySources::read(rows, key.id)?.claims;
+        claims.retain(|own| own.machine == key.machine && !self.only_follows(own, past));
+        Ok(Witnesses::of(claims.iter().map(|own| own.import).collect::<Option<Vec<_>>>().unwrap_or_default()))
+    }
+
+    /// Whether the row of `claim` had only an unknown id of Entra. Such a row goes wherever its key is.
+    pub(crate) fn only_follows(&self, claim: &KeyClaim, past: &KeyPast) -> bool {
+        claim.machine == self.machine
+            && past.devices.iter().any(|device| {
+                claim.import.is_some_and(|import| device.imports.contains(&import))
+                    && self.former_ids.iter().chain([&self.machine]).all(|id| id.guid() != Some(device.fact))
+                    && self.usage.listings.iter().all(|own| own.fact.device != device.fact)
+            })
+    }
+}
+
+pub(crate) fn just_before(time: Timestamp) -> Timestamp {
+    Timestamp(time.0.saturating_sub(1))
+}

@@ -1,0 +1,318 @@
+//! One wrong row ties Ada's PC-1 to Ben's NEXT, and all other rows are true. Once it is undone, nobody gets a key of the other.
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::misfiled::are_apart;
+use super::*;
+use crate::keys::sources::ImportLog;
+
+const BENS: Step = List("NEXT", BEN);
+const WRONG_NAME: Step = RenameByImport(9, "NEXT");
+const WRONG_SERIAL: Step = Serial("PC-1", NEW_SERIAL);
+
+/// The last row of each is wrong.
+const MISTAKES: &[&[Step]] = &[
+    &[Key("PC-1", 1, None)],
+    &[Key("NEXT", 8, None)],
+    &[List("PC-1", BEN)],
+    &[WRONG_NAME],
+    &[MoveByImport(9, "NEXT")],
+    &[Device(NEW_ID, "PC-1", Some(ADA))],
+    &[Device(NEW_ID, "PC-1", None)],
+    &[LoneKey(NEW_ID, 1), Device(NEW_ID, "PC-1", Some(ADA))],
+    &[Device(NEW_ID, "NEXT", Some(BEN)), Device(NEW_ID, "PC-1", Some(BEN))],
+    &[Device(OLD_ID, "PC-1", Some(ADA)), Device(OLD_ID, "NEXT", Some(BEN))],
+    &[BENS, Device(OLD_ID, "PC-1", Some(ADA)), Device(OLD_ID, "NEXT", None)],
+    &[Serial("PC-1", OLD_SERIAL), WRONG_NAME],
+    &[Agent("PC-1", 9, ADA), WRONG_NAME],
+    &[WRONG_SERIAL],
+    &[WholeRow("PC-1", NEW_SERIAL, 1, BEN)],
+    &[WholeRow("NEXT", NEW_SERIAL, 9, BEN)],
+    &[WholeRow("NEXT", OLD_SERIAL, 9, ADA)],
+    &[DeviceKey(NEW_ID, "PC-1", 1)],
+    &[DeviceKey(NEW_ID, "PC-1", 9)],
+    &[DeviceKey(OLD_ID, "NEXT", 8)],
+    &[DeviceKey(OLD_ID, "PC-1", 9), DeviceKey(OLD_ID, "NEXT", 9)],
+    &[Device(OLD_ID, "PC-1", Some(ADA)), WRONG_NAME],
+    &[Device(OLD_ID, "PC-1", Some(ADA)), LoneKey(OLD_ID, 1)],
+    &[Serial("NEXT", OLD_SERIAL)],
+];
+
+const TRUTHS: &[Step] = &[
+    BENS,
+    RenameByImport(1, "NEXT"),
+    Key("NEXT", 1, Some(BEN)),
+    Key("NEXT", 2, None),
+    MoveByImport(1, "NEXT"),
+    Move(1, "NEXT"),
+    Assign("NEXT", BEN),
+    Assign(NEW_SERIAL, BEN),
+    Agent("NEXT", 5, BEN),
+    Agent(NEW_SERIAL, 4, BEN),
+    Device(NEW_ID, "NEXT", Some(BEN)),
+    Device(NEW_ID, NEW_ID, Some(BEN)),
+    LoneKey(NEW_ID, 1),
+    OwnedKey(NEW_ID, 1, BEN),
+    Key("NO-MACHINE-1", 1, None),
+    Serial("NEXT", NEW_SERIAL),
+    Key(NEW_SERIAL, 1, None),
+    DeviceKey(NEW_ID, "NEXT", 1),
+    WholeRow("NEXT", NEW_SERIAL, 1, BEN),
+    List(NEW_SERIAL, BEN),
+    Release("NEXT"),
+    ADAS_KEY,
+    Key("PC-1", 7, None),
+    List("PC-1", ADA),
+    Agent("PC-1", 6, CARL),
+    Device(OLD_ID, "PC-1", Some(ADA)),
+    LoneKey(OLD_ID, 9),
+    OwnedKey(OLD_ID, 9, ADA),
+    Serial("PC-1", OLD_SERIAL),
+    Key(OLD_SERIAL, 7, None),
+    RenameByImport(9, OLD_SERIAL),
+    DeviceKey(OLD_ID, "PC-1", 9),
+    WholeRow("PC-1", OLD_SERIAL, 9, ADA),
+    RenameByImport(9, "PC-1"),
+    RenameByImport(8, "PC-1"),
+    MoveByImport(9, "PC-1"),
+    Move(9, "PC-1"),
+    Accept(1, "NEXT"),
+    Accept(9, "PC-1"),
+];
+
+/// How the cluster learns of the undo.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Way {
+    Directly,
+    /// A restore has lost it, and the further rows come before this salvage.
+    Early(Step),
+    /// It is lost, and an officer repeats it before the salvage.
+    Repeated,
+    /// It is lost after the further rows.
+    Late,
+    /// So are those rows.
+    WithRows,
+    /// Only those rows are lost, and it comes after their salvage.
+    AfterRows,
+}
+
+const WAYS: &[Way] = &[
+    Way::Directly,
+    Way::Early(Salvage),
+    Way::Early(SalvageTwice(&[])),
+    Way::Repeated,
+    Way::Late,
+    Way::WithRows,
+    Way::AfterRows,
+];
+
+fn last_import(story: &Story) -> RequestId {
+    story.fleet.replica.state.all::<ImportLog>().unwrap().iter().max_by_key(|own| own.began_at).unwrap().id
+}
+
+/// Undoes `import` on every key and machine.
+fn undo(fleet: &mut Fleet, import: RequestId) {
+    let keys = fleet.replica.state.all::<KeyRecord>().unwrap().iter().map(|key| key.id).collect();
+    let machines =
+        NAMES.iter().chain(&[OLD_ID, NEW_ID, OLD_SERIAL, NEW_SERIAL]).map(|name| id(name)).collect();
+    fleet.correct(Correction::UndoImport { import, keys, machines });
+}
+
+impl Story {
+    /// The last of `rows` is undone after the `further` ones.
+    fn undone(rows: &[Step], further: &[Step], way: Way) -> Self {
+        let mut story = Self::new(rows, &[]);
+        let import = last_import(&story);
+        let (before, lost, after): (&[Step], &[Step], &[Step]) = match way {
+            Way::Directly | Way::Late => (further, &[], &[]),
+            Way::WithRows | Way::AfterRows => (&[], further, &[]),
+            Way::Early(_) | Way::Repeated => (&[], &[], further),
+        };
+        story.then(before);
+        if way != Way::Directly {
+            story.lost = story.fleet.losing(|fleet| {
+                lost.iter().for_each(|step| take(fleet, *step, &[]));
+                if way != Way::AfterRows {
+                    undo(fleet, import);
+                }
+                story.old_disk = fleet.replica.state.clone();
+            });
+        }
+        story.then(after);
+        if matches!(way, Way::Directly | Way::Repeated) {
+            undo(&mut story.fleet, import);
+        }
+        if way != Way::Directly {
+            story.then(&[if let Way::Early(salvage) = way { salvage } else { Salvage }]);
+        }
+        if way == Way::AfterRows {
+            undo(&mut story.fleet, import);
+        }
+        story
+    }
+}
+
+#[test]
+fn no_way_of_the_undo_leaves_a_user_with_a_key_of_the_other_computer() {
+    let (wrong_id, misfiled) = (Device(NEW_ID, "PC-1", Some(ADA)), Key("PC-1", 1, None));
+    let (lone_key, right_name) = (LoneKey(NEW_ID, 1), RenameByImport(1, "NEXT"));
+    for (mistake, further, after) in [
+        (wrong_id, &[Device(NEW_ID, "NEXT", Some(BEN))][..], BENS),
+        (wrong_id, &[lone_key, right_name], BENS),
+        (wrong_id, &[lone_key], right_name),
+        (wrong_id, &[lone_key], lone_key),
+        (wrong_id, &[lone_key], Key("NO-MACHINE-1", 1, None)),
+        (wrong_id, &[DeviceKey(NEW_ID, "NEXT", 1)], Key("NEXT", 2, None)),
+        (wrong_id, &[List("PC-1", ADA); 3], lone_key),
+        (DeviceKey(NEW_ID, "PC-1", 1), &[lone_key], BENS),
+        (misfiled, &[lone_key, right_name], BENS),
+        (misfiled, &[lone_key, OwnedKey(NEW_ID, 1, BEN)], BENS),
+        (WRONG_NAME, &[BENS], ADAS_KEY),
+        (WRONG_SERIAL, &[], Key(NEW_SERIAL, 1, None)),
+        (WRONG_SERIAL, &[Assign(NEW_SERIAL, BEN)], BENS),
+        (WRONG_SERIAL, &[Agent(NEW_SERIAL, 4, BEN)], List(NEW_SERIAL, BEN)),
+        (WRONG_SERIAL, &[Key(NEW_SERIAL, 1, None), right_name, Serial("NEXT", NEW_SERIAL)], BENS),
+    ] {
+        for way in WAYS {
+            let keys = Story::undone(&[mistake], further, *way).then(&[after]);
+            assert!(are_apart(&keys), "{mistake:?} {further:?} {way:?} {after:?}: {keys:?}");
+        }
+    }
+}
+
+#[test]
+fn nor_does_a_purge_take_one() {
+    for way in WAYS {
+        let mut story = Story::undone(&[Key("PC-1", 1, None)], &[RenameByImport(1, "NEXT")], *way);
+        assert!(story.keeps(&[Retire("NEXT"), Purge("NEXT")]).contains(&9), "{way:?}");
+    }
+}
+
+#[test]
+fn the_old_user_keeps_the_old_keys_and_an_officer_sorts_the_rest() {
+    let mut story = Story::undone(&[WholeRow("NEXT", NEW_SERIAL, 9, BEN)], &[], Way::Directly);
+    assert_eq!(story.then(&[Key("NEXT", 1, None)]), [vec![9], vec![], vec![]]);
+    let steps = [Move(9, "PC-1"), Accept(1, "NEXT"), BENS, List("PC-1", ADA)];
+    assert_eq!(story.then(&steps), [vec![9], vec![], vec![1]]);
+}
+
+#[test]
+fn or_gives_the_computer_its_name_back_before_or_after_the_undo() {
+    for is_before in [true, false] {
+        let mut story = Story::new(&[WRONG_NAME], &[]);
+        let import = last_import(&story);
+        (!is_before).then(|| undo(&mut story.fleet, import));
+        story.fleet.correct(Correction::Rename { machine: id("NEXT"), to: id("PC-1") });
+        undo(&mut story.fleet, import);
+        assert_eq!(
+            story.then(&[Key("PC-1", 8, None), Key("NEXT", 1, Some(BEN))]),
+            [vec![8, 9], vec![], vec![1]]
+        );
+    }
+}
+
+#[test]
+fn a_key_that_goes_back_refutes_its_rename_too() {
+    for back in [Move(9, "PC-1"), MoveByImport(9, "PC-1")] {
+        assert_eq!(Story::new(&[Key("PC-1", 8, None), WRONG_NAME], &[]).then(&[back, BENS])[2], NOTHING);
+        for lost in [&[back][..], &[back, Rename("OLD")]] {
+            assert_eq!(
+                Story::new(&[Key("PC-1", 8, None), WRONG_NAME], lost).then(&[Salvage, BENS])[2],
+                NOTHING,
+                "{lost:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_import_that_says_the_same_prevents_or_ends_the_doubt() {
+    let device = Device(OLD_ID, "PC-1", Some(ADA));
+    for (first, row, key) in [
+        (Serial("PC-1", OLD_SERIAL), RenameByImport(9, "OLD"), Key("OLD", 8, None)),
+        (device, Device(OLD_ID, "OLD", Some(ADA)), Key("OLD", 8, None)),
+        (ADAS_KEY, Serial("PC-1", OLD_SERIAL), Key(OLD_SERIAL, 8, None)),
+        (ADAS_KEY, device, OwnedKey(OLD_ID, 8, ADA)),
+    ] {
+        for way in [Way::Directly, Way::Late] {
+            let mut story = Story::undone(&[first, row], &[key], way);
+            assert!(!story.then(&[])[0].contains(&8), "{row:?} {way:?}");
+            assert_eq!(story.then(&[row])[0], [8, 9], "{row:?} {way:?}");
+            assert_eq!(story.then(&[Salvage][..usize::from(way == Way::Late)])[0], [8, 9], "{row:?}");
+            assert_eq!(
+                Story::undone(&[first, row], &[key, row], way).then(&[])[0],
+                [8, 9],
+                "{row:?} {way:?}"
+            );
+            assert_eq!(
+                Story::undone(&[first, row], &[], way).then(&[row, key])[0],
+                [8, 9],
+                "{row:?} {way:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn one_salvage_is_enough_for_a_user_who_has_stayed_with_the_old_name() {
+    let rows = [LoneKey(NEW_ID, 1), Device(NEW_ID, "PC-1", Some(ADA))];
+    let further = [
+        RenameByImport(1, "NEXT"),
+        Key("NEXT", 1, Some(BEN)),
+        List("PC-1", ADA),
+        RenameByImport(9, OLD_SERIAL),
+    ];
+    let mut story = Story::undone(&rows, &further, Way::WithRows);
+    assert!(story.fleet.merge(&story.lost).iter().all(|kind| kind.ends_with('?')));
+}
+
+#[test]
+fn no_undo_takes_the_serial_number_from_the_agent_of_the_computer() {
+    let mut story = Story::undone(&[Serial("PC-1", OLD_SERIAL)], &[Agent("PC-1", 9, ADA)], Way::Directly);
+    story.then(&[Key(OLD_SERIAL, 8, None)]);
+    assert_eq!(place_of(&story.fleet, 8), Some(id("PC-1")));
+}
+
+#[test]
+fn no_doubt_is_left_of_a_trial_or_of_an_outdated_name() {
+    let renamed = [ADAS_KEY, WholeRow("OLD", OLD_SERIAL, 9, ADA)];
+    let by_serial = [WholeRow("OLD", OLD_SERIAL, 9, ADA), Key(OLD_SERIAL, 9, None)];
+    for (rows, order) in [
+        (renamed, &[0][..]),
+        (renamed, &[0, 1]),
+        (renamed, &[1, 0]),
+        (by_serial, &[0, 1]),
+        (by_serial, &[1, 0]),
+    ] {
+        let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
+        let imports = rows.map(|row| {
+            story.then(&[row]);
+            last_import(&story)
+        });
+        order.iter().for_each(|place| undo(&mut story.fleet, imports[*place]));
+        assert_eq!(
+            story.then(&[Key("OLD", 9, Some(ADA)), Key("OLD", 8, None)])[0],
+            [8, 9],
+            "{rows:?} {order:?}"
+        );
+    }
+}
+
+proptest! {
+    #[test]
+    fn an_undo_keeps_the_two_computers_apart(
+        rows in select(MISTAKES),
+        further in vec(select(TRUTHS), 0..6),
+        way in select(WAYS),
+        after in vec(select(TRUTHS), 0..5),
+    ) {
+        let mut story = Story::undone(rows, &further, way);
+        prop_assert!(are_apart(&story.then(&[])));
+        for step in after.into_iter().chain([BENS, List("PC-1", ADA)]) {
+            let keys = story.then(&[step]);
+            prop_assert!(are_apart(&keys), "{step:?}: {keys:?}");
+        }
+    }
+}
