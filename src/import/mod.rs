@@ -215,8 +215,8 @@ pub(crate) struct SourceId {
     pub(crate) names_owner: bool,
     /// The name and the domain of the row's key, which another device of the file has too. The key is kept apart, under `id`.
     pub(crate) left_name: Option<(MachineId, String)>,
-    /// The row has only this id, and the cluster has told its machine.
-    pub(crate) is_followed: bool,
+    /// What the row calls its machine, if the cluster has found another by this id.
+    pub(crate) followed_from: Option<MachineId>,
     /// When the device was enrolled, or made its newest key in the file.
     pub(crate) seen_at: Option<Timestamp>,
     /// The users in the row, also if it may not assign them.
@@ -289,7 +289,7 @@ impl ImportRows {
             shares_name: self.owners.shares_name(row),
             names_owner: self.rows.names_only_owner(&row.device),
             left_name,
-            is_followed: false,
+            followed_from: None,
             seen_at,
             users,
             is_replaced,

@@ -94,20 +94,21 @@ impl ImportRun {
             }
         }
         self.state().shares_numbers |= answer.is_shared;
-        if source.left_name.is_some() || source.id.as_str() == answer.machine {
-            // Its key may be stored under the name that it has left. That machine is another one, and keeps its name.
+        if source.left_name.is_some() || !answer.machine.is_empty() {
+            // The row does not go to the machine that it names, so it neither makes nor confirms a rename.
             written.notes.rename = Renaming::Never;
         }
         let Ok(machine) = answer.machine.parse::<MachineId>() else { return };
         let name = std::mem::replace(&mut label.machine, machine.clone());
-        source.is_followed = name.has_host_of(&source.id);
+        let has_only_id = name.has_host_of(&source.id);
+        source.followed_from = (has_only_id || !machine.has_host_of(&source.id)).then(|| name.clone());
         if machine.has_host_of(&source.id) && self.purpose != Purpose::Verify {
             let remark = format!(
                 "another device has the name {name}, so this one is the computer {machine}; an officer can merge them"
             );
             self.remark(label.line, None, Some(remark));
         }
-        record.move_to(machine, Some(name.as_str()).filter(|_| !source.is_followed), written);
+        record.move_to(machine, Some(name.as_str()).filter(|_| !has_only_id), written);
     }
 }
 
@@ -127,8 +128,9 @@ impl DeviceLinks {
             // An earlier file without serial numbers may have stored the key under the name.
             row.serial.clear();
             row.users = names(&source.users);
-        } else if source.is_followed {
-            row.machine = source.id.to_string();
+        } else if let Some(name) = &source.followed_from {
+            // The row does not say that the id belongs to the machine's present name.
+            row.machine = name.to_string();
         }
         *run.state().unanswered.entry(record.0.line).or_default() += 1;
         self.lines.push(record.0.line);

@@ -49,9 +49,9 @@ pub(super) struct RecordLabel {
 impl RecordLabel {
     /// Whether the cluster must hear of the device again once this key is stored.
     pub(super) fn needs_link(&self) -> bool {
-        self.source
-            .as_ref()
-            .is_some_and(|own| own.is_followed || own.left_name.is_some() || !own.id.is_source_number())
+        self.source.as_ref().is_some_and(|own| {
+            own.followed_from.is_some() || own.left_name.is_some() || !own.id.is_source_number()
+        })
     }
 }
 

@@ -60,9 +60,13 @@ impl Caller {
     /// As [`Caller::command`], for a part of an import. Calls with one trace id are one import, whose rows do not replace
     /// each other's users.
     pub(super) fn import_command(&self, action: impl Into<AnyAction>) -> Command {
-        let trace = TraceId::current().unwrap_or_else(TraceId::draw);
-        self.command(RequestId::of_import(trace.as_str()), action)
+        self.command(current_import(), action)
     }
+}
+
+/// The id of the import that the present request is a part of.
+pub(super) fn current_import() -> RequestId {
+    RequestId::of_import(TraceId::current().unwrap_or_else(TraceId::draw).as_str())
 }
 
 impl Service {

@@ -1,13 +1,14 @@
 //! Escrow of single keys. Plaintext never leaves the node that receives it: the node seals a key before it
 //! forwards or replicates it.
 
+use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::domain_by;
 use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
 use strongroom_domain::command::{Action, Escrow, Escrowed, Reply};
 use strongroom_domain::latest::Denial;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{KeyId, MachineId, RequestId};
+use strongroom_domain::values::ids::{KeyId, MachineId, RequestId, Role};
 use strongroom_protocol::proto::latest::{EscrowResponse, ImportMachinesResponse};
 use strongroom_protocol::proto::{
     self, EscrowRequest, ImportMachinesRequest, SalvageRequest, SalvageResponse,
@@ -87,6 +88,10 @@ impl Service {
         let accepts_proof = request.accepts_proof;
         let (request, ImportedDeposit { mut deposit, .. }) = wire::deposit(request)?;
         deposit.user = self.storable_user(deposit.user)?;
+        let label = MachineLabel::read(deposit.machine.clone(), "", "", "");
+        if caller.identity.role == Role::Importer && self.is_first_by_serial(&label)? {
+            self.label(caller, vec![label]).await?;
+        }
         let Committed { reply, denial, .. } = self.seal_and_commit(request, deposit, caller).await?;
         match reply {
             Reply::Escrowed(escrowed) => {

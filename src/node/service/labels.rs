@@ -6,12 +6,13 @@ use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::{domain_by, resolve};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::{Denial, Rights};
+use strongroom_domain::latest::{Denial, Rights, Usage};
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{MachineId, Role};
+use strongroom_domain::values::ids::{MachineId, RequestId, Role};
 
-use super::authz::Caller;
+use super::authz::{Caller, current_import};
 use super::{Service, ServiceError, now};
 use crate::raft::NodeError;
 
@@ -38,20 +39,30 @@ impl Service {
         Ok((machines, left_out))
     }
 
+    /// Whether a key with `label` is the first to come by a serial number that an undo can take back. The key is sealed for the
+    /// machine's id, so only its label can tell the cluster.
+    pub(super) fn is_first_by_serial(&self, label: &MachineLabel) -> Result<bool, NodeError> {
+        let view = self.node.view()?;
+        let id = resolve(&view, &label.machine, &label.domain)?.id();
+        Ok(id != label.machine
+            && Usage::read(&view, &id.row_key())?
+                .is_some_and(|own| own.renames.is_unused_label(&label.machine)))
+    }
+
     /// The machine of each label by this replica, and the labels that are news to it.
     pub(super) async fn place(
         &self,
         caller: &Caller,
         labels: Vec<MachineLabel>,
     ) -> Result<(Vec<MachineId>, Vec<MachineLabel>), NodeError> {
-        let caller = caller.clone();
+        let (caller, import) = (caller.clone(), current_import());
         let read = self.read_state(move |view| {
             let (mut machines, mut news) = (Vec::new(), Vec::new());
             for mut label in labels {
                 if caller.identity.role == Role::Importer {
                     label = label.with_lost_zeros(view)?;
                 }
-                let (machine, is_news) = place_one(view, &caller, &label)?;
+                let (machine, is_news) = place_one(view, (&caller, import), &label)?;
                 machines.push(machine);
                 news.extend(is_news.then_some(label));
             }
@@ -65,7 +76,7 @@ impl Service {
 
 fn place_one<R: Rows>(
     rows: &R,
-    caller: &Caller,
+    (caller, import): (&Caller, RequestId),
     label: &MachineLabel,
 ) -> Result<(MachineId, bool), StateError> {
     let device = caller.source.device();
@@ -75,7 +86,11 @@ fn place_one<R: Rows>(
     };
     let id = id.id();
     let is_news = match lookup::machine(rows, &id)? {
-        Some(machine) => Rights::read(rows, &machine, now())?.is_new_label(device, label),
+        Some(machine) => {
+            let rights = Rights::read(rows, &machine, now())?;
+            rights.is_new_label(device, label)
+                || (caller.identity.role == Role::Importer && rights.is_news_for_guess(import, label))
+        }
         None => true,
     };
     Ok((id, is_news))

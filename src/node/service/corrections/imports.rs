@@ -16,7 +16,7 @@ use strongroom_protocol::proto::latest::{
 use strongroom_store::view::Transaction;
 
 use crate::raft::{NodeError, on_own_thread};
-use crate::service::authz::Caller;
+use crate::service::authz::{Caller, current_import};
 use crate::service::machines::{machine, waiting_users};
 use crate::service::{Service, ServiceError, wire};
 
@@ -31,7 +31,7 @@ impl Service {
         if !self.follows_imports(caller).await? {
             return Ok(JoinSourcesResponse::default());
         }
-        let import = caller.import_command(Action::ImportMachines(Vec::new())).request;
+        let import = current_import();
         let read = self.read_state(move |view| {
             let (mut rows, mut news) = (vec![proto::JoinedRow::default(); request.rows.len()], Vec::new());
             let mut facts = Vec::new();

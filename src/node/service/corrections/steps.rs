@@ -57,8 +57,7 @@ impl Service {
                 Some(after) => {
                     let is_named = |row: &MachineAccess| {
                         Ok(row.is_named_by(import)
-                            || Usage::read(view, &row.key())?
-                                .is_some_and(|usage| usage.unit_import == Some(import)))
+                            || Usage::read(view, &row.key())?.is_some_and(|usage| usage.rests_on(import)))
                     };
                     let (found, last) = page(view, after.as_bytes(), is_named, |row| row.machine.clone())?;
                     (Vec::new(), found, last.map(|id| format!("{AT_MACHINES}{id}")).unwrap_or_default())
@@ -71,19 +70,19 @@ impl Service {
             return Ok(CorrectionStep { next, ..Default::default() });
         }
         let (command, by) = (
-            caller.bulk_command(filing(Correction::UndoImport { import, keys, machines })),
+            caller.bulk_command(filing(Correction::UndoImport { import, keys, machines: machines.clone() })),
             caller.identity.clone(),
         );
         if dry_run {
             let changes = self
-                .run_or_rehearse(command, true, move |state, audited| undone(state, audited, &by))
+                .run_or_rehearse(command, true, move |state, audited| undone(state, audited, &by, &machines))
                 .await?;
             return Ok(CorrectionStep { changes, next, waiting_users: None });
         }
         let audited = lookup::heads(&self.node.view()?).map_err(NodeError::from)?.audit.sequence;
         let committed = self.unless_removed(self.commit_to_end(command, None)).await?;
         self.node.wait_applied(committed.position.index).await?;
-        let changes = self.read_state(move |view| Ok(undone(view, audited, &by)?)).await?;
+        let changes = self.read_state(move |view| Ok(undone(view, audited, &by, &machines)?)).await?;
         Ok(CorrectionStep { changes, next, waiting_users: committed.denial.map(waiting_users) })
     }
 
@@ -174,8 +173,13 @@ fn page<R: Rows, T: Row, Id: Clone>(
     Ok((found, page.last().filter(|_| page.len() == PAGE_ROWS).map(id)))
 }
 
-/// What the records of `by` after the record `audited` say that an undo has changed.
-fn undone<R: Rows>(rows: &R, audited: u64, by: &Identity) -> Result<Vec<StepChange>, StateError> {
+/// What the records of `by` after the record `audited` say that an undo has changed, and which of its `machines` are in doubt.
+fn undone<R: Rows>(
+    rows: &R,
+    audited: u64,
+    by: &Identity,
+    machines: &[MachineId],
+) -> Result<Vec<StepChange>, StateError> {
     let records = AuditRecord::after(rows, audited, AUDIT_PAGE_MAX)?;
     let changes = records.iter().filter(|record| record.by == *by).filter_map(|record| {
         let what = match record.event.released()? {
@@ -201,5 +205,14 @@ fn undone<R: Rows>(rows: &R, audited: u64, by: &Identity) -> Result<Vec<StepChan
         let (machine, key_id) = (machine.map(ToString::to_string), key_id.map(|id| id.to_string()));
         Some(StepChange { machine: machine.unwrap_or_default(), key_id: key_id.unwrap_or_default(), what })
     });
-    Ok(changes.collect())
+    let mut changes = Vec::from_iter(changes);
+    for machine in machines {
+        let warning = Usage::read(rows, &machine.row_key())?.and_then(|own| own.renames.warning());
+        changes.extend(warning.map(|what| StepChange {
+            machine: machine.to_string(),
+            key_id: String::new(),
+            what,
+        }));
+    }
+    Ok(changes)
 }

@@ -4,7 +4,9 @@ use strongroom_domain::access::names::resolve;
 use strongroom_domain::command::deposit::ImportedDeposit;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{IndexProgress, KeySources, SecretRecord};
+use strongroom_domain::latest::Usage;
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{KeyId, MachineId};
@@ -96,6 +98,11 @@ fn verify_one<R: Rows>(
             }
             () if key.machine != machine && deposit.machine != MachineId::none() => {
                 format!("it is under {}", key.machine)
+            }
+            () if Usage::read(rows, &machine.row_key())?
+                .is_some_and(|own| own.renames.doubts_rename_by(&key)) =>
+            {
+                format!("the rename to {machine} is in doubt")
             }
             () => String::new(),
         };

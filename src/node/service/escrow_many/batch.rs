@@ -9,7 +9,7 @@ use strongroom_domain::apply::{
     ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES,
 };
 use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
-use strongroom_domain::command::filing::{Filing, RowNotes, SealedCopy};
+use strongroom_domain::command::filing::{Filing, Renaming, RowNotes, SealedCopy};
 use strongroom_domain::command::{Action, BatchedEscrow, EscrowAnswer, Escrowed, ImportedKey, Reply};
 use strongroom_domain::latest::Denial;
 use strongroom_domain::reports::lookup;
@@ -100,7 +100,10 @@ impl Batch {
         let label = MachineLabel::read(key.deposit.machine.clone(), &key.machine_domain, &name, &serial)
             .in_unit(&unit);
         let record = BatchRecord { place, request, key, notes };
-        if label.is_blank() || label.machine.is_stand_in() || label.machine.check_is_one().is_err() {
+        if label.machine.is_stand_in()
+            || label.machine.check_is_one().is_err()
+            || (label.is_blank() && !service.is_first_by_serial(&label)?)
+        {
             return self.seal(record, keyring, service);
         }
         let Deposit { secret, package, .. } = &record.key.deposit;
@@ -136,6 +139,10 @@ impl Service {
     fn seal_record(&self, record: &mut BatchRecord, keyring: &Keyring) -> Result<ImportedKey, NodeError> {
         let ImportedDeposit { deposit, machine_domain, made_at } = &mut record.key;
         let machine = self.resolve_machine(&deposit.machine, machine_domain)?;
+        // A row that reaches its machine by another name says nothing about the present one.
+        if !machine.has_host_of(&deposit.machine) {
+            record.notes.rename = Renaming::Never;
+        }
         deposit.user = self.storable_user(deposit.user.take())?;
         self.use_stored_volume_name(deposit, &machine)?;
         let escrow = seal(keyring, deposit, &machine, None)?;
@@ -154,8 +161,13 @@ impl Service {
         for (record, label) in records.iter().zip(&mut labels) {
             self.keep_with_stored_key(label, record.key.deposit.key_id)?;
         }
+        let serials = Vec::from_iter(labels.iter().map(|label| label.serial.clone()));
         let ((machines, left_out), keyring) = (self.label(caller, labels).await?, self.node.keyring()?);
-        for (mut record, machine) in records.into_iter().zip(machines) {
+        for ((mut record, machine), serial) in records.into_iter().zip(machines).zip(serials) {
+            // As in `seal_record`. But a namesake is rightly stored under its serial number.
+            if !serial.iter().chain([&record.key.deposit.machine]).any(|own| own.has_host_of(&machine)) {
+                record.notes.rename = Renaming::Never;
+            }
             record.key.deposit.machine = machine;
             batch.seal(record, &keyring, self)?;
         }
