@@ -11,13 +11,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::FORMER_IDS_MAX;
-use super::control::need::KeyPast;
 use super::freed_name::{FreedName, Renames};
 use super::labels::MachineLabel;
 use super::rights::Rights;
 use super::sources::lost_undo;
 use crate::keys::KeyRecord;
-use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources};
+use crate::keys::sources::{CLAIMS_MAX, KeySources};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 
@@ -38,21 +37,23 @@ pub struct Guess {
     pub at: Timestamp,
     /// When another import had last named the machine.
     pub named_at: Timestamp,
-    /// Until this time, nothing had come under `to`. `None` if that is still so.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub alone_until: Option<Timestamp>,
+    /// Until this time, nothing had come under `to`.
+    pub alone_until: Timestamp,
     /// The imports that had the evidence under `from`.
     #[serde(default, skip_serializing_if = "Witnesses::is_none")]
     pub placed_by: Witnesses,
     /// The imports that have given the machine the name `to`.
     #[serde(default, skip_serializing_if = "Witnesses::is_none")]
     pub said_by: Witnesses,
+    /// The imports whose rows have come by the label `to`.
+    #[serde(default, skip_serializing_if = "Witnesses::is_none")]
+    pub used_by: Witnesses,
     /// The evidence has once gone to another record that was called `from`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_reversed: bool,
 }
 
-/// The imports on which one half of a guess rests. No undo takes it back if there is no list, or one longer than [`CLAIMS_MAX`].
+/// The imports on which a fact rests. No undo takes it back if there is no list, or one longer than [`CLAIMS_MAX`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witnesses(Option<Vec<RequestId>>);
 
@@ -132,7 +133,9 @@ impl Guess {
             to: label.clone(),
             at,
             named_at: Timestamp(0),
-            alone_until: None,
+            // A row that comes by the label may repeat a key or a user that has come with it.
+            alone_until: just_before(at),
+            used_by: Witnesses::GONE,
             placed_by: Witnesses::default(),
             said_by,
             was_reversed: false,
@@ -165,10 +168,10 @@ impl Guess {
     }
 
     /// The doubt that it casts once it is refuted.
-    pub(crate) fn doubt(&self) -> Option<FreedName> {
+    pub(crate) fn doubt(&self) -> FreedName {
         let ids =
             if self.evidence == Evidence::Row { (&self.from, &self.to) } else { (&self.to, &self.from) };
-        Some(FreedName { is_of_guess: true, ..FreedName::new(ids, self.was_reversed, self.alone_until?) })
+        FreedName { is_of_guess: true, ..FreedName::new(ids, self.was_reversed, self.alone_until) }
     }
 
     /// Whether an undo can refute it, or has done so.
@@ -178,6 +181,20 @@ impl Guess {
 
     pub(crate) fn is_refuted(&self) -> bool {
         self.said_by.are_gone() || self.placed_by.are_gone()
+    }
+
+    /// Whether it has brought anything to the record.
+    pub(crate) fn is_used(&self) -> bool {
+        !self.used_by.are_gone()
+    }
+
+    pub(crate) fn casts_doubt(&self) -> bool {
+        self.is_refuted() && self.is_used()
+    }
+
+    /// Whether its label no longer leads to the machine.
+    pub(crate) fn is_void(&self) -> bool {
+        self.is_refuted() && !self.is_used()
     }
 
     /// Ends its dependence on imports.
@@ -197,15 +214,18 @@ impl Renames {
         }
     }
 
-    /// Whether `name` is a label that an undo can take back, and by which nothing has come.
-    pub fn is_unused_label(&self, name: &MachineId) -> bool {
-        self.guesses.iter().any(|own| own.alone_until.is_none() && !own.is_refuted() && own.is_of_label(name))
+    /// The guess by which the label `name` leads to the machine.
+    pub fn guess_of_label(&self, name: &MachineId) -> Option<&Guess> {
+        self.guesses.iter().find(|own| !own.is_void() && own.is_of_label(name))
     }
 
-    /// Notes that something comes under `name`. It may repeat a key or a user that has come with the label.
-    pub(crate) fn use_label(&mut self, name: &MachineId) {
-        for own in self.guesses.iter_mut().filter(|own| !own.is_refuted() && own.is_of_label(name)) {
-            own.alone_until.get_or_insert(just_before(own.at));
+    /// Notes that something comes under `name`, perhaps by an `import`.
+    pub(crate) fn use_label(&mut self, name: &MachineId, import: Option<RequestId>) {
+        for own in self.guesses.iter_mut().filter(|own| !own.is_void() && own.is_of_label(name)) {
+            match import {
+                Some(import) => own.used_by.add(import),
+                None => own.used_by = Witnesses::default(),
+            }
         }
     }
 
@@ -213,11 +233,6 @@ impl Renames {
     pub(super) fn rests_on(&self, import: RequestId) -> bool {
         let mut halves = self.guesses.iter().flat_map(|own| [&own.placed_by, &own.said_by]);
         halves.any(|own| own.are_few() && own.all().contains(&import))
-    }
-
-    /// Whether `key` has led to a rename that no import speaks for, and that its row would confirm.
-    pub fn doubts_rename_by(&self, key: &KeyRecord) -> bool {
-        self.guesses.iter().any(|own| own.is_said_by_key(key) && own.said_by.are_gone())
     }
 
     /// What an undo tells of a refuted guess, after the name of the machine.
@@ -231,14 +246,15 @@ impl Rights {
     /// Whether the `label` of `import` is news to a guess.
     pub fn is_news_for_guess(&self, import: RequestId, label: &MachineLabel) -> bool {
         let renames = &self.usage.renames;
-        (renames.is_unused_label(&label.machine) && !self.machine.has_host_of(&label.machine))
+        (renames.guess_of_label(&label.machine).is_some_and(|own| own.used_by.lack(import))
+            && !self.machine.has_host_of(&label.machine))
             || label.serial.iter().any(|serial| self.has_undone_serial(serial))
             || renames.guesses.iter().any(|own| own.is_said_by_label(label) && own.said_by.lack(import))
     }
 
     /// Whether the machine has `serial`, which an undo has freed.
     pub(crate) fn has_undone_serial(&self, serial: &MachineId) -> bool {
-        let is_freed = |own: &Guess| own.is_of_label(serial) && own.is_refuted() && own.alone_until.is_none();
+        let is_freed = |own: &Guess| own.is_of_label(serial) && own.is_void();
         self.serial.iter().any(|own| own.has_host_of(serial))
             && self.usage.renames.guesses.iter().any(is_freed)
     }
@@ -249,7 +265,7 @@ impl Rights {
         self.devices.iter().any(|device| {
             let has_old_name =
                 is_called(&device.identity.name, &guess.from) && !guess.from.has_host_of(&guess.to);
-            (has_old_name || guess.alone_until.is_none_or(|at| device.first_seen <= at))
+            (has_old_name || !guess.is_used() || device.first_seen <= guess.alone_until)
                 && self.is_authoritative(Some(device.id))
                 && self.usage.of(Some(device.id)).is_some_and(|own| {
                     is_called(&own.name, &guess.to) || own.serial.iter().any(|id| id.has_host_of(&guess.to))
@@ -259,11 +275,11 @@ impl Rights {
 
     /// The doubt that a lost undo will store once it is repeated. No index tells a salvage which records that concerns.
     pub(crate) fn coming_doubt<R: Rows>(&self, rows: &R) -> Result<Option<FreedName>, StateError> {
-        for guess in self.usage.renames.guesses.iter().filter(|own| own.alone_until.is_some()) {
+        for guess in self.usage.renames.guesses.iter().filter(|own| own.is_used()) {
             if (guess.said_by.await_undo(rows)? || guess.placed_by.await_undo(rows)?)
                 && !self.is_reported(guess)
             {
-                return Ok(guess.doubt());
+                return Ok(Some(guess.doubt()));
             }
         }
         Ok(None)
@@ -276,29 +292,32 @@ impl Rights {
             && !self.usage.renames.unsorted.contains(&key)
     }
 
-    /// The imports on which the place of `key` rests.
-    pub(crate) fn witnesses_of<R: Rows>(
+    /// Why a directory that has `key` under this machine should send it again.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn reason_to_send<R: Rows>(
         &self,
         rows: &R,
         key: &KeyRecord,
-        past: &KeyPast,
-    ) -> Result<Witnesses, StateError> {
+    ) -> Result<Option<&'static str>, StateError> {
+        let guesses = self.usage.renames.guesses.iter().filter(|_| !self.life.is_retired_in_source);
+        for guess in guesses.filter(|own| own.is_said_by_key(key)) {
+            if guess.said_by.are_gone() || guess.said_by.await_undo(rows)? {
+                return Ok(Some("the import that renamed its computer is undone"));
+            }
+        }
+        Ok(self.is_only_salvaged(key.id).then_some("it is withheld until it is imported again"))
+    }
+
+    /// The imports on which the place of `key` rests.
+    pub(crate) fn witnesses_of<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<Witnesses, StateError> {
         if !self.rests_on_imports(key) {
             return Ok(Witnesses::default());
         }
-        let mut claims = KeySources::read(rows, key.id)?.claims;
-        claims.retain(|own| own.machine == key.machine && !self.only_follows(own, past));
-        Ok(Witnesses::of(claims.iter().map(|own| own.import).collect::<Option<Vec<_>>>().unwrap_or_default()))
-    }
-
-    /// Whether the row of `claim` had only an unknown id of Entra. Such a row goes wherever its key is.
-    pub(crate) fn only_follows(&self, claim: &KeyClaim, past: &KeyPast) -> bool {
-        claim.machine == self.machine
-            && past.devices.iter().any(|device| {
-                claim.import.is_some_and(|import| device.imports.contains(&import))
-                    && self.former_ids.iter().chain([&self.machine]).all(|id| id.guid() != Some(device.fact))
-                    && self.usage.listings.iter().all(|own| own.fact.device != device.fact)
-            })
+        let claims =
+            KeySources::read(rows, key.id)?.claims.into_iter().filter(|own| own.machine == key.machine);
+        Ok(Witnesses::of(claims.map(|own| own.import).collect::<Option<Vec<_>>>().unwrap_or_default()))
     }
 }
 

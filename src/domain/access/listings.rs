@@ -92,7 +92,7 @@ impl Rights {
         (key, past): (&KeyRecord, &KeyPast),
     ) -> Result<bool, StateError> {
         let Assignment { user, source, .. } = assignment;
-        if self.witnesses_of(rows, key, past)?.await_undo(rows)? {
+        if self.witnesses_of(rows, key)?.await_undo(rows)? {
             return Ok(true);
         }
         if let Some(joined) = &past.joined

@@ -156,7 +156,7 @@ impl SourceLink {
         if row.is_replaced {
             return Ok(LinkPlan { facts: self.new_facts(rows, import, None, row)?, ..LinkPlan::default() });
         }
-        let stored = self.place_of_key(rows)?;
+        let stored = self.place_of_key(rows, row)?;
         let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
         let access_of = |id: &MachineId| {
@@ -181,7 +181,7 @@ impl SourceLink {
         let machine = if self.lacks_machine() && is_shared {
             Some(MachineId::none())
         } else if self.lacks_machine() {
-            meant.or(stored.filter(|machine| !machine.is_stand_in()))
+            meant.or(stored)
         } else if self.source.is_source_number() {
             None
         } else if is_known {
@@ -213,7 +213,12 @@ impl SourceLink {
         let target = machine.as_ref().unwrap_or(&id);
         Ok(LinkPlan {
             news: is_news.then(|| self.clone()),
-            facts: self.new_facts(rows, import, Some(target).filter(|_| !self.is_apart), row)?,
+            facts: self.new_facts(
+                rows,
+                import,
+                Some(target).filter(|own| !self.is_apart && !own.is_stand_in()),
+                row,
+            )?,
             is_stale: self.has_successor_on(rows, target, row)?,
             has_primary_user: of_id.as_ref().is_some_and(is_described),
             is_shared,
@@ -302,7 +307,7 @@ impl SourceLink {
                 // It may be another key than the row's.
                 _ if self.key.is_none() => {}
                 // Only a salvage has put it there.
-                [] if self.place_of_key(rows)?.is_none() => new.push(key),
+                [] if is_withheld(rows, &key)? => new.push(key),
                 // It has come together with the id, and may be as wrong.
                 claims if is_unstated && !claims.is_empty() && claims.iter().all(is_of_id) => new.push(key),
                 // The key was there before, so this row shows that the id is right.
@@ -419,20 +424,29 @@ impl SourceLink {
         Ok(self.key.map(|id| keys::lookup::key(rows, id)).transpose()?.flatten())
     }
 
-    /// The machine of the row's key. A place that only an undone import or a salvage has given it says nothing.
-    fn place_of_key<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
-        let Some(key) = self.stored_key(rows)? else { return Ok(None) };
-        let is_void = matches!(KeySources::read(rows, key.id)?.withdrawal, Some(Withdrawal::Undone(_)))
-            || (self.lacks_machine()
-                && lookup::access(rows, &key.machine)?
-                    .is_some_and(|own| own.is_withheld_without_sender(key.id)));
-        Ok((!is_void).then_some(key.machine))
+    /// The machine of the row's key. The place that an undone import has given it says nothing.
+    fn place_of_key<R: Rows>(&self, rows: &R, row: &RowDetails) -> Result<Option<MachineId>, StateError> {
+        let Some(key) = self.stored_key(rows)?.filter(|key| !key.machine.is_stand_in()) else {
+            return Ok(None);
+        };
+        if matches!(KeySources::read(rows, key.id)?.withdrawal, Some(Withdrawal::Undone(_))) {
+            return Ok(None);
+        }
+        // Such a row goes as one without a machine, which does not speak for the place of its key.
+        let only_repeats = self.lacks_machine()
+            && !key.state.is_disputed_or_withdrawn()
+            && (row.users.is_empty() || is_withheld(rows, &key)?);
+        Ok(Some(if only_repeats { MachineId::none() } else { key.machine }))
     }
 
     fn meant<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
         let meant = resolve(rows, &self.source, "")?;
         Ok((!matches!(meant, NamedMachine::New(_))).then(|| meant.id()))
     }
+}
+
+fn is_withheld<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    Ok(lookup::access(rows, &key.machine)?.is_some_and(|own| own.is_withheld_without_sender(key.id)))
 }
 
 /// Whether no device has enrolled or called as `machine`.

@@ -88,9 +88,8 @@ impl Service {
         let accepts_proof = request.accepts_proof;
         let (request, ImportedDeposit { mut deposit, .. }) = wire::deposit(request)?;
         deposit.user = self.storable_user(deposit.user)?;
-        let label = MachineLabel::read(deposit.machine.clone(), "", "", "");
-        if caller.identity.role == Role::Importer && self.is_first_by_serial(&label)? {
-            self.label(caller, vec![label]).await?;
+        if caller.identity.role == Role::Importer && self.is_guessed_name(&deposit.machine, "")? {
+            self.label(caller, vec![MachineLabel::read(deposit.machine.clone(), "", "", "")]).await?;
         }
         let Committed { reply, denial, .. } = self.seal_and_commit(request, deposit, caller).await?;
         match reply {

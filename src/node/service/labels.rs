@@ -39,14 +39,14 @@ impl Service {
         Ok((machines, left_out))
     }
 
-    /// Whether a key with `label` is the first to come by a serial number that an undo can take back. The key is sealed for the
-    /// machine's id, so only its label can tell the cluster.
-    pub(super) fn is_first_by_serial(&self, label: &MachineLabel) -> Result<bool, NodeError> {
+    /// Whether `name` means its machine by a serial number that an undo can take back. Keys and reports are committed under the
+    /// machine's id, so a label must tell the cluster of that.
+    pub(super) fn is_guessed_name(&self, name: &MachineId, domain: &str) -> Result<bool, NodeError> {
         let view = self.node.view()?;
-        let id = resolve(&view, &label.machine, &label.domain)?.id();
-        Ok(id != label.machine
+        let id = resolve(&view, name, domain)?.id();
+        Ok(id != *name
             && Usage::read(&view, &id.row_key())?
-                .is_some_and(|own| own.renames.is_unused_label(&label.machine)))
+                .is_some_and(|own| own.renames.guess_of_label(name).is_some()))
     }
 
     /// The machine of each label by this replica, and the labels that are news to it.

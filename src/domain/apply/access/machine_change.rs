@@ -89,7 +89,7 @@ fn add_user<S: State>(
         .into());
     }
     check_is_one_computer(context.state, access, typed)?;
-    access.usage.renames.use_label(typed);
+    access.usage.renames.use_label(typed, None);
     let has_other_devices = !access.is_by_name && access.note_order(user, typed);
     if let Some(place) = access.assignments.iter().position(|own| is_added(own) && own.user == *user) {
         // The name may mean a successor by now.

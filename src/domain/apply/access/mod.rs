@@ -99,7 +99,7 @@ impl AccessEdit {
             && let Ok(name) = context.by().name.parse::<MachineId>()
         {
             // A Mac calls under its serial number.
-            edit.access.usage.renames.use_label(&name);
+            edit.access.usage.renames.use_label(&name, None);
         }
         Ok(edit)
     }

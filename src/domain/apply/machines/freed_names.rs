@@ -115,11 +115,7 @@ pub(crate) fn settle<S: State>(
     let mut others = first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX + 1)?;
     others.retain(|key| !renames.accepted.contains(&key.id));
     if is_in_time && !renames.open().any(|own| names.iter().any(|id| is_same_id(&domains, id, &own.from))) {
-        renames
-            .guesses
-            .iter_mut()
-            .filter(|own| own.is_refuted() && own.alone_until.is_some())
-            .for_each(Guess::close);
+        renames.guesses.iter_mut().filter(|own| own.casts_doubt()).for_each(Guess::close);
         renames.lost.retain(|own| own.is_sorted);
     } else if names.iter().all(|id| id.has_host_of(machine))
         && others.iter().all(|key| key.state == KeyState::Withdrawn)

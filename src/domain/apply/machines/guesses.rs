@@ -50,7 +50,7 @@ fn before_join<S: State>(
     let (placed_by, by_id) = match &evidence {
         Evidence::Key(id) => {
             let past = KeyPast::of(rows, *id)?;
-            let placed_by = old.witnesses_of(rows, &rows.required(&id.row_key())?, &past)?;
+            let placed_by = old.witnesses_of(rows, &rows.required(&id.row_key())?)?;
             (placed_by, past.joined.map(|own| witnesses_of_id(&old.usage, &own.source)))
         }
         Evidence::Id(id) => (witnesses_of_id(&old.usage, id), None),
@@ -60,7 +60,8 @@ fn before_join<S: State>(
         evidence,
         named_at: others.map(|row| row.at).max().unwrap_or_default(),
         // What has come from another record has brought its old time along.
-        alone_until: Some(if joined_at > Some(until) { Timestamp(0) } else { until }),
+        alone_until: if joined_at > Some(until) { Timestamp(0) } else { until },
+        used_by: Witnesses::default(),
         placed_by,
         ..Guess::of_label((from, to), Witnesses::of(context.import), context.at)
     };
@@ -92,11 +93,12 @@ pub(super) fn use_label<S: State>(
     machine: &MachineId,
     name: &MachineId,
 ) -> Result<(), StateError> {
-    if machine.has_host_of(name) || !renames_of(context.state, machine)?.is_unused_label(name) {
+    if machine.has_host_of(name) || renames_of(context.state, machine)?.guess_of_label(name).is_none() {
         return Ok(());
     }
+    let import = context.import;
     change(context, machine, |_, rights| {
-        rights.usage.renames.use_label(name);
+        rights.usage.renames.use_label(name, import);
         Ok(())
     })
 }
@@ -120,18 +122,22 @@ pub(super) fn undo<S: State>(
     context: &mut ApplyContext<'_, S>,
     import: RequestId,
     machine: &MachineId,
+    are_rows_gone: bool,
 ) -> Result<(), StateError> {
     let guesses = renames_of(context.state, machine)?.guesses;
-    let refutes = |own: &Guess| {
-        own.alone_until.is_some() && [own.said_by.all(), own.placed_by.all()].contains(&&[import][..])
-    };
+    let refutes =
+        |own: &Guess| own.is_used() && [own.said_by.all(), own.placed_by.all()].contains(&&[import][..]);
     if guesses.is_empty() || (guesses.iter().any(refutes) && !may_change(context, machine, String::new())?) {
         return Ok(());
     }
     revise(context, machine, |all| {
-        all.iter_mut()
-            .flat_map(|own| [&mut own.said_by, &mut own.placed_by])
-            .for_each(|own| own.strike(import));
+        for guess in all {
+            guess.said_by.strike(import);
+            guess.placed_by.strike(import);
+            if are_rows_gone {
+                guess.used_by.strike(import);
+            }
+        }
     })
 }
 
@@ -178,8 +184,7 @@ fn revise<S: State>(
         Ok(())
     })?;
     let rights = access_of(context, machine)?;
-    for own in rights.usage.renames.guesses.iter().filter(|own| own.is_refuted() && own.alone_until.is_none())
-    {
+    for own in rights.usage.renames.guesses.iter().filter(|own| own.is_void()) {
         labels::serial_rows(machine, &own.to).for_each(|row| context.state.delete::<MachineName>(&row.key()));
     }
     // An officer may have renamed it back already.
@@ -187,7 +192,7 @@ fn revise<S: State>(
 }
 
 fn replace_doubts(renames: &mut Renames, guesses: &[Guess]) {
-    let doubts = || guesses.iter().filter_map(|own| Some((own, own.doubt()?)));
+    let doubts = || guesses.iter().map(|own| (own, own.doubt()));
     let joined_by = |guess: &Guess| Some(guess.at).filter(|_| guess.evidence != Evidence::Row);
     let is_full = renames.open().count() == FREED_NAMES_MAX;
     for (guess, doubt) in doubts().filter(|_| !is_full) {
@@ -195,7 +200,7 @@ fn replace_doubts(renames: &mut Renames, guesses: &[Guess]) {
             renames.joined_at = renames.joined_at.max(joined_by(guess));
         }
     }
-    for (guess, doubt) in doubts().filter(|(own, _)| own.is_refuted()) {
+    for (guess, doubt) in doubts().filter(|(own, _)| own.casts_doubt()) {
         // The doubt begins before all that the rename has joined, so the old users keep the old keys.
         renames.joined_at =
             renames.joined_at.map(|at| if Some(at) == joined_by(guess) { doubt.at } else { at });
@@ -219,7 +224,7 @@ fn was_only_a_name<R: Rows>(rows: &R, rights: &Rights, guess: &Guess) -> Result<
     }
     for key in first_keys_of(rows, &rights.machine, KEYS_PER_MACHINE_MAX)? {
         let claims = KeySources::read(rows, key.id)?.claims;
-        if key.escrowed_at <= guess.named_at.max(guess.alone_until.unwrap_or_default())
+        if key.escrowed_at <= guess.named_at.max(guess.alone_until)
             && key.state != KeyState::Withdrawn
             && guess.evidence != Evidence::Key(key.id)
             && !claims

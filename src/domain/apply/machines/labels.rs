@@ -91,7 +91,7 @@ pub(super) fn store<S: State>(
         put_name(context, serial_rows(&id, serial).find(|row| row.is_told != is_name));
         if !edit.access.is_by_name {
             let renames = &mut edit.access.usage.renames;
-            renames.guesses.retain(|own| own.alone_until.is_some() || !own.is_of_label(serial));
+            renames.guesses.retain(|own| own.is_used() || !own.is_of_label(serial));
             if is_name {
                 renames.labelled_at = renames.labelled_at.max(known.as_ref().map(|_| context.at));
                 renames.note_guess(Guess::of_label((&id, serial), Witnesses::of(context.import), context.at));

@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::{guesses, imports, labels, listings, merge};
 use crate::access::FORMER_IDS_MAX;
 use crate::access::control::need::{Joined, KeyPast, Namesake};
-use crate::access::guesses::{Evidence, Guess, just_before};
+use crate::access::guesses::{Evidence, Guess};
 use crate::access::listings::{DeviceFact, Tie};
 use crate::access::names::MachineName;
 use crate::access::sources::{
@@ -168,7 +168,7 @@ fn note_row_by_id<S: State>(
     device: Uuid,
     facts: &[DeviceFact],
 ) -> Result<(), ApplyError> {
-    let (mut rights, id) = (access_of(context, machine)?, &device.to_string().parse::<MachineId>()?);
+    let (rights, id) = (access_of(context, machine)?, &device.to_string().parse::<MachineId>()?);
     let key = facts.iter().find_map(|fact| match fact {
         DeviceFact::Key(key, own) if *own == device => Some(*key),
         _ => None,
@@ -178,18 +178,19 @@ fn note_row_by_id<S: State>(
             if key.machine == *machine
                 && !rights.former_ids.iter().chain([machine]).any(|own| own.has_host_of(id)) =>
         {
-            // The earlier rows of this device have only followed the key too.
-            rights.usage.listings.retain(|own| own.fact.device != device);
-            rights.witnesses_of(context.state, &key, &KeyPast::of(context.state, key.id)?)?
+            rights.witnesses_of(context.state, &key)?
         }
         _ => witnesses_of_id(&rights.usage, id),
     };
-    let is_new = context.import.is_some_and(|own| said_by.lack(own))
-        && !rights.usage.renames.guesses.iter().any(|own| own.is_of_label(id));
-    let Some(first) = said_by.all().first().filter(|_| is_new) else { return Ok(()) };
-    let at = context.state.row::<ImportLog>(&first.row_key())?.map_or(Timestamp(0), |log| log.began_at);
-    let guess = Guess::of_label((machine, id), said_by, at);
-    Ok(guesses::note(context, machine, Guess { alone_until: Some(just_before(at)), ..guess })?)
+    let known = rights.usage.renames.guess_of_label(id);
+    if context.import.is_none_or(|own| !known.map_or(&said_by, |guess| &guess.said_by).lack(own)) {
+        return Ok(());
+    }
+    if let (None, Some(first)) = (known, said_by.all().first()) {
+        let at = context.state.row::<ImportLog>(&first.row_key())?.map_or(Timestamp(0), |log| log.began_at);
+        guesses::note(context, machine, Guess::of_label((machine, id), said_by, at))?;
+    }
+    Ok(guesses::use_label(context, machine, id)?)
 }
 
 /// Keeps `keys` from the users of `machine`. While that waits for a second person, it holds for new users only.

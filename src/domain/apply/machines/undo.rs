@@ -4,11 +4,9 @@
 //! A key cannot go back to a machine that was purged or has lost its name. It stays where it is, and is disputed.
 
 use super::{erase, guesses, life, machine, sources};
-use crate::access::control::need::KeyPast;
 use crate::access::disclosure;
 use crate::access::guesses::Guess;
 use crate::access::life::RetiredBy;
-use crate::access::rights::Rights;
 use crate::access::sources::lost_undo;
 use crate::apply::access::{AccessEdit, access_of, edit_id};
 use crate::apply::control::leave::{self, Leave};
@@ -21,13 +19,13 @@ use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::command::filing::KeyPlace;
 use crate::keys::rotation::recent_keys_of;
-use crate::keys::sources::{ImportLog, KeyClaim, KeySources, SecretRecord, Withdrawal};
-use crate::keys::{KeyOrigin, KeyRecord, KeyState};
+use crate::keys::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
+use crate::keys::{KeyOrigin, KeyState};
 use crate::legacy;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::salvage::Subject;
-use crate::state::{Rows, State, StateError};
+use crate::state::State;
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 use crate::values::refusal::Refusal;
 
@@ -56,8 +54,8 @@ pub(crate) fn apply<S: State>(
     }
     batch::run(context, |context| refile::for_each(keys, |id| undo_key(context, (import, began_at), *id)))?;
     refile::for_each(machines, |machine| {
-        undo_machine(context, import, machine)?;
-        Ok(guesses::undo(context, import, machine)?)
+        let are_rows_gone = undo_machine(context, import, machine)?;
+        Ok(guesses::undo(context, import, machine, are_rows_gone)?)
     })?;
     // Only the first step has an audit record. Without this, `salvage` would not notice that a restore has lost the others.
     if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
@@ -110,11 +108,7 @@ fn undo_key<S: State>(
     let claims = sources.claims.len();
     sources.claims.retain(|claim| claim.import != Some(import));
     if sources.claims.len() < claims {
-        let rights = access_of(context, &key.machine)?;
-        if only_follow(context.state, (&rights, &key), &sources.claims)? {
-            sources.claims.clear();
-        }
-        let is_free = rights.rests_on_imports(&key);
+        let is_free = access_of(context, &key.machine)?.rests_on_imports(&key);
         let is_taken = is_free
             && !key.state.is_disputed_or_withdrawn()
             && (sources.claims.is_empty() || sources.ruling().is_some_and(|own| own.machine != key.machine));
@@ -185,20 +179,15 @@ pub(crate) fn withdraw_only<S: State>(
     let Some(key) = lookup::key(context.state, id)?.filter(|key| key.state != KeyState::Withdrawn) else {
         return Ok(());
     };
-    let (claims, mut others) = (KeySources::read(context.state, id)?.claims, Vec::new());
-    for claim in &claims {
-        let is_undone = match claim.import {
-            Some(own) => own == import || lost_undo(context.state, own)?.is_some(),
-            None => false,
-        };
-        others.extend((!is_undone).then(|| claim.clone()));
+    let claims = KeySources::read(context.state, id)?.claims;
+    for claim in claims.iter().filter(|own| own.import != Some(import)) {
+        if claim.import.map_or(Ok(None), |own| lost_undo(context.state, own))?.is_none() {
+            return Ok(());
+        }
     }
     // A disputed key of other imports has lost its id there, so `import` has meant another secret.
     let is_meant = key.state != KeyState::Disputed || claims.iter().any(|claim| claim.import == Some(import));
-    let rights = access_of(context, &key.machine)?;
-    let is_only_source =
-        is_meant && others.len() < claims.len() && only_follow(context.state, (&rights, &key), &others)?;
-    if is_only_source && rights.rests_on_imports(&key) {
+    if is_meant && !claims.is_empty() && access_of(context, &key.machine)?.rests_on_imports(&key) {
         refile::change_state(
             context,
             id,
@@ -207,16 +196,6 @@ pub(crate) fn withdraw_only<S: State>(
         )?;
     }
     Ok(())
-}
-
-/// Whether none of `claims` speaks for the machine of `key`.
-fn only_follow<R: Rows>(
-    rows: &R,
-    (rights, key): (&Rights, &KeyRecord),
-    claims: &[KeyClaim],
-) -> Result<bool, StateError> {
-    let past = if claims.is_empty() { return Ok(true) } else { KeyPast::of(rows, key.id)? };
-    Ok(claims.iter().all(|claim| rights.only_follows(claim, &past)))
 }
 
 /// Gives `id` to the only rival that is left, if its holder is withdrawn. The keys of the import `undone` do not count.
@@ -253,13 +232,14 @@ fn settle<S: State>(
     Ok(rivals.len() == 1)
 }
 
+/// Returns whether it has taken back rows of `import`.
 fn undo_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     import: RequestId,
     id: &MachineId,
-) -> Result<(), ApplyError> {
+) -> Result<bool, ApplyError> {
     if lookup::machine(context.state, id)?.is_none() {
-        return Ok(());
+        return Ok(false);
     }
     let known = access_of(context, id)?;
     // The former unit may be outdated by now. In no unit, the machine goes to no wrong desk.
@@ -271,7 +251,7 @@ fn undo_machine<S: State>(
         })?;
     }
     if !sources::undo(context, import, id)? || !known.is_named_by(import) {
-        return Ok(());
+        return Ok(false);
     }
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
     let users = |edit: &AccessEdit| edit.access.users().into_iter().map(|(user, _)| user).collect::<Vec<_>>();
@@ -280,7 +260,8 @@ fn undo_machine<S: State>(
     edit.users_before = UsersBefore::of(context, &edit.access)?;
     edit.access.undo_import(import, context.at);
     if !edit.settle_users(context)? {
-        return Ok(edit.finish(context)?);
+        edit.finish(context)?;
+        return Ok(false);
     }
     edit.access.recompute_closed_keys(context.state)?;
     let after = users(&edit);
@@ -301,5 +282,6 @@ fn undo_machine<S: State>(
         edit.access.usage.renames.guesses.iter_mut().for_each(Guess::close);
         life::retire(context, &mut edit, RetiredBy::Undo, "")?;
     }
-    Ok(edit.finish(context)?)
+    edit.finish(context)?;
+    Ok(true)
 }

@@ -142,8 +142,7 @@ fn presence<R: Rows>(
 pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateError> {
     let mut seen = Vec::new();
     // No undo would find the users whom a guess has brought there.
-    let is_guessed =
-        renames_of(rows, &key.machine)?.guesses.iter().any(|own| own.is_open() && own.alone_until.is_some());
+    let is_guessed = renames_of(rows, &key.machine)?.guesses.iter().any(|own| own.is_open() && own.is_used());
     if let Some(machine) = lookup::machine(rows, &key.machine)?.filter(|_| !is_guessed) {
         // They come back as users of all its keys, so those who had only the keys of their device must sign in again.
         let mut access = MachineAccess::read(rows, &machine, lookup::heads(rows)?.last_stamp)?;

@@ -31,8 +31,8 @@ pub(super) fn note<S: State>(
         let mut edit = AccessEdit::without_caller(context, &machine)?;
         let rights = &mut edit.access;
         // It is the doubt about a guess that the record has too. The lost undo brings one that an import can end.
-        let of_guess = Some(FreedName { is_of_guess: true, ..lost.clone() });
-        if rights.usage.renames.guesses.iter().any(|own| own.doubt() == of_guess) {
+        let of_guess = FreedName { is_of_guess: true, ..lost.clone() };
+        if rights.usage.renames.guesses.iter().any(|own| own.is_used() && own.doubt() == of_guess) {
             is_guess = true;
             continue;
         }

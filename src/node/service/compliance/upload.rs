@@ -74,7 +74,7 @@ impl Service {
         request: PutComplianceRequest,
     ) -> Result<PutComplianceResponse, ServiceError> {
         let document = self.read_report(caller, &request.document, &mut String::new())?;
-        self.check_speaks_for(caller, Operation::ReportCompliance, &document.report.machine)?;
+        self.check_speaks_for(caller, Operation::ReportCompliance, &document.0.machine)?;
         let own = wire::optional(&request.agent_report, AgentReport::from_json)?;
         // Until every member can store it, the report must do without it.
         let own = own.filter(|_| self.require_level(FeatureLevel::VERSION_0_3).is_ok());
@@ -104,7 +104,7 @@ impl Service {
             let mut named = String::new();
             match self.read_report(caller, document, &mut named) {
                 Ok(document) => {
-                    results.push((document.report.machine.to_string(), None));
+                    results.push((document.0.machine.to_string(), None));
                     reports.push(document);
                 }
                 Err(NodeError::Invalid(invalid)) => results.push((named, Some(invalid))),
@@ -121,20 +121,25 @@ impl Service {
         Ok(PutManyResponse { outcomes: answers.collect(), index, waiting_users })
     }
 
-    /// The report in a document, for the machine that its name means. `named` becomes the machine as the
+    /// The report in a document, for the machine that its name means, and its label. `named` becomes the machine as the
     /// document names it, which tells the caller what a refusal is about.
     fn read_report(
         &self,
         caller: &Caller,
         document: &str,
         named: &mut String,
-    ) -> Result<ComplianceDocument, NodeError> {
+    ) -> Result<(MachineReport, MachineLabel), NodeError> {
         let ComplianceDocument { mut report, serial, tpm } = ComplianceDocument::from_json(document)?;
         *named = report.machine.to_string();
+        let is_guessed = caller.identity.role == Role::Importer
+            && self.is_guessed_name(&report.machine, &report.domain)?;
+        let guessed = is_guessed.then(|| report.machine.clone());
         report.machine =
             self.resolve_machine(&report.machine, domain_by(&caller.identity, &report.domain))?;
         report.users = self.storable_users(report.users)?;
-        Ok(ComplianceDocument { report, serial, tpm })
+        let name = guessed.unwrap_or_else(|| report.machine.clone());
+        let label = MachineLabel { tpm, ..MachineLabel::read(name, &report.domain, "", &serial) };
+        Ok((report, label))
     }
 
     /// Stores the serial numbers and TPM states of `documents`. Returns their reports, each for the machine
@@ -142,15 +147,13 @@ impl Service {
     async fn place_reports(
         &self,
         caller: &Caller,
-        documents: Vec<ComplianceDocument>,
+        documents: Vec<(MachineReport, MachineLabel)>,
     ) -> Result<Vec<MachineReport>, ServiceError> {
-        let label = |ComplianceDocument { report, serial, tpm }: &ComplianceDocument| MachineLabel {
-            tpm: *tpm,
-            ..MachineLabel::read(report.machine.clone(), &report.domain, "", serial)
+        let (mut reports, labels): (Vec<_>, Vec<_>) = documents.into_iter().unzip();
+        let says_more = |(place, label): &(usize, MachineLabel)| {
+            !label.is_blank() || label.machine != reports[*place].machine
         };
-        let labels = documents.iter().map(label).enumerate().filter(|(_, label)| !label.is_blank());
-        let (places, labels): (Vec<usize>, Vec<_>) = labels.unzip();
-        let mut reports: Vec<_> = documents.into_iter().map(|document| document.report).collect();
+        let (places, labels): (Vec<usize>, Vec<_>) = labels.into_iter().enumerate().filter(says_more).unzip();
         for (place, id) in places.into_iter().zip(self.label(caller, labels).await?.0) {
             reports[place].machine = id;
         }

@@ -4,9 +4,9 @@ use strongroom_domain::access::names::resolve;
 use strongroom_domain::command::deposit::ImportedDeposit;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{IndexProgress, KeySources, SecretRecord};
-use strongroom_domain::latest::Usage;
+use strongroom_domain::latest::Rights;
+use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
-use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::rows::ONLY_ROW;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{KeyId, MachineId};
@@ -16,7 +16,7 @@ use strongroom_protocol::proto::{EscrowRequest, VerifiedKey, VerifyKeysResponse}
 use crate::raft::{NodeError, on_own_thread};
 use crate::seal::{Keyring, Part, context_of};
 use crate::service::escrow_many::RECORDS_PER_MESSAGE_MAX;
-use crate::service::{Service, ServiceError, wire};
+use crate::service::{Service, ServiceError, now, wire};
 
 impl Service {
     pub(super) async fn verify(
@@ -99,10 +99,10 @@ fn verify_one<R: Rows>(
             () if key.machine != machine && deposit.machine != MachineId::none() => {
                 format!("it is under {}", key.machine)
             }
-            () if Usage::read(rows, &machine.row_key())?
-                .is_some_and(|own| own.renames.doubts_rename_by(&key)) =>
-            {
-                format!("the rename to {machine} is in doubt")
+            () if key.machine.has_host_of(&deposit.machine) => {
+                let rights =
+                    Rights::read(rows, &rows.required::<MachineRecord>(&key.machine.row_key())?, now())?;
+                rights.reason_to_send(rows, &key)?.unwrap_or_default().to_owned()
             }
             () => String::new(),
         };

@@ -102,7 +102,7 @@ impl Batch {
         let record = BatchRecord { place, request, key, notes };
         if label.machine.is_stand_in()
             || label.machine.check_is_one().is_err()
-            || (label.is_blank() && !service.is_first_by_serial(&label)?)
+            || (label.is_blank() && !service.is_guessed_name(&label.machine, &label.domain)?)
         {
             return self.seal(record, keyring, service);
         }

@@ -63,6 +63,11 @@ impl Fleet {
             (self.next_import(), SourceLink { key: Some(key_id(number)), ..link(source, name) });
         let details = RowDetails { users: Vec::from_iter(owner.map(user)), ..RowDetails::default() };
         let machine = self.join_row(import, own.clone(), &details);
+        let machine = if machine == MachineId::none() {
+            MachineId::stand_in(&escrow(number).fingerprint.0)
+        } else {
+            machine
+        };
         let row = ImportedKey {
             request: RequestId(Uuid::from_u128(number << 64 | u128::from(self.replica.index))),
             escrow: self.key(machine.as_str(), "", number, owner),

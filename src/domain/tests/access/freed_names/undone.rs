@@ -168,6 +168,7 @@ fn no_way_of_the_undo_leaves_a_user_with_a_key_of_the_other_computer() {
         (wrong_id, &[List("PC-1", ADA); 3], lone_key),
         (DeviceKey(NEW_ID, "PC-1", 1), &[lone_key], BENS),
         (misfiled, &[lone_key, right_name], BENS),
+        (misfiled, &[lone_key; 6], BENS),
         (misfiled, &[lone_key, OwnedKey(NEW_ID, 1, BEN)], BENS),
         (WRONG_NAME, &[BENS], ADAS_KEY),
         (WRONG_SERIAL, &[], Key(NEW_SERIAL, 1, None)),
@@ -297,6 +298,26 @@ fn no_doubt_is_left_of_a_trial_or_of_an_outdated_name() {
             [8, 9],
             "{rows:?} {order:?}"
         );
+    }
+}
+
+#[test]
+fn nor_on_a_computer_that_was_there_before_the_trial() {
+    for label in [Serial("PC-1", OLD_SERIAL), Device(OLD_ID, "PC-1", None)] {
+        let row = if matches!(label, Serial(..)) {
+            List(OLD_SERIAL, CARL)
+        } else {
+            Device(OLD_ID, OLD_ID, Some(CARL))
+        };
+        for order in [[0, 1], [1, 0]] {
+            let mut story = Story::new(&[], &[]);
+            let imports = [label, row].map(|row| {
+                story.then(&[row]);
+                last_import(&story)
+            });
+            order.iter().for_each(|place| undo(&mut story.fleet, imports[*place]));
+            assert_eq!(story.then(&[Key("PC-1", 8, None)])[0], [8, 9], "{row:?} {order:?}");
+        }
     }
 }
 
