@@ -13,7 +13,8 @@
 //! first use.
 //!
 //! `{7}` is the seventh recovery password. `{bytes ID}` is a GUID in base64, with its bytes as a directory stores them.
-//! `{found}` in a command is the first key id that the command before it has printed.
+//! `{found}` in a command is the first key id that the command before it has printed. `{import FILE}` is the id of the
+//! last import of that file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -149,6 +150,7 @@ fn problems(test: &TestCluster, body: &str) -> Vec<String> {
             fs::write(path, saved(&filled(&content), &words.collect::<Vec<_>>())).expect("written");
         }
     };
+    let mut imports: Vec<(String, String)> = Vec::new();
     for line in body.lines() {
         let asked = line.split_once("$ ").filter(|(profile, _)| {
             !profile.is_empty() && profile.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
@@ -159,11 +161,16 @@ fn problems(test: &TestCluster, body: &str) -> Vec<String> {
             write(file.take());
             let before = output.as_ref().map(text_of).unwrap_or_default();
             let found = before.split("\"key_id\": \"").nth(1).and_then(|rest| rest.get(..36));
+            let asked = imports.iter().rfold(asked.to_owned(), |asked, (place, id)| asked.replace(place, id));
             let asked = arguments(&filled(&asked.replace("{found}", found.unwrap_or("none"))));
             let asked: Vec<&str> = asked.iter().map(String::as_str).collect();
             let mut started = test.command(&profile_of(test, profile), &[1], &asked);
             started.current_dir::<&Path>(test.dir.path());
             let said = run(started, "");
+            let summary = serde_json::from_slice::<serde_json::Value>(&said.stdout).unwrap_or_default();
+            if let (["import", _, file, ..], Some(id)) = (&asked[..], summary["import"].as_str()) {
+                imports.push((format!("{{import {file}}}"), id.to_owned()));
+            }
             if asked[0] != "recover" && has_secret(&text_of(&said)) {
                 problems.push(format!("{line}\nsays a secret"));
             }
