@@ -115,6 +115,8 @@ pub(crate) enum Subject<'a> {
     Filing(KeyId),
     /// An officer has moved the key in a lost history, so no import moves it. Unlike a real word of an officer, it gives no right.
     LostFiling(KeyId),
+    /// A salvage has disputed the key, because a lost history had overruled it.
+    LostOverruling(KeyId),
     /// An officer has ended the loss of the machine.
     Loss(&'a MachineId),
     /// The machine has come back into use.
@@ -215,6 +217,7 @@ impl<'a> Subject<'a> {
             Self::Purge(machine) => of(19, machine),
             Self::Filing(key) => start(22).uuid(key.0),
             Self::LostFiling(key) => start(23).uuid(key.0),
+            Self::LostOverruling(key) => start(25).uuid(key.0),
             Self::Hold(key) => start(20).uuid(key.0),
             Self::Home(key, machine) => of(21, machine).uuid(key.0),
         };

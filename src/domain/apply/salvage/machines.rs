@@ -256,6 +256,7 @@ pub(super) fn overrule_key<S: State>(
             "it was overruled in a history that the cluster has lost",
         )?,
     }
+    Subject::LostOverruling(id).decide(context.state, context.at);
     Ok(true)
 }
 

@@ -28,7 +28,7 @@ use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::keys::{KeyRecord, KeyState};
 use crate::reports::lookup;
 use crate::salvage::Subject;
-use crate::state::{State, StateError};
+use crate::state::{Rows, State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, VolumeId};
 
 /// What happens to a copy of the offered secret under another machine.
@@ -292,12 +292,10 @@ fn contest<S: State>(
         return Ok(OwnCase::Stale(reply));
     }
     let access = access_of(context, &holder.machine)?;
-    // A copy would have none of the restrictions of a lost move.
     if offer.import.is_some()
         && holder.fingerprint == escrow.fingerprint
         && holder.state.is_disputed_or_withdrawn()
-        && holds::awaits_move(context, &holder)?
-        && !holds::is_home(context.state, holder.id, &escrow.machine)?
+        && evades_salvage(context, offer, &holder)?
     {
         return Ok(OwnCase::Repeated(Repeat { key: holder, names_user: false, notes: RowNotes::default() }));
     }
@@ -318,7 +316,10 @@ fn contest<S: State>(
     let overrules = may_overrule(context, offer, &holder)?;
     let gives_way = match holder.state {
         // A device must not take the id of another machine's key, which may yet be right.
-        KeyState::Disputed => holder.machine == escrow.machine || offer.import.is_some(),
+        KeyState::Disputed => {
+            holder.machine == escrow.machine
+                || (offer.import.is_some() && !was_overruled_elsewhere(context.state, holder.id)?)
+        }
         state => state == KeyState::Withdrawn,
     };
     let is_own_import =
@@ -335,6 +336,22 @@ fn contest<S: State>(
         () if is_own_import => OwnCase::Waits { holder: holder.id, rival },
         () => OwnCase::Stays,
     })
+}
+
+/// Whether a new copy of `holder` would shed what a salvage knows of it: a lost move, or a lost correction of its secret.
+fn evades_salvage<S: State>(
+    context: &ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+    holder: &KeyRecord,
+) -> Result<bool, StateError> {
+    let (rows, id) = (&*context.state, holder.id);
+    Ok((was_overruled_elsewhere(rows, id)? && !offer.notes.overrules)
+        || (holds::awaits_move(context, holder)? && !holds::is_home(rows, id, &offer.escrow.machine)?))
+}
+
+/// Whether a lost history has overruled `key`, and nobody has put it into use since.
+fn was_overruled_elsewhere<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
+    Ok(Subject::LostOverruling(key).decided_at(rows)? > Subject::Key(key).decided_at(rows)?)
 }
 
 /// The one of `own` that an earlier dispute about the escrow's id has stored.

@@ -47,6 +47,25 @@ fn a_wrong_secret_stays_out_of_use_and_the_right_one_can_come_again() {
 }
 
 #[test]
+fn no_stale_row_under_another_name_brings_it_back() {
+    for place in ["PC-1", "NEXT"] {
+        for salvage in [Salvage, SalvageTwice(&[])] {
+            let mut story = Story::new(&[Key(place, 1, None)], &[CORRECTED]);
+            story.then(&[salvage, Key("NO-MACHINE-1", 1, None), WRONG_ROW]);
+            assert_eq!(adas_secrets(&mut story), [9], "{place} {salvage:?}");
+            story.then(&[Secret("PC-1", 1, 1, true)]);
+            assert_eq!(adas_secrets(&mut story), [1, 9], "{place} {salvage:?}");
+        }
+    }
+}
+
+#[test]
+fn nor_does_one_take_its_id_to_a_computer_that_an_officer_had_taken_it_from() {
+    let mut story = Story::new(&[WRONG_ROW, CORRECTED], &[MoveByImport(1, "NEXT"), Move(1, "PC-1")]);
+    assert_eq!(story.then(&[Salvage, Key("NEXT", 1, Some(BEN))])[2], NOTHING);
+}
+
+#[test]
 fn the_help_desk_finds_the_right_secret_by_the_id_on_the_screen() {
     let mut story = Story::new(&[WRONG_ROW], &[CORRECTED]);
     story.then(&[Salvage]);
@@ -157,6 +176,14 @@ fn a_stale_list_that_was_undone_brings_no_former_owner_back() {
     assert_eq!(story.then(&[Salvage])[0], NOTHING);
     assert_eq!(story.then(&[List("PC-1", ADA)])[0], [9], "another list says that she is back");
     assert_eq!(Story::new(&[List("PC-1", ADA)], &[Undo("PC-1")]).then(&[Salvage])[0], [9]);
+}
+
+#[test]
+fn nor_does_it_if_an_unproved_device_names_her() {
+    let mut story = Story::new(&[List("PC-1", BEN), List("PC-1", ADA)], &[Undo("PC-1")]);
+    let stranger = story.fleet.enrol(EnrolmentScope::KnownMachines, "PC-1", 5).unwrap();
+    story.fleet.escrow(&stranger, 5, Some(ADA));
+    assert!(!story.then(&[Salvage])[0].contains(&9));
 }
 
 #[test]
