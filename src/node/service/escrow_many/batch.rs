@@ -94,7 +94,9 @@ impl Batch {
             }
         };
         if key.deposit.machine == MachineId::none() {
-            key.deposit.machine = MachineId::stand_in(&keyring.fingerprint(&key.deposit.secret).0);
+            let says_more =
+                key.deposit.user.is_some() || [&name, &serial, &unit].iter().any(|own| !own.is_empty());
+            key.deposit.machine = service.machine_of_nameless(&key.deposit, keyring, says_more)?;
             key.machine_domain.clear();
         }
         let label = MachineLabel::read(key.deposit.machine.clone(), &key.machine_domain, &name, &serial)
@@ -135,6 +137,26 @@ impl Batch {
 }
 
 impl Service {
+    /// The machine for a key whose row has none. Another secret for the id of a stored key is of that key's drive, but a row
+    /// that `says_more` must not change that machine.
+    fn machine_of_nameless(
+        &self,
+        deposit: &Deposit,
+        keyring: &Keyring,
+        says_more: bool,
+    ) -> Result<MachineId, NodeError> {
+        let fingerprint = keyring.fingerprint(&deposit.secret);
+        if let Some(id) = deposit.key_id.filter(|_| !says_more)
+            && let Some(holder) = lookup::key(&self.node.view()?, id)?
+            && holder.fingerprint != fingerprint
+            && !holder.state.is_disputed_or_withdrawn()
+            && !holder.machine.is_stand_in()
+        {
+            return Ok(holder.machine);
+        }
+        Ok(MachineId::stand_in(&fingerprint.0))
+    }
+
     /// Seals a record for the machine that its name means now.
     fn seal_record(&self, record: &mut BatchRecord, keyring: &Keyring) -> Result<ImportedKey, NodeError> {
         let ImportedDeposit { deposit, machine_domain, made_at } = &mut record.key;
