@@ -307,7 +307,8 @@ impl Rights {
                 return Ok(Some("the import that renamed its computer is undone"));
             }
         }
-        Ok(self.is_only_salvaged(key.id).then_some("it is withheld until it is imported again"))
+        Ok((self.is_only_salvaged(key.id) && !self.waits_for_device(key))
+            .then_some("it is withheld until it is imported again"))
     }
 
     /// The imports on which the place of `key` rests.

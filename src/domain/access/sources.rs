@@ -379,6 +379,7 @@ impl SourceLink {
             && access.assignments.is_empty()
             && access.serial.is_none()
             && access.former_ids.iter().all(MachineId::is_source_id);
+        let witnesses = Usage::read(rows, &meant.row_key())?.map(|own| witnesses_of_id(&own, &self.source));
         // A former name comes from an officer, or from a file that is older.
         let is_renamed = (has_id || (!is_known && self.source.has_host_of(&meant)))
             // The row may have made its machine while the rename waited for a second person.
@@ -386,7 +387,7 @@ impl SourceLink {
             && source_ids_of(rows, &id)?.is_empty()
             && has_no_device(rows, &id)?
             && !self.source.is_source_number()
-            && !Usage::read(rows, &meant.row_key())?.map_or(Ok(false), |own| witnesses_of_id(&own, &self.source).await_undo(rows))?
+            && !witnesses.unwrap_or_default().await_undo(rows)?
             && access.serial.iter().zip(&self.label.serial).all(|(known, stated)| known.has_host_of(stated))
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {

@@ -98,7 +98,7 @@ pub(crate) fn release<S: State>(
     })
 }
 
-/// Ends the doubt about `machine`, if its lost renames are repeated in time, or if it is sorted. Nothing else ends that of a loss.
+/// Ends the doubt about `machine`, if its lost renames are repeated in time, or if it is sorted.
 pub(crate) fn settle<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,

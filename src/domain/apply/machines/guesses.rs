@@ -130,15 +130,40 @@ pub(super) fn undo<S: State>(
     if guesses.is_empty() || (guesses.iter().any(refutes) && !may_change(context, machine, String::new())?) {
         return Ok(());
     }
+    let used = guesses.iter().filter(|own| are_rows_gone && own.used_by.all().contains(&import));
+    let is_use_gone = match used.map(|own| own.alone_until).min() {
+        Some(since) => !may_have_key_of(context, import, machine, since)?,
+        None => false,
+    };
     revise(context, machine, |all| {
         for guess in all {
             guess.said_by.strike(import);
             guess.placed_by.strike(import);
-            if are_rows_gone {
+            if is_use_gone {
                 guess.used_by.strike(import);
             }
         }
     })
+}
+
+/// Whether an imported key from after the time `since` is in use that no other import than `import` answers for.
+fn may_have_key_of<S: State>(
+    context: &ApplyContext<'_, S>,
+    import: RequestId,
+    machine: &MachineId,
+    since: Timestamp,
+) -> Result<bool, StateError> {
+    let rights = access_of(context, machine)?;
+    for key in first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX)? {
+        if key.escrowed_at > since
+            && key.state != KeyState::Withdrawn
+            && rights.rests_on_imports(&key)
+            && rights.witnesses_of(context.state, &key)?.all().iter().all(|own| *own == import)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Notes that `evidence` has gone from the record `machine` to the record `to`.
@@ -168,6 +193,7 @@ fn revise<S: State>(
     machine: &MachineId,
     edit: impl FnOnce(&mut [Guess]),
 ) -> Result<(), StateError> {
+    let before = renames_of(context.state, machine)?;
     change(context, machine, |rows, rights| {
         let mut guesses = std::mem::take(&mut rights.usage.renames.guesses);
         edit(&mut guesses);
@@ -184,7 +210,9 @@ fn revise<S: State>(
         Ok(())
     })?;
     let rights = access_of(context, machine)?;
-    for own in rights.usage.renames.guesses.iter().filter(|own| own.is_void()) {
+    for own in
+        rights.usage.renames.guesses.iter().filter(|own| own.is_void() && !before.guesses.contains(own))
+    {
         labels::serial_rows(machine, &own.to).for_each(|row| context.state.delete::<MachineName>(&row.key()));
     }
     // An officer may have renamed it back already.

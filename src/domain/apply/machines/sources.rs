@@ -20,7 +20,7 @@ use crate::command::Reply;
 use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::{first_keys_of, keys_of};
-use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeySources};
+use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
@@ -93,7 +93,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             return Ok(edit_pasts(context, &keys, |key, past| past.joined = joined(key.escrowed_at))?);
         }
         LinkChange::OfNamesake(keys) => return Ok(note_namesake(context, link, &id, &keys)?),
-        LinkChange::Id(None) => {}
+        LinkChange::Id(None) => claim_repeated_keys(context, &id, &link.source)?,
         LinkChange::Id(Some(before)) => {
             match unjoin(context, &before, &link.source, format!("keys move to {id}"))? {
                 Unjoined::Waits => return Ok(()),
@@ -161,6 +161,32 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
     Ok(guesses::confirm(context, &id, |own| link.says(own))?)
 }
 
+/// Lets the first row that has repeated a key of `machine` under the unknown id `source` speak for it, because it has that id now.
+fn claim_repeated_keys<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    source: &MachineId,
+) -> Result<(), StateError> {
+    let Some(device) = source.guid() else { return Ok(()) };
+    for key in first_keys_of(context.state, machine, REFILED_PER_ENTRY_MAX)? {
+        let stated = KeyPast::of(context.state, key.id)?.devices.into_iter().filter(|own| own.fact == device);
+        for import in stated.flat_map(|own| own.imports) {
+            let mut sources = KeySources::read(context.state, key.id)?;
+            let log = context.state.row::<ImportLog>(&import.row_key())?;
+            if let Some(ruling) = sources.ruling().cloned()
+                && Some(import) != context.import
+                && log.is_some_and(|log| log.undone_at.is_none())
+                && !key.state.is_disputed_or_withdrawn()
+            {
+                sources.claim(KeyClaim { import: Some(import), overrules: false, ..ruling });
+                context.state.put(&sources);
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Notes a guess if the row of `device` comes to `machine` by an id or a key that only earlier imports have put there.
 fn note_row_by_id<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -169,19 +195,16 @@ fn note_row_by_id<S: State>(
     facts: &[DeviceFact],
 ) -> Result<(), ApplyError> {
     let (rights, id) = (access_of(context, machine)?, &device.to_string().parse::<MachineId>()?);
-    let key = facts.iter().find_map(|fact| match fact {
-        DeviceFact::Key(key, own) if *own == device => Some(*key),
-        _ => None,
-    });
-    let said_by = match key.map(|id| lookup::key(context.state, id)).transpose()?.flatten() {
-        Some(key)
-            if key.machine == *machine
-                && !rights.former_ids.iter().chain([machine]).any(|own| own.has_host_of(id)) =>
+    let has_id = rights.former_ids.iter().chain([machine]).any(|own| own.has_host_of(id));
+    let mut said_by = witnesses_of_id(&rights.usage, id);
+    for fact in facts.iter().filter(|_| !has_id) {
+        if let DeviceFact::Key(key, own) = fact
+            && *own == device
+            && let Some(key) = lookup::key(context.state, *key)?.filter(|key| key.machine == *machine)
         {
-            rights.witnesses_of(context.state, &key)?
+            said_by = rights.witnesses_of(context.state, &key)?;
         }
-        _ => witnesses_of_id(&rights.usage, id),
-    };
+    }
     let known = rights.usage.renames.guess_of_label(id);
     if context.import.is_none_or(|own| !known.map_or(&said_by, |guess| &guess.said_by).lack(own)) {
         return Ok(());

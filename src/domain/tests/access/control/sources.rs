@@ -368,6 +368,25 @@ fn beyond_the_daily_limit_keys_go_back_and_are_closed_only_with_a_second_person(
 }
 
 #[test]
+fn so_is_a_renamed_record_put_in_doubt() {
+    let mut fleet = migrated();
+    fleet.import_key(DEVICE, "PC-OLD", 1);
+    let rename = fleet.import_device(link(DEVICE, "PC-NEW"), &RowDetails::default());
+    fleet.import_users("PC-NEW", &[KIM]);
+    for number in 11..=109 {
+        let source = format!("a-host-fleet-{number}");
+        fleet.import(&source, &[(number, None, None)]);
+        fleet.does(&importer(), joining(vec![link(&source, &format!("WS-{number}"))]));
+    }
+    let undo = Correction::UndoImport { import: rename, keys: Vec::new(), machines: vec![id("PC-NEW")] };
+    let request = fleet.waits(&importer(), Action::Filing(Filing::Correct(undo), Vec::new()));
+    assert_eq!(fleet.gets(KIM), [1]);
+    fleet.does(&bob(), grant(request));
+    fleet.undo_on("PC-NEW", rename, &[]);
+    assert!(fleet.gets(KIM).is_empty());
+}
+
+#[test]
 fn the_undo_of_a_later_list_opens_a_machine_to_no_namesake() {
     let mut fleet = Fleet::staffed();
     fleet.import_host(DEVICE, "PC-1", KIM);

@@ -7,6 +7,7 @@ use proptest::sample::select;
 use super::misfiled::are_apart;
 use super::*;
 use crate::keys::sources::ImportLog;
+use crate::machines::MachineRecord;
 
 const BENS: Step = List("NEXT", BEN);
 const WRONG_NAME: Step = RenameByImport(9, "NEXT");
@@ -58,6 +59,7 @@ const TRUTHS: &[Step] = &[
     Key("NO-MACHINE-1", 1, None),
     Serial("NEXT", NEW_SERIAL),
     Key(NEW_SERIAL, 1, None),
+    WholeRow(NEW_SERIAL, NEW_SERIAL, 1, BEN),
     DeviceKey(NEW_ID, "NEXT", 1),
     WholeRow("NEXT", NEW_SERIAL, 1, BEN),
     List(NEW_SERIAL, BEN),
@@ -96,6 +98,8 @@ enum Way {
     WithRows,
     /// Only those rows are lost, and it comes after their salvage.
     AfterRows,
+    /// Or before it.
+    BeforeRows,
 }
 
 const WAYS: &[Way] = &[
@@ -106,6 +110,7 @@ const WAYS: &[Way] = &[
     Way::Late,
     Way::WithRows,
     Way::AfterRows,
+    Way::BeforeRows,
 ];
 
 fn last_import(story: &Story) -> RequestId {
@@ -116,7 +121,7 @@ fn last_import(story: &Story) -> RequestId {
 fn undo(fleet: &mut Fleet, import: RequestId) {
     let keys = fleet.replica.state.all::<KeyRecord>().unwrap().iter().map(|key| key.id).collect();
     let machines =
-        NAMES.iter().chain(&[OLD_ID, NEW_ID, OLD_SERIAL, NEW_SERIAL]).map(|name| id(name)).collect();
+        fleet.replica.state.all::<MachineRecord>().unwrap().into_iter().map(|own| own.id).collect();
     fleet.correct(Correction::UndoImport { import, keys, machines });
 }
 
@@ -127,21 +132,21 @@ impl Story {
         let import = last_import(&story);
         let (before, lost, after): (&[Step], &[Step], &[Step]) = match way {
             Way::Directly | Way::Late => (further, &[], &[]),
-            Way::WithRows | Way::AfterRows => (&[], further, &[]),
+            Way::WithRows | Way::AfterRows | Way::BeforeRows => (&[], further, &[]),
             Way::Early(_) | Way::Repeated => (&[], &[], further),
         };
         story.then(before);
         if way != Way::Directly {
             story.lost = story.fleet.losing(|fleet| {
                 lost.iter().for_each(|step| take(fleet, *step, &[]));
-                if way != Way::AfterRows {
+                if !matches!(way, Way::AfterRows | Way::BeforeRows) {
                     undo(fleet, import);
                 }
                 story.old_disk = fleet.replica.state.clone();
             });
         }
         story.then(after);
-        if matches!(way, Way::Directly | Way::Repeated) {
+        if matches!(way, Way::Directly | Way::Repeated | Way::BeforeRows) {
             undo(&mut story.fleet, import);
         }
         if way != Way::Directly {
@@ -277,6 +282,27 @@ fn no_undo_takes_the_serial_number_from_the_agent_of_the_computer() {
 }
 
 #[test]
+fn nor_one_that_an_officer_has_given_it_since() {
+    let mut story = Story::undone(&[Serial("PC-1", OLD_SERIAL)], &[], Way::Directly);
+    story.then(&[Key(OLD_SERIAL, 8, None), Merge(OLD_SERIAL, "PC-1"), List("PC-1", CARL), Undo("PC-1")]);
+    assert_eq!(story.then(&[Key(OLD_SERIAL, 7, None)])[0], [7, 8, 9]);
+}
+
+#[test]
+fn an_agent_of_another_domain_keeps_no_record_that_a_misfiled_key_has_given_it() {
+    let name = "pc-1.corp.example";
+    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[Key(name, 9, Some(ADA))], &[]);
+    let label = MachineLabel::read(id(name), "", "PC-1", "");
+    story.fleet.run(&caller(Role::Importer, "import"), Action::Access(AccessAction::Label(vec![label])));
+    story.then(&[Key(name, 1, None)]);
+    let import = last_import(&story);
+    story.then(&[Agent("pc-1.sales.example", 1, BEN), List("pc-1.sales.example", BEN)]);
+    assert_eq!(place_of(&story.fleet, 9), Some(id("pc-1.sales.example")));
+    undo(&mut story.fleet, import);
+    assert_eq!(story.then(&[]), [vec![], vec![], vec![1]]);
+}
+
+#[test]
 fn no_doubt_is_left_of_a_trial_or_of_an_outdated_name() {
     let renamed = [ADAS_KEY, WholeRow("OLD", OLD_SERIAL, 9, ADA)];
     let by_serial = [WholeRow("OLD", OLD_SERIAL, 9, ADA), Key(OLD_SERIAL, 9, None)];
@@ -321,6 +347,24 @@ fn nor_on_a_computer_that_was_there_before_the_trial() {
     }
 }
 
+#[test]
+fn but_it_stays_with_a_salvaged_key_that_no_undo_withdraws() {
+    let row = WholeRow(NEW_SERIAL, "", 1, ADA);
+    let mut story = Story::new(&[WRONG_SERIAL], &[row]);
+    let wrong = last_import(&story);
+    assert_eq!(story.then(&[Salvage, row])[0], [1, 9]);
+    [last_import(&story), wrong].into_iter().for_each(|import| undo(&mut story.fleet, import));
+    assert!(are_apart(&story.then(&[])));
+}
+
+#[test]
+fn a_key_outlasts_the_undo_of_its_first_import_if_entra_has_it_under_that_computer() {
+    let (key, device) = (LoneKey(OLD_ID, 8), Device(OLD_ID, "PC-1", Some(ADA)));
+    for further in [[key, device], [device, key]] {
+        assert_eq!(Story::undone(&[Key("PC-1", 8, None)], &further, Way::Directly).then(&[])[0], [8, 9]);
+    }
+}
+
 proptest! {
     #[test]
     fn an_undo_keeps_the_two_computers_apart(
@@ -328,10 +372,14 @@ proptest! {
         further in vec(select(TRUTHS), 0..6),
         way in select(WAYS),
         after in vec(select(TRUTHS), 0..5),
+        repeated_at in 0..10_usize,
     ) {
         let mut story = Story::undone(rows, &further, way);
         prop_assert!(are_apart(&story.then(&[])));
-        for step in after.into_iter().chain([BENS, List("PC-1", ADA)]) {
+        for (place, step) in after.into_iter().chain([BENS, List("PC-1", ADA)]).enumerate() {
+            if place == repeated_at {
+                undo(&mut story.fleet, last_import(&Story::new(rows, &[])));
+            }
             let keys = story.then(&[step]);
             prop_assert!(are_apart(&keys), "{step:?}: {keys:?}");
         }
