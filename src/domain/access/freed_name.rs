@@ -219,7 +219,8 @@ pub(crate) fn advice(from: &MachineId, to: &MachineId) -> String {
         )
     } else {
         format!(
-            "unless another computer is called {from} by now, run `strongroom machine rename {from} {to}`"
+            "check that this computer is called {to} now, and that no other is called {from}. If so, run \
+             `strongroom machine rename {from} {to}`"
         )
     };
     format!("{repeat}. If the salvage still lists this, sort the record. {HOW_TO_SORT}")
