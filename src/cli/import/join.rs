@@ -89,7 +89,7 @@ impl ImportRun {
         if answer.is_stale {
             written.notes.is_retired = None;
             if record.drop_users() && self.purpose != Purpose::Verify {
-                let remark = "a newer device of this name has named the users, so this row assigns nobody";
+                let remark = "a newer device of this name has named the users, or the key is not in use, so this row assigns nobody";
                 self.remark(label.line, None, Some(remark.to_owned()));
             }
         }

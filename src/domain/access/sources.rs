@@ -107,7 +107,8 @@ pub struct LinkPlan {
     pub news: Option<SourceLink>,
     /// The new facts of the row, which must be committed too.
     pub facts: Vec<DeviceFact>,
-    /// A newer device has named the users of the row's machine. So the row assigns nobody, and retires nothing.
+    /// A newer device has named the users of the row's machine, or only a key that is out of use leads there.
+    /// So the row assigns nobody, and retires nothing.
     pub is_stale: bool,
     /// A list with serial numbers, such as Intune's, has named the user of that device.
     pub has_primary_user: bool,
@@ -178,6 +179,10 @@ impl SourceLink {
         } else {
             holders.iter().any(|holder| *holder != id && !self.source.has_host_of(holder))
         };
+        let follows_void_key = self.lacks_machine()
+            && meant.is_none()
+            && stored.is_some()
+            && self.stored_key(rows)?.is_some_and(|key| key.state.is_disputed_or_withdrawn());
         let machine = if self.lacks_machine() && is_shared {
             Some(MachineId::none())
         } else if self.lacks_machine() {
@@ -216,10 +221,10 @@ impl SourceLink {
             facts: self.new_facts(
                 rows,
                 import,
-                Some(target).filter(|own| !self.is_apart && !own.is_stand_in()),
+                Some(target).filter(|own| !(self.is_apart || follows_void_key || own.is_stand_in())),
                 row,
             )?,
-            is_stale: self.has_successor_on(rows, target, row)?,
+            is_stale: follows_void_key || self.has_successor_on(rows, target, row)?,
             has_primary_user: of_id.as_ref().is_some_and(is_described),
             is_shared,
             machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),

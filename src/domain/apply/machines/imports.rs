@@ -1,8 +1,9 @@
 //! The record of an import, and what it claims about keys and machines. [`undo`](super::undo) takes that back.
 
 use super::{guesses, life};
+use crate::access::control::need::KeyPast;
 use crate::access::imports::ImportStatement;
-use crate::access::sources::forget_lost_undo;
+use crate::access::sources::{forget_lost_undo, renames_of, source_ids_of};
 use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::control::leave;
 use crate::apply::keys::escrow::Offer;
@@ -11,7 +12,7 @@ use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::filing::{KeyPlace, Renaming, RowNotes};
-use crate::keys::sources::{ImportLog, KeyClaim, KeySources, Withdrawal};
+use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources, Withdrawal};
 use crate::keys::{KeyOrigin, KeyRecord};
 use crate::legacy;
 use crate::reports::lookup;
@@ -112,7 +113,7 @@ pub(crate) fn claim<S: State>(
     if is_new || !(sources.claims.is_empty() || only_follows) {
         sources.claim(claim_of(context, offer, key));
     }
-    if sources != before {
+    if sources != before && (is_new || !has_come_by_key(context, key)?) {
         context.state.put(&sources);
     }
     // A row may rename only if it has the machine's own name.
@@ -135,6 +136,21 @@ pub(crate) fn claim<S: State>(
         context.state.put(&KeySources { withdrawal, ..judged });
     }
     Ok(())
+}
+
+/// Whether this import's row has only an id of Entra that the machine lacks, so that `key` has led its user there.
+fn has_come_by_key<S: State>(context: &ApplyContext<'_, S>, key: &KeyRecord) -> Result<bool, StateError> {
+    for device in KeyPast::of(context.state, key.id)?.devices {
+        let is_its = |id: &MachineId| id.guid() == Some(device.fact);
+        if (device.imports.len() >= CLAIMS_MAX
+            || context.import.is_some_and(|own| device.imports.contains(&own)))
+            && renames_of(context.state, &key.machine)?.guesses.iter().any(|own| is_its(&own.to))
+            && !source_ids_of(context.state, &key.machine)?.iter().chain([&key.machine]).any(is_its)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Changes the state of a key that the offer has sent again. If an undo took its last claim, it rests on this one.

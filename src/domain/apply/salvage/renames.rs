@@ -2,12 +2,13 @@
 
 use super::machines::{known, once_called};
 use crate::access::freed_name::{FREED_NAMES_MAX, FreedName, NameUse, is_same_id};
+use crate::access::guesses::Guess;
 use crate::access::releases::recorded_since;
 use crate::access::rights::Rights;
 use crate::access::sources::renames_of;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
-use crate::apply::machines::freed_names;
+use crate::apply::machines::{freed_names, guesses};
 use crate::machines::MachineRecord;
 use crate::policy::Domains;
 use crate::reports::lookup;
@@ -30,9 +31,17 @@ pub(super) fn note<S: State>(
         let Some(machine) = lookup::machine(context.state, &id)? else { continue };
         let mut edit = AccessEdit::without_caller(context, &machine)?;
         let rights = &mut edit.access;
-        // It is the doubt about a guess that the record has too. The lost undo brings one that an import can end.
-        let of_guess = FreedName { is_of_guess: true, ..lost.clone() };
-        if rights.usage.renames.guesses.iter().any(|own| own.is_used() && own.doubt() == of_guess) {
+        // It is the doubt about a guess that the record has too. Refuting that brings one that an import can end.
+        let is_meant = |own: &&Guess| {
+            own.is_used()
+                && !(lost.is_taken && own.said_by.is_none())
+                && FreedName { is_of_guess: false, is_taken: lost.is_taken, ..own.doubt() } == *lost
+        };
+        if let Some(guess) = rights.usage.renames.guesses.iter().find(is_meant) {
+            if lost.is_taken && !guess.was_reversed {
+                guesses::note_moved(context, (&id, &lost.to), &guess.evidence)?;
+                is_news = true;
+            }
             is_guess = true;
             continue;
         }

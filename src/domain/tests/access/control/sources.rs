@@ -62,6 +62,7 @@ impl Fleet {
         let (import, own) =
             (self.next_import(), SourceLink { key: Some(key_id(number)), ..link(source, name) });
         let details = RowDetails { users: Vec::from_iter(owner.map(user)), ..RowDetails::default() };
+        let owner = owner.filter(|_| !own.plan(&self.replica.state, import, &details).unwrap().is_stale);
         let machine = self.join_row(import, own.clone(), &details);
         let machine = if machine == MachineId::none() {
             MachineId::stand_in(&escrow(number).fingerprint.0)

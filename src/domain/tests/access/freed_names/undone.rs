@@ -82,6 +82,16 @@ const TRUTHS: &[Step] = &[
     Move(9, "PC-1"),
     Accept(1, "NEXT"),
     Accept(9, "PC-1"),
+    Rename("OLD"),
+    RenameByImport(9, "OLD"),
+    Device(OLD_ID, "OLD", Some(ADA)),
+    List("OLD", CARL),
+    Merge(NEW_SERIAL, "NEXT"),
+    Merge(NEW_ID, "NEXT"),
+    Merge(OLD_SERIAL, "PC-1"),
+    Release("PC-1"),
+    Withdraw(1),
+    Withdraw(9),
 ];
 
 /// How the cluster learns of the undo.
@@ -100,6 +110,8 @@ enum Way {
     AfterRows,
     /// Or before it.
     BeforeRows,
+    /// It is lost together with the mistake.
+    WithMistake,
 }
 
 const WAYS: &[Way] = &[
@@ -111,6 +123,7 @@ const WAYS: &[Way] = &[
     Way::WithRows,
     Way::AfterRows,
     Way::BeforeRows,
+    Way::WithMistake,
 ];
 
 fn last_import(story: &Story) -> RequestId {
@@ -128,17 +141,18 @@ fn undo(fleet: &mut Fleet, import: RequestId) {
 impl Story {
     /// The last of `rows` is undone after the `further` ones.
     fn undone(rows: &[Step], further: &[Step], way: Way) -> Self {
-        let mut story = Self::new(rows, &[]);
-        let import = last_import(&story);
+        let import = last_import(&Self::new(rows, &[]));
+        let (saved, unsaved) = rows.split_at(rows.len() - usize::from(way == Way::WithMistake));
+        let mut story = Self::new(saved, &[]);
         let (before, lost, after): (&[Step], &[Step], &[Step]) = match way {
             Way::Directly | Way::Late => (further, &[], &[]),
-            Way::WithRows | Way::AfterRows | Way::BeforeRows => (&[], further, &[]),
+            Way::WithRows | Way::AfterRows | Way::BeforeRows | Way::WithMistake => (&[], further, &[]),
             Way::Early(_) | Way::Repeated => (&[], &[], further),
         };
         story.then(before);
         if way != Way::Directly {
             story.lost = story.fleet.losing(|fleet| {
-                lost.iter().for_each(|step| take(fleet, *step, &[]));
+                unsaved.iter().chain(lost).for_each(|step| take(fleet, *step, &[]));
                 if !matches!(way, Way::AfterRows | Way::BeforeRows) {
                     undo(fleet, import);
                 }
@@ -174,6 +188,7 @@ fn no_way_of_the_undo_leaves_a_user_with_a_key_of_the_other_computer() {
         (DeviceKey(NEW_ID, "PC-1", 1), &[lone_key], BENS),
         (misfiled, &[lone_key, right_name], BENS),
         (misfiled, &[lone_key; 6], BENS),
+        (misfiled, &[Withdraw(1)], OwnedKey(NEW_ID, 1, BEN)),
         (misfiled, &[lone_key, OwnedKey(NEW_ID, 1, BEN)], BENS),
         (WRONG_NAME, &[BENS], ADAS_KEY),
         (WRONG_SERIAL, &[], Key(NEW_SERIAL, 1, None)),
@@ -185,6 +200,16 @@ fn no_way_of_the_undo_leaves_a_user_with_a_key_of_the_other_computer() {
             let keys = Story::undone(&[mistake], further, *way).then(&[after]);
             assert!(are_apart(&keys), "{mistake:?} {further:?} {way:?} {after:?}: {keys:?}");
         }
+    }
+}
+
+#[test]
+fn nor_does_an_id_take_one_along_that_only_a_nameless_row_has_repeated() {
+    let rows = [Device(OLD_ID, "PC-1", Some(ADA)), LoneKey(OLD_ID, 1)];
+    let steps = [OwnedKey(NEW_ID, 1, BEN), Key("OLD", 8, None), Device(OLD_ID, "OLD", Some(ADA))];
+    for (way, undo_at) in WAYS.iter().flat_map(|way| [(way, 1), (way, 3)]) {
+        let (further, after) = steps.split_at(undo_at);
+        assert!(are_apart(&Story::undone(&rows, further, *way).then(after)), "{way:?} {undo_at}");
     }
 }
 
@@ -231,6 +256,15 @@ fn a_key_that_goes_back_refutes_its_rename_too() {
             );
         }
     }
+}
+
+#[test]
+fn so_does_an_id_that_has_gone_back_in_a_lost_history() {
+    let right = Device(OLD_ID, "PC-1", None);
+    let mut story =
+        Story::new(&[List("NEXT", ADA), right, Device(OLD_ID, "NEXT", None)], &[Move(9, "PC-1"), right]);
+    assert_eq!(story.then(&[Salvage, Key("NEXT", 1, None)])[0], NOTHING);
+    assert!(story.has_open_step());
 }
 
 #[test]
@@ -377,7 +411,7 @@ proptest! {
         let mut story = Story::undone(rows, &further, way);
         prop_assert!(are_apart(&story.then(&[])));
         for (place, step) in after.into_iter().chain([BENS, List("PC-1", ADA)]).enumerate() {
-            if place == repeated_at {
+            if place == repeated_at && way != Way::WithMistake {
                 undo(&mut story.fleet, last_import(&Story::new(rows, &[])));
             }
             let keys = story.then(&[step]);
