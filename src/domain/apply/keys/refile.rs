@@ -32,23 +32,20 @@ const RIVALS_MAX: usize = 32;
 /// the first write that depends on them.
 ///
 /// # Errors
-/// [`ApplyError::Unsealed`] with the keys for which the command has no sealing.
+/// [`ApplyError::Unsealed`] with all of them if one has no sealing, because the next command brings only what is asked for.
 pub(crate) fn sealed_for<S: State>(
     context: &ApplyContext<'_, S>,
     moves: Vec<(&KeyRecord, KeyPlace)>,
 ) -> Result<Vec<KeyRecord>, ApplyError> {
     let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
-    let (mut moved, mut missing) = (Vec::new(), Vec::new());
-    for (key, to) in moves {
-        let mut copies = context.sealings.iter().filter(|copy| copy.to == to && copy.key.key_id == key.id);
-        match copies.find_map(|copy| reseal::with_new_sealing(key.clone(), &copy.key, current)) {
-            Some(sealed) => {
-                moved.push(KeyRecord { id: to.key_id, machine: to.machine, volume: to.volume, ..sealed });
-            }
-            None => missing.push(SealingRequest { key: key.clone(), to }),
-        }
-    }
-    if missing.is_empty() { Ok(moved) } else { Err(ApplyError::Unsealed(missing)) }
+    let moved = |(key, to): &(&KeyRecord, KeyPlace)| {
+        let mut copies = context.sealings.iter().filter(|copy| copy.to == *to && copy.key.key_id == key.id);
+        let sealed = copies.find_map(|copy| reseal::with_new_sealing((*key).clone(), &copy.key, current))?;
+        Some(KeyRecord { id: to.key_id, machine: to.machine.clone(), volume: to.volume.clone(), ..sealed })
+    };
+    let request = |(key, to): (&KeyRecord, KeyPlace)| SealingRequest { key: key.clone(), to };
+    let all: Option<Vec<_>> = moves.iter().map(moved).collect();
+    all.ok_or_else(|| ApplyError::Unsealed(moves.into_iter().map(request).collect()))
 }
 
 /// Does `step` for each of `items`, and asks for the sealings of several at once. The others are asked for when the command comes again.

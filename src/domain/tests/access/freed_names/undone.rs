@@ -399,6 +399,12 @@ fn a_key_outlasts_the_undo_of_its_first_import_if_entra_has_it_under_that_comput
     }
 }
 
+#[test]
+fn an_undo_ends_although_it_moves_a_key_and_gives_its_id_to_a_rival() {
+    let story = Story::undone(&[MoveByImport(9, "NEXT")], &[ADAS_KEY, Withdraw(9)], Way::Directly);
+    assert_eq!(place_of(&story.fleet, 9), Some(id("PC-1")));
+}
+
 proptest! {
     #[test]
     fn an_undo_keeps_the_two_computers_apart(
