@@ -356,9 +356,9 @@ fn the_salvage_finds_a_record_that_was_merged_into_its_namesake() {
 
 #[test]
 fn and_one_that_a_repeated_import_has_made_anew() {
-    for steps in [[ADAS_KEY, Salvage], [Salvage, RenameByImport(9, "PC-1")]] {
+    for steps in [&[ADAS_KEY, Salvage][..], &[Salvage, Key("OLD", 9, None), RenameByImport(9, "PC-1")]] {
         let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[ADAS_KEY, Rename("OLD")]);
-        story.then(&steps);
+        story.then(steps);
         assert_eq!(story.then(&[List("PC-1", BEN)])[2], NOTHING);
         assert!(story.has_open_step(), "{steps:?}");
     }
@@ -385,6 +385,13 @@ fn and_one_that_was_purged_but_no_earlier_holder_of_its_name() {
         take(&mut fleet, step, &lost);
     }
     assert_eq!([fleet.gets(ADA), fleet.gets(CARL)], [vec![7, 9], vec![8]]);
+}
+
+#[test]
+fn a_key_that_is_only_salvaged_renames_nothing() {
+    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[ADAS_KEY, Rename("OLD")]);
+    assert_eq!(story.then(&[Salvage, RenameByImport(9, "PC-1"), List("PC-1", BEN)])[2], NOTHING);
+    assert_eq!(place_of(&story.fleet, 9), Some(id("OLD")));
 }
 
 #[test]
