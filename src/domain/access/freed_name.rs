@@ -111,10 +111,6 @@ impl FreedName {
 
     /// The answer to a command that needs `machine` to be one computer.
     pub(crate) fn refusal(&self, machine: &MachineId) -> Refusal {
-        Refusal::Conflict(format!("{machine} {}", self.explanation()))
-    }
-
-    pub(super) fn explanation(&self) -> String {
         let Self { from, to, .. } = self;
         let why = if self.is_of_guess {
             format!(
@@ -124,7 +120,7 @@ impl FreedName {
         } else {
             format!("a rename, purge or move was lost: {}", advice(from, to))
         };
-        format!("may hold two computers, because {why}")
+        Refusal::Conflict(format!("{machine} may hold two computers, because {why}"))
     }
 
     /// Whether both tell of the same thing, at whatever time.

@@ -14,9 +14,9 @@ use super::FORMER_IDS_MAX;
 use super::freed_name::{FreedName, Renames};
 use super::labels::MachineLabel;
 use super::rights::Rights;
-use super::sources::lost_undo;
+use super::witnesses::Witnesses;
 use crate::keys::KeyRecord;
-use crate::keys::sources::{CLAIMS_MAX, KeySources};
+use crate::keys::sources::KeySources;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 
@@ -53,10 +53,6 @@ pub struct Guess {
     pub was_reversed: bool,
 }
 
-/// The imports on which a fact rests. No undo takes it back if there is no list, or one longer than [`CLAIMS_MAX`].
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Witnesses(Option<Vec<RequestId>>);
-
 /// What two names have in common.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Evidence {
@@ -66,58 +62,6 @@ pub enum Evidence {
     Id(MachineId),
     /// One row: the second name is a serial number, or the id of a source.
     Row,
-}
-
-impl Witnesses {
-    pub(crate) const GONE: Self = Self(Some(Vec::new()));
-
-    pub(crate) fn of(imports: impl IntoIterator<Item = RequestId>) -> Self {
-        Self(Some(Vec::from_iter(imports)).filter(|all| !all.is_empty()))
-    }
-
-    pub(crate) fn is_none(&self) -> bool {
-        self.0.is_none()
-    }
-
-    pub(crate) fn are_gone(&self) -> bool {
-        *self == Self::GONE
-    }
-
-    /// Whether undos can take all of them, or have done so.
-    pub(crate) fn are_few(&self) -> bool {
-        self.0.as_ref().is_some_and(|all| all.len() <= CLAIMS_MAX)
-    }
-
-    pub(crate) fn all(&self) -> &[RequestId] {
-        self.0.as_deref().unwrap_or_default()
-    }
-
-    /// Whether it changes anything to add `import`.
-    pub(crate) fn lack(&self, import: RequestId) -> bool {
-        self.are_few() && !self.all().contains(&import)
-    }
-
-    pub(crate) fn add(&mut self, import: RequestId) {
-        if self.lack(import) {
-            self.0.get_or_insert_default().push(import);
-        }
-    }
-
-    pub(crate) fn strike(&mut self, import: RequestId) {
-        if self.are_few() {
-            self.0.get_or_insert_default().retain(|own| *own != import);
-        }
-    }
-
-    /// Whether some are left, and a lost history has undone all of those.
-    pub(crate) fn await_undo<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
-        for import in self.all() {
-            if lost_undo(rows, *import)?.is_none() {
-                return Ok(false);
-            }
-        }
-        Ok(self.are_few() && !self.are_gone())
-    }
 }
 
 impl Guess {

@@ -96,7 +96,7 @@ impl Rights {
             return Ok(true);
         }
         if let Some(joined) = &past.joined
-            && super::sources::witnesses_of_id(&self.usage, &joined.source).await_undo(rows)?
+            && super::witnesses::witnesses_of_id(&self.usage, &joined.source).await_undo(rows)?
             && self.rests_on_imports(key)
             && !KeySources::read(rows, key.id)?.is_vouched()
         {

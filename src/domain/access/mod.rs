@@ -41,6 +41,7 @@
 //! | `releases` | leavers whose assignments had ended before their names were released |
 //! | `lost_users` | the users that the machine had only in a history that the cluster has lost |
 //! | `freed_name` | a lost rename, after which the record may hold two computers |
+//! | `guesses`, `witnesses` | the names that imports have taken for one computer, and the imports on which a fact rests |
 //! | `listings` | which of Entra's devices of one name a user or a key belongs to |
 //! | [`labels`] | the serial number, the unit, and every name that the machine has had |
 //! | [`life`] | retirement and loss |
@@ -97,6 +98,7 @@ mod spelling;
 mod targets;
 mod tenure;
 pub(crate) mod usage;
+pub(crate) mod witnesses;
 
 use serde::{Deserialize, Serialize};
 

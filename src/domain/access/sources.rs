@@ -25,18 +25,18 @@ use uuid::Uuid;
 use super::control::need::KeyPast;
 use super::enrolment::devices_of;
 use super::freed_name::{Renames, may_mix_two};
-use super::guesses::{Guess, Witnesses};
+use super::guesses::Guess;
 use super::labels::MachineLabel;
 use super::listings::{DeviceFact, Listing, Listings, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
 use super::usage::Usage;
+use super::witnesses::witnesses_of_id;
 use super::{FORMER_IDS_MAX, MachineAccess, lookup};
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
-use crate::state::decision::Decision;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Rows, State, StateError};
+use crate::state::{Rows, StateError};
 use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, UserName};
 use crate::{keys, machines};
 
@@ -471,35 +471,6 @@ pub(crate) fn stated_ids_of<R: Rows>(
 /// [`Usage::renames`] of `machine`.
 pub(crate) fn renames_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Renames, StateError> {
     Ok(Usage::read(rows, &machine.row_key())?.map(|own| own.renames).unwrap_or_default())
-}
-
-/// The imports that have given a machine the id `source`. While they await a lost undo, the id leads to no rename, and no user gets
-/// the keys that came by it.
-pub(crate) fn witnesses_of_id(usage: &Usage, source: &MachineId) -> Witnesses {
-    let stated =
-        usage.source_imports.iter().find(|(id, all)| id.has_host_of(source) && all.len() < CLAIMS_MAX);
-    Witnesses::of(stated.into_iter().flat_map(|(_, all)| all.clone()))
-}
-
-/// When a lost history has undone `import`.
-pub(crate) fn lost_undo<R: Rows>(rows: &R, import: RequestId) -> Result<Option<Timestamp>, StateError> {
-    Ok(Decision::read(rows, &key_of_lost_undo(import))?.map(|own| own.at))
-}
-
-pub(crate) fn note_lost_undo<S: State>(state: &mut S, import: RequestId, at: Timestamp) {
-    Decision { at }.put(state, &key_of_lost_undo(import));
-}
-
-/// For an import that runs again after its undo.
-pub(crate) fn forget_lost_undo<S: State>(state: &mut S, import: RequestId) -> Result<(), StateError> {
-    if lost_undo(state, import)?.is_some() {
-        Decision::delete(state, &key_of_lost_undo(import));
-    }
-    Ok(())
-}
-
-fn key_of_lost_undo(import: RequestId) -> [u8; 32] {
-    Decision::key_of_kind(24).uuid(import.0).sha256()
 }
 
 /// The ids that sources have for `machine`, the oldest first.

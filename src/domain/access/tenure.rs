@@ -13,7 +13,7 @@ use super::people::UserNames;
 use super::reason::Reason;
 use super::releases::{recorded_since, released_at};
 use super::rights::Rights;
-use super::sources::lost_undo;
+use super::witnesses::lost_undo;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
 use crate::state::{Rows, StateError};

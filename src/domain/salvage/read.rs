@@ -22,7 +22,7 @@ use crate::access::names::resolve;
 use crate::access::people::Person;
 use crate::access::releases::{self, NameDigest};
 use crate::access::revocation::{DELTA_MARK, ListRecord};
-use crate::access::sources::lost_undo;
+use crate::access::witnesses::lost_undo;
 use crate::access::{self, MachineAccess};
 use crate::audit::earlier_releases::{Leavers, pending_leavers};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};

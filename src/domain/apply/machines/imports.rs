@@ -3,7 +3,8 @@
 use super::{guesses, life};
 use crate::access::control::need::KeyPast;
 use crate::access::imports::ImportStatement;
-use crate::access::sources::{forget_lost_undo, renames_of, source_ids_of};
+use crate::access::sources::{renames_of, source_ids_of};
+use crate::access::witnesses::forget_lost_undo;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::control::leave;
 use crate::apply::keys::escrow::Offer;

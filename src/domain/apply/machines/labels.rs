@@ -2,9 +2,10 @@
 //! because a key is sealed for its machine. Repeating it changes nothing.
 
 use super::{earlier, guesses, imports, machine, merge};
-use crate::access::guesses::{Guess, Witnesses};
+use crate::access::guesses::Guess;
 use crate::access::labels::MachineLabel;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
+use crate::access::witnesses::Witnesses;
 use crate::access::{FORMER_IDS_MAX, MachineAccess};
 use crate::apply::access::AccessEdit;
 use crate::apply::control::leave::is_importer;

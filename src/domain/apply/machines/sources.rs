@@ -9,9 +9,10 @@ use crate::access::guesses::{Evidence, Guess};
 use crate::access::listings::{DeviceFact, Tie};
 use crate::access::names::MachineName;
 use crate::access::sources::{
-    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of, stated_ids_of, witnesses_of_id,
+    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of, stated_ids_of,
 };
 use crate::access::usage::Usage;
+use crate::access::witnesses::witnesses_of_id;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::control::leave::{Leave, is_importer, may_change};
 use crate::apply::keys::refile;

@@ -7,7 +7,7 @@ use super::{erase, guesses, life, machine, sources};
 use crate::access::disclosure;
 use crate::access::guesses::Guess;
 use crate::access::life::RetiredBy;
-use crate::access::sources::lost_undo;
+use crate::access::witnesses::lost_undo;
 use crate::apply::access::{AccessEdit, access_of, edit_id};
 use crate::apply::control::leave::{self, Leave};
 use crate::apply::control::names;

@@ -8,7 +8,7 @@ use crate::access::freed_name::FreedName;
 use crate::access::leavers::FormerHolder;
 use crate::access::releases::NameDigest;
 use crate::access::revocation::ListRecord;
-use crate::access::sources::note_lost_undo;
+use crate::access::witnesses::note_lost_undo;
 use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
 use crate::apply::machines::{holds, undo};

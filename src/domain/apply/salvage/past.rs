@@ -7,7 +7,7 @@ use crate::access::assignments::Assignment;
 use crate::access::lost_users::LostUser;
 use crate::access::releases::{NameDigest, released_at};
 use crate::access::rights::Rights;
-use crate::access::sources::witnesses_of_id;
+use crate::access::witnesses::witnesses_of_id;
 use crate::access::{FORMER_IDS_MAX, lookup};
 use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::machines::machine;
