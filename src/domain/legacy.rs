@@ -119,6 +119,8 @@ pub(crate) const IMPORTED_DRIVES_ARE_FIXED: LegacyRule = before(FeatureLevel::VE
 pub(crate) const NO_SOURCE_IDS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, a row without a machine keeps its key on the machine of an undone import.
 pub(crate) const ANY_ROW_CLAIMS: LegacyRule = before(FeatureLevel::VERSION_0_3);
+/// Up to level 12, no undo changes the place that a key has at its fifth claim, or after a salvage.
+pub(crate) const FIFTH_CLAIM_LASTS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, the changes of an import are not counted.
 pub(crate) const UNCOUNTED_IMPORTS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, each reveal in a journal is a single one, whatever request id its caller has chosen.

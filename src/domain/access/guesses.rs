@@ -21,7 +21,7 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 
 /// Most guesses that one record keeps.
-const GUESSES_MAX: usize = 2 * FORMER_IDS_MAX;
+const GUESSES_MAX: usize = 8 * FORMER_IDS_MAX;
 
 /// The machine `from` is also called `to`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,7 +120,7 @@ impl Guess {
 
     /// Whether an undo can refute it, or has done so.
     pub(crate) fn is_open(&self) -> bool {
-        self.said_by.are_few() || self.placed_by.are_few()
+        !self.said_by.is_none() || !self.placed_by.is_none()
     }
 
     pub(crate) fn is_refuted(&self) -> bool {
@@ -148,13 +148,33 @@ impl Guess {
 }
 
 impl Renames {
-    /// Adds `new`. Beyond the bound, the oldest one goes that no undo concerns.
+    /// Adds `new`. Beyond the bound, the oldest one goes that no undo needs. If all are needed, it counts as refuted.
     pub(crate) fn note_guess(&mut self, new: Guess) {
         self.guesses.push(new);
         self.guesses.sort_by_key(|own| own.at);
-        if self.guesses.len() > GUESSES_MAX {
-            let spare = self.guesses.iter().position(|own| !own.is_open());
-            self.guesses.remove(spare.unwrap_or(0));
+        if self.guesses.len() <= GUESSES_MAX {
+            return;
+        }
+        let all = &self.guesses;
+        let is_spare = |place: &usize| {
+            let (own, earlier, later) = (&all[*place], &all[..*place], &all[place + 1..]);
+            let is_same = |other: &Guess| {
+                other.at < own.at
+                    && (&other.evidence, &other.from, &other.to) == (&own.evidence, &own.from, &own.to)
+            };
+            let is_newer_label = |other: &Guess| {
+                other.evidence == Evidence::Row && other.to.is_source_id() == own.to.is_source_id()
+            };
+            // The listings keep the users and keys of an old id apart, and a replaced serial number leads nowhere.
+            let is_old_label = own.evidence == Evidence::Row
+                && (own.to.is_source_id() || !own.is_used())
+                && later.iter().any(is_newer_label);
+            !own.is_open() || is_old_label || earlier.iter().any(is_same)
+        };
+        let spare = (0..all.len()).find(is_spare);
+        let dropped = self.guesses.remove(spare.unwrap_or(0));
+        if spare.is_none() {
+            self.note(dropped.doubt());
         }
     }
 
@@ -167,8 +187,11 @@ impl Renames {
     pub(crate) fn use_label(&mut self, name: &MachineId, import: Option<RequestId>) {
         for own in self.guesses.iter_mut().filter(|own| !own.is_void() && own.is_of_label(name)) {
             match import {
-                Some(import) => own.used_by.add(import),
-                None => own.used_by = Witnesses::default(),
+                Some(import) if own.used_by.lack(import) || !own.used_by.may_lack(import) => {
+                    own.used_by.add(import)
+                }
+                // A use that is not remembered must count for good.
+                _ => own.used_by = Witnesses::default(),
             }
         }
     }
@@ -176,7 +199,7 @@ impl Renames {
     /// Whether an undo of `import` may refute a guess.
     pub(super) fn rests_on(&self, import: RequestId) -> bool {
         let mut halves = self.guesses.iter().flat_map(|own| [&own.placed_by, &own.said_by]);
-        halves.any(|own| own.are_few() && own.all().contains(&import))
+        halves.any(|own| own.all().contains(&import))
     }
 
     /// What an undo tells of a refuted guess, after the name of the machine.
@@ -190,7 +213,7 @@ impl Rights {
     /// Whether the `label` of `import` is news to a guess.
     pub fn is_news_for_guess(&self, import: RequestId, label: &MachineLabel) -> bool {
         let renames = &self.usage.renames;
-        (renames.guess_of_label(&label.machine).is_some_and(|own| own.used_by.lack(import))
+        (renames.guess_of_label(&label.machine).is_some_and(|own| own.used_by.may_lack(import))
             && !self.machine.has_host_of(&label.machine))
             || label.serial.iter().any(|serial| self.has_undone_serial(serial))
             || renames.guesses.iter().any(|own| own.is_said_by_label(label) && own.said_by.lack(import))
@@ -260,8 +283,8 @@ impl Rights {
         if !self.rests_on_imports(key) {
             return Ok(Witnesses::default());
         }
-        let claims =
-            KeySources::read(rows, key.id)?.claims.into_iter().filter(|own| own.machine == key.machine);
+        let sources = KeySources::read(rows, key.id)?;
+        let claims = sources.recorded().filter(|own| own.machine == key.machine);
         Ok(Witnesses::of(claims.map(|own| own.import).collect::<Option<Vec<_>>>().unwrap_or_default()))
     }
 }

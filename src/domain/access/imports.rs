@@ -6,15 +6,11 @@ use serde::{Deserialize, Serialize};
 use super::MachineAccess;
 use super::assignments::{AssignedBy, Assignment, EndCause, ImportedUsers};
 use super::rights::Rights;
+use crate::keys::sources::UNRECORDED;
 use crate::values::ids::{RequestId, Timestamp, UserName};
 
 /// Most statements about a machine. Redundant ones are dropped first, and then the oldest.
 const STATEMENTS_MAX: usize = 32;
-/// Most imports that are remembered for the same statement: the first, and the newest ones. From level 13 on, the one
-/// that last gave the machine back to its users is kept besides.
-const REPETITIONS_MAX: usize = 3;
-/// The id for imports that were not recorded. They cannot be undone.
-pub(super) const UNRECORDED: RequestId = RequestId(uuid::Uuid::nil());
 /// The id for a statement about a forgotten person. It names nobody, and only keeps a time at which that person had the
 /// machine.
 pub(super) const FORGOTTEN: RequestId = RequestId(uuid::Uuid::max());
@@ -50,7 +46,7 @@ impl ImportStatement {
         ImportedUsers { users: &self.users, run, made_at, has_new_key, earlier }
     }
 
-    fn says_the_same(&self, other: &Self) -> bool {
+    pub(super) fn says_the_same(&self, other: &Self) -> bool {
         (&self.users, self.is_of_forgotten_person()) == (&other.users, other.is_of_forgotten_person())
             && (self.users.is_empty() || self.made_at == other.made_at)
     }
@@ -103,7 +99,9 @@ impl Rights {
         }
         if !is_known {
             let now = new.at;
-            self.released.store_statement(new, self.is_by_name);
+            self.drop_repetition(&new);
+            self.imports.push(new);
+            self.bound_statements();
             if replays {
                 self.replay_imports(now);
                 self.closed_keys.retain(|closed| !closed.by_import);
@@ -114,7 +112,8 @@ impl Rights {
 
     /// Forgets what `import` has said. The caller must then [recompute the closed keys](Self::recompute_closed_keys).
     pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
-        let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty());
+        let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty())
+            || (!self.is_by_name && self.has_user_of(import));
         self.imports.retain(|old| old.import != import);
         if had_users {
             self.replay_imports(now);
@@ -196,6 +195,12 @@ impl MachineAccess {
         self.imports.iter().any(|old| old.import == import)
     }
 
+    /// Whether `import` is the last that has named a current user. Its statement may have made room for others.
+    #[doc(hidden)]
+    pub fn has_user_of(&self, import: RequestId) -> bool {
+        self.current().any(|own| matches!(own.source, AssignedBy::Import { run, .. } if run == import))
+    }
+
     /// The import of each statement about the machine.
     pub(crate) fn named_by(&self) -> impl Iterator<Item = RequestId> {
         self.imports.iter().filter(|own| !own.is_of_forgotten_person()).map(|own| own.import)
@@ -213,32 +218,6 @@ impl MachineAccess {
         let earlier: Vec<_> = users.chain([none.clone()]).take(STATEMENTS_MAX / 2).collect();
         self.imports.extend(earlier);
         self.bound_statements();
-    }
-
-    fn store_statement(&mut self, new: ImportStatement, is_by_name: bool) {
-        let same: Vec<usize> =
-            (0..self.imports.len()).filter(|place| self.imports[*place].says_the_same(&new)).collect();
-        let back = (!is_by_name && same.len() >= REPETITIONS_MAX).then(|| self.last_return(&new)).flatten();
-        let mut spare = same.iter().skip(1).take((same.len() + 1).saturating_sub(REPETITIONS_MAX));
-        if let Some(place) = spare.find(|place| Some(**place) != back) {
-            self.imports.remove(*place);
-        }
-        self.imports.push(new);
-        self.bound_statements();
-    }
-
-    /// The place of the first statement like `new` since an import had other users. Without it, an undo of the newest ones would
-    /// bring those users back.
-    fn last_return(&self, new: &ImportStatement) -> Option<usize> {
-        let (all, newest_key) = (&self.imports, dated_users(&self.imports).map(|(at, _)| at).max());
-        let has_them =
-            |import| all.iter().chain([new]).any(|own| own.import == import && own.says_the_same(new));
-        let is_of_others = |old: &ImportStatement| {
-            let is_outdated = old.made_at.is_some() && old.made_at < newest_key;
-            !(old.users.is_empty() || old.users == new.users || is_outdated || has_them(old.import))
-        };
-        let others = all.iter().rposition(is_of_others).filter(|_| !new.users.is_empty())?;
-        (others..all.len()).find(|place| all[*place].says_the_same(new))
     }
 
     pub(super) fn bound_statements(&mut self) {

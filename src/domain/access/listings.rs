@@ -21,8 +21,9 @@ use uuid::Uuid;
 use super::assignments::Assignment;
 use super::control::need::KeyPast;
 use super::rights::Rights;
+use super::witnesses::{stands, witnesses_of_id};
 use crate::keys::KeyRecord;
-use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeySources};
+use crate::keys::sources::{CLAIMS_MAX, KeySources};
 use crate::mutation::Mutation;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName};
@@ -32,6 +33,9 @@ use crate::{keys, machines};
 pub(crate) const LISTINGS_MAX: usize = 32;
 /// Most devices that a key remembers. A computer that joins Entra again sends the same key for its new device.
 pub(crate) const DEVICES_OF_KEY_MAX: usize = 4;
+
+/// Most unsure facts with which a user gets a key. Each doubles the work.
+const UNSURE_MAX: usize = 6;
 
 /// What a row of an import says about a device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +77,7 @@ pub enum Tie {
 pub struct Stated<T> {
     /// The fact.
     pub fact: T,
-    /// It counts until all of these are undone, and for good once they are [`CLAIMS_MAX`].
+    /// It counts until all of these are undone. If they are [`CLAIMS_MAX`], it is *unsure* then, because more may have stated it.
     pub imports: Vec<RequestId>,
     /// It waits for a second person. Until then it counts only for the users and keys that have come since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,7 +100,7 @@ impl Rights {
             return Ok(true);
         }
         if let Some(joined) = &past.joined
-            && super::witnesses::witnesses_of_id(&self.usage, &joined.source).await_undo(rows)?
+            && witnesses_of_id(&self.usage, &joined.source).await_undo(rows)?
             && self.rests_on_imports(key)
             && !KeySources::read(rows, key.id)?.is_vouched()
         {
@@ -113,28 +117,21 @@ impl Rights {
         }
         let came_at = past.joined.as_ref().map_or(key.escrowed_at, |joined| joined.at);
         let since = Some(came_at.max(self.known_since(user)));
-        let (listings, user) = (Listings(counting(rows, &self.usage.listings, since)?), hash(user));
-        let mut theirs = listings.devices_of(user, source.is_import());
-        if theirs.is_empty() {
-            return Ok(false);
-        }
-        let rivals = listings.devices(|_| true);
-        let takes_name = |rival, device| {
-            listings.replaces(rival, device) && !listings.has_outlived(device, rival, &[user])
-        };
-        let mut of_key = BTreeSet::from_iter(past.joined.as_ref().and_then(|joined| joined.source.guid()));
-        of_key.extend(counting(rows, &past.devices, since)?);
-        if of_key.is_empty() {
-            return Ok(rivals.iter().any(|&rival| theirs.iter().all(|&device| takes_name(rival, device))));
-        }
-        // A source that knows only the name may mean the device that has it now.
-        theirs.retain(|&device| {
-            let owners = listings.users(device);
-            owners.is_empty()
-                || owners.contains(&user)
-                || !rivals.iter().any(|&rival| takes_name(rival, device))
-        });
-        Ok(!of_key.iter().any(|&other| theirs.iter().any(|&device| listings.opens(device, other))))
+        let (listings, devices) =
+            (counting(rows, &self.usage.listings, since)?, counting(rows, &past.devices, since)?);
+        let unsure =
+            listings.iter().filter(|own| !own.1).count() + devices.iter().filter(|own| !own.1).count();
+        // The key must be the user's, whichever of the unsure facts are true.
+        Ok(unsure > UNSURE_MAX
+            || (0..1 << unsure).any(|case| {
+                let mut truths = (0..unsure).map(|place| case >> place & 1 == 1);
+                let mut is_true = |is_sure: bool| is_sure || truths.next() == Some(true);
+                let listings =
+                    Listings(listings.iter().filter(|own| is_true(own.1)).map(|own| own.0).collect());
+                let mut of_key = BTreeSet::from_iter(past.joined.as_ref().and_then(|own| own.source.guid()));
+                of_key.extend(devices.iter().filter(|own| is_true(own.1)).map(|own| own.0));
+                listings.keep_from(assignment, &of_key)
+            }))
     }
 
     /// The listings of the machine, once an import has stated `new`.
@@ -209,7 +206,7 @@ impl Listing {
 impl<'a> Listings<'a> {
     /// Those of `stored` that are not undone.
     pub(crate) fn of<R: Rows>(rows: &R, stored: &'a [Stated<Listing>]) -> Result<Self, StateError> {
-        counting(rows, stored, None).map(Self)
+        Ok(Self(counting(rows, stored, None)?.into_iter().filter(|own| own.1).map(|own| own.0).collect()))
     }
 
     /// Whether a newer device than that of `row` has given the machine other users.
@@ -219,6 +216,29 @@ impl<'a> Listings<'a> {
         with_users.into_iter().any(|rival| {
             all.compare(rival, row.device).is_gt() && !all.has_outlived(row.device, rival, &row.users)
         })
+    }
+
+    /// Whether they keep a key of the devices `of_key` from the user of an assignment.
+    fn keep_from(&self, Assignment { user, source, .. }: &Assignment, of_key: &BTreeSet<Uuid>) -> bool {
+        let user = hash(user);
+        let mut theirs = self.devices_of(user, source.is_import());
+        if theirs.is_empty() {
+            return false;
+        }
+        let rivals = self.devices(|_| true);
+        let takes_name =
+            |rival, device| self.replaces(rival, device) && !self.has_outlived(device, rival, &[user]);
+        if of_key.is_empty() {
+            return rivals.iter().any(|&rival| theirs.iter().all(|&device| takes_name(rival, device)));
+        }
+        // A source that knows only the name may mean the device that has it now.
+        theirs.retain(|&device| {
+            let owners = self.users(device);
+            owners.is_empty()
+                || owners.contains(&user)
+                || !rivals.iter().any(|&rival| takes_name(rival, device))
+        });
+        !of_key.iter().any(|&other| theirs.iter().any(|&device| self.opens(device, other)))
     }
 
     /// The devices that count as those of `user`, whom an import or a sign-in has assigned. None if the machine has no own device.
@@ -301,12 +321,15 @@ impl<T: Clone + PartialEq> Stated<T> {
     fn added_to<R: Rows>(self, rows: &R, known: &[Self]) -> Result<Vec<Self>, StateError> {
         let mut all = Vec::new();
         for own in known {
-            all.extend(own.stands(rows)?.then(|| own.clone()));
+            all.extend((own.is_full() || own.is_sure(rows)?).then(|| own.clone()));
         }
         match all.iter_mut().find(|own| own.fact == self.fact) {
             Some(own) => {
                 own.waits_since = own.waits_since.min(self.waits_since);
                 let new = Vec::from_iter(self.imports.into_iter().filter(|new| !own.imports.contains(new)));
+                if !own.is_sure(rows)? {
+                    own.imports.drain(..new.len());
+                }
                 own.imports.extend(new);
                 own.imports.truncate(CLAIMS_MAX);
             }
@@ -315,28 +338,25 @@ impl<T: Clone + PartialEq> Stated<T> {
         Ok(all)
     }
 
-    fn stands<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
-        if self.imports.len() >= CLAIMS_MAX {
-            return Ok(true);
-        }
-        for import in &self.imports {
-            if rows.row::<ImportLog>(&import.row_key())?.is_none_or(|log| log.undone_at.is_none()) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+    fn is_full(&self) -> bool {
+        self.imports.len() >= CLAIMS_MAX
+    }
+
+    fn is_sure<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+        self.imports.iter().try_fold(false, |is_sure, import| Ok(is_sure || stands(rows, *import)?))
     }
 }
 
-/// The facts that count for a right which began at `since`. Without that time, those that wait count too.
+/// The facts that count for a right which began at `since`, and whether each is sure. Without that time, those that wait count too.
 fn counting<'a, T: Clone + PartialEq, R: Rows>(
     rows: &R,
     all: &'a [Stated<T>],
     since: Option<Timestamp>,
-) -> Result<Vec<&'a T>, StateError> {
+) -> Result<Vec<(&'a T, bool)>, StateError> {
     let mut facts = Vec::new();
     for own in all.iter().filter(|own| since.is_none() || own.waits_since <= since) {
-        facts.extend(own.stands(rows)?.then_some(&own.fact));
+        let is_sure = own.is_sure(rows)?;
+        facts.extend((is_sure || own.is_full()).then_some((&own.fact, is_sure)));
     }
     Ok(facts)
 }

@@ -36,7 +36,7 @@
 //! | `installations` | how the devices of one name are related |
 //! | `proofs` | what a key proves about the device that sends it |
 //! | `drives`, [`disks`] | locked drives, and the keys of earlier disks |
-//! | [`imports`] | what each import has said about the users |
+//! | [`imports`], `repetitions` | what each import has said about the users |
 //! | `tenure`, `spelling` | since when an imported user has had the machine, and imports with different names for one person |
 //! | `releases` | leavers whose assignments had ended before their names were released |
 //! | `lost_users` | the users that the machine had only in a history that the cluster has lost |
@@ -89,6 +89,7 @@ mod proofs;
 pub(crate) mod reason;
 #[doc(hidden)]
 pub mod releases;
+mod repetitions;
 pub mod revocation;
 pub(crate) mod rights;
 pub mod scope;

@@ -12,7 +12,7 @@
 //! A device whose name another device has brought in an earlier file is a machine of its own, under its GUID.
 //! Wherever its keys are, the [listings](super::listings) keep them from the other's users.
 //!
-//! An id rests on the imports that have stated it. When all are undone, the keys that came by it go back to it.
+//! An id rests on the first imports that have stated it. When those are undone, the keys that came by it go back to it.
 //!
 //! Each server of Fleet or Jamf counts from 1, and so does one that is installed again. So every machine that has come with a
 //! number keeps it, and a number that several have joins no key.
@@ -33,7 +33,7 @@ use super::usage::Usage;
 use super::witnesses::witnesses_of_id;
 use super::{FORMER_IDS_MAX, MachineAccess, lookup};
 use crate::keys::rotation::first_keys_of;
-use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, Withdrawal};
+use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, UNRECORDED};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
@@ -268,11 +268,27 @@ impl SourceLink {
         }
         // Last, because the key of a device that is not listed yet would count as taken from its user.
         facts.extend(self.key.map(|key| DeviceFact::Key(key, device)));
+        let by_id = target.filter(|_| self.lacks_machine() && !row.users.is_empty());
+        let is_new_use = by_id.map_or(Ok(false), |target| self.is_new_use(rows, import, target))?;
         let mut news = Vec::new();
         for fact in facts {
-            news.extend(fact.is_news(rows, import)?.then_some(fact));
+            news.extend((is_new_use || fact.is_news(rows, import)?).then_some(fact));
         }
         Ok(news)
+    }
+
+    /// Whether a guess must learn that this row has come to `machine` by the id alone.
+    fn is_new_use<R: Rows>(
+        &self,
+        rows: &R,
+        import: RequestId,
+        machine: &MachineId,
+    ) -> Result<bool, StateError> {
+        let Some(usage) = Usage::read(rows, &machine.row_key())? else { return Ok(false) };
+        Ok(match usage.renames.guess_of_label(&self.source) {
+            Some(guess) => guess.said_by.may_lack(import) && guess.used_by.may_lack(import),
+            None => witnesses_of_id(&usage, &self.source).may_lack(import) && self.meant(rows)?.is_some(),
+        })
     }
 
     pub(crate) fn change<R: Rows>(
@@ -284,9 +300,8 @@ impl SourceLink {
         let (ids, stated) = (source_ids_of(rows, &id)?, stated_ids_of(rows, &id)?);
         let has_id = ids.iter().any(|own| own.has_host_of(&self.source));
         let imports = stated.iter().find(|(own, _)| has_id && own.has_host_of(&self.source));
-        let is_unstated = imports
-            .zip(import)
-            .is_some_and(|((_, imports), own)| imports.len() < CLAIMS_MAX && !imports.contains(&own));
+        let witnesses = imports.zip(import).and_then(|((_, all), own)| (!all.contains(&own)).then_some(all));
+        let is_unstated = witnesses.is_some_and(|all| all.len() < CLAIMS_MAX);
         let renames = renames_of(rows, &id)?;
         let confirms = |import| renames.guesses.iter().any(|own| self.says(own) && own.said_by.lack(import));
         let restated =
@@ -298,13 +313,20 @@ impl SourceLink {
         if !self.lacks_machine() {
             return Ok(self.change_of_machine(rows)?.or(restated));
         }
-        let is_of_id = |claim: &KeyClaim| {
-            claim.import == import
-                || imports.zip(claim.import).is_some_and(|((_, all), own)| all.contains(&own))
+        let came_with_id = |claims: &[KeyClaim], past: &KeyPast| {
+            let stated = past.devices.iter().filter(|own| Some(own.fact) == self.source.guid());
+            let mut of_id =
+                Vec::from_iter(stated.map(|own| &own.imports).chain(witnesses).flatten().copied());
+            of_id.extend(import.into_iter().chain([UNRECORDED]));
+            // The id does not remember the newest of many imports.
+            let known = if claims.iter().all(KeyClaim::is_recorded) { claims } else { &claims[..1] };
+            witnesses.is_some()
+                && known.iter().all(|claim| claim.import.is_some_and(|own| of_id.contains(&own)))
         };
         let mut new = Vec::new();
         for key in if has_id { self.keys_on(rows, &id)? } else { Vec::new() } {
-            if KeyPast::of(rows, key.id)?.joined.is_some() {
+            let past = KeyPast::of(rows, key.id)?;
+            if past.joined.is_some() {
                 continue;
             }
             match &KeySources::read(rows, key.id)?.claims[..] {
@@ -312,9 +334,11 @@ impl SourceLink {
                 // It may be another key than the row's.
                 _ if self.key.is_none() => {}
                 // Only a salvage has put it there.
-                [] if is_withheld(rows, &key)? => new.push(key),
+                claims if !claims.iter().any(KeyClaim::is_recorded) && is_withheld(rows, &key)? => {
+                    new.push(key)
+                }
                 // It has come together with the id, and may be as wrong.
-                claims if is_unstated && !claims.is_empty() && claims.iter().all(is_of_id) => new.push(key),
+                claims if !claims.is_empty() && came_with_id(claims, &past) => new.push(key),
                 // The key was there before, so this row shows that the id is right.
                 _ => return Ok(restated),
             }
@@ -435,7 +459,7 @@ impl SourceLink {
         let Some(key) = self.stored_key(rows)?.filter(|key| !key.machine.is_stand_in()) else {
             return Ok(None);
         };
-        if matches!(KeySources::read(rows, key.id)?.withdrawal, Some(Withdrawal::Undone(_))) {
+        if KeySources::read(rows, key.id)?.is_undone() {
             return Ok(None);
         }
         // Such a row goes as one without a machine, which does not speak for the place of its key.

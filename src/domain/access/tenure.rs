@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::assignments::{Assignment, EndCause};
+use super::assignments::{AssignedBy, Assignment, EndCause};
 use super::disks::made_at;
 use super::imports::{dated_users, in_effect};
 use super::people::UserNames;
@@ -24,8 +24,10 @@ impl Rights {
     /// because an undo leaves no trace of an earlier owner's return.
     fn end_by_lost_undo<R: Rows>(&self, rows: &R, own: &Assignment) -> Result<Option<Timestamp>, StateError> {
         let mut undone = Vec::new();
-        for row in self.imports.iter().filter(|row| row.users.contains(&own.user)) {
-            undone.extend(lost_undo(rows, row.import)?.map(|at| (row.import, at)));
+        let stated = self.imports.iter().filter(|row| row.users.contains(&own.user)).map(|row| row.import);
+        let last = if let AssignedBy::Import { run, .. } = own.source { Some(run) } else { None };
+        for import in stated.chain(last) {
+            undone.extend(lost_undo(rows, import)?.map(|at| (import, at)));
         }
         Ok(undone.last().map(|(_, at)| *at).filter(|_| {
             let (released, usage) = (self.released.clone(), self.usage.clone());

@@ -9,8 +9,8 @@ use super::freed_name::Renames;
 use super::installations::host_of;
 use super::listings::{Listing, Stated};
 use super::lost_users::LostUser;
+use super::repetitions::Repetitions;
 use crate::access::control::need::{FormerUser, KEPT_PATTERNS_MAX};
-use crate::keys::sources::CLAIMS_MAX;
 use crate::state::Table;
 use crate::state::growth::AddedRow;
 use crate::values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
@@ -41,8 +41,8 @@ pub struct Usage {
     /// time, also if the name itself waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_needs: Option<(WaitingTime, Vec<String>)>,
-    /// The imports that have stated each id of a source. An id that [`CLAIMS_MAX`] have stated, or
-    /// that is missing here, stays when they are undone. An id that has gone to another machine is here while its keys are.
+    /// The first imports that have stated each id of a source. It falls with them, and stays if it is missing here.
+    /// An id that the machine has lost is here while its keys are.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_imports: BTreeMap<MachineId, Vec<RequestId>>,
     /// The import that gave the machine its unit.
@@ -57,6 +57,9 @@ pub struct Usage {
     /// The start of the last retirement that an import began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retired_by_import_at: Option<Timestamp>,
+    /// The imports whose statements were dropped as repetitions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repetitions: Vec<Repetitions>,
     /// Its lost renames.
     #[serde(default, skip_serializing_if = "Renames::is_empty")]
     pub renames: Renames,
@@ -172,6 +175,7 @@ impl Usage {
             listings: Vec::new(),
             lost_users: Vec::new(),
             retired_by_import_at: None,
+            repetitions: Vec::new(),
             renames: Renames::default(),
         }
     }
@@ -207,7 +211,7 @@ impl Usage {
     /// Whether an undo of `import` changes it. The machine may have dropped that import's statement as a repetition.
     pub fn rests_on(&self, import: RequestId) -> bool {
         self.unit_import == Some(import)
-            || self.source_imports.values().any(|all| all.len() < CLAIMS_MAX && all.contains(&import))
+            || self.source_imports.values().any(|all| all.contains(&import))
             || self.renames.rests_on(import)
     }
 
@@ -217,8 +221,8 @@ impl Usage {
         self.retired_by_import_at = self.retired_by_import_at.or(other.retired_by_import_at);
         self.unit_import = self.unit_import.or(other.unit_import);
         self.observed_since = self.observed_since.max(other.observed_since);
-        let room = super::FORMER_IDS_MAX.saturating_sub(self.source_imports.len());
-        self.source_imports.extend(other.source_imports.into_iter().take(room));
+        self.source_imports.extend(other.source_imports);
+        self.repetitions.extend(other.repetitions);
         self.listings.extend(other.listings);
         self.renames.absorb(other.renames);
         other.lost_users.into_iter().for_each(|theirs| self.note_lost_user(theirs));
@@ -270,6 +274,7 @@ impl Usage {
         let ordered = self.orders.iter().map(|order| &order.user);
         accounts.chain(ordered).chain(self.waiting_ends.keys()).any(|user| names.contains(user))
             || self.lost_users.iter().any(|own| own.is_called(names))
+            || self.repetitions.iter().flat_map(|own| &own.statement.users).any(|user| names.contains(user))
     }
 
     /// Removes every trace of these `names`.
@@ -277,6 +282,8 @@ impl Usage {
         for installation in &mut self.installations {
             installation.accounts.retain(|account| !account.names.iter().any(|name| names.contains(name)));
         }
+        let repeated = self.repetitions.iter_mut().flat_map(|own| &mut own.statement.users);
+        repeated.filter(|user| names.contains(user)).for_each(|user| *user = UserName::forgotten());
         self.orders.retain(|order| !names.contains(&order.user));
         self.lost_users.retain(|own| !own.is_called(names));
         self.waiting_ends.retain(|user, _| !names.contains(user));

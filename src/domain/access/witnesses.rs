@@ -3,13 +3,16 @@
 use serde::{Deserialize, Serialize};
 
 use super::usage::Usage;
-use crate::keys::sources::CLAIMS_MAX;
+use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeySources};
 use crate::state::decision::Decision;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
 
-/// The imports on which a fact rests. No undo takes it back if there is no list, or one longer than [`CLAIMS_MAX`].
+/// The imports on which a fact rests. No undo takes it back if there is no list.
+///
+/// The list has only the first [`CLAIMS_MAX`], so that a nightly import stops writing. The fact falls with those, because the others
+/// may be undone too. The next import that states it brings it back.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witnesses(Option<Vec<RequestId>>);
 
@@ -28,18 +31,18 @@ impl Witnesses {
         *self == Self::GONE
     }
 
-    /// Whether undos can take all of them, or have done so.
-    pub(crate) fn are_few(&self) -> bool {
-        self.0.as_ref().is_some_and(|all| all.len() <= CLAIMS_MAX)
-    }
-
     pub(crate) fn all(&self) -> &[RequestId] {
         self.0.as_deref().unwrap_or_default()
     }
 
     /// Whether it changes anything to add `import`.
     pub(crate) fn lack(&self, import: RequestId) -> bool {
-        self.are_few() && !self.all().contains(&import)
+        self.may_lack(import) && self.all().len() < CLAIMS_MAX
+    }
+
+    /// Whether the fact can fall while `import` stands.
+    pub(crate) fn may_lack(&self, import: RequestId) -> bool {
+        !self.is_none() && !self.all().contains(&import)
     }
 
     pub(crate) fn add(&mut self, import: RequestId) {
@@ -49,9 +52,7 @@ impl Witnesses {
     }
 
     pub(crate) fn strike(&mut self, import: RequestId) {
-        if self.are_few() {
-            self.0.get_or_insert_default().retain(|own| *own != import);
-        }
+        self.0.iter_mut().for_each(|all| all.retain(|own| *own != import));
     }
 
     /// Whether some are left, and a lost history has undone all of those.
@@ -61,16 +62,30 @@ impl Witnesses {
                 return Ok(false);
             }
         }
-        Ok(self.are_few() && !self.are_gone())
+        Ok(!self.all().is_empty())
     }
 }
 
 /// The imports that have given a machine the id `source`. While they await a lost undo, the id leads to no rename, and no user gets
 /// the keys that came by it.
 pub(crate) fn witnesses_of_id(usage: &Usage, source: &MachineId) -> Witnesses {
-    let stated =
-        usage.source_imports.iter().find(|(id, all)| id.has_host_of(source) && all.len() < CLAIMS_MAX);
+    let stated = usage.source_imports.iter().find(|(id, _)| id.has_host_of(source));
     Witnesses::of(stated.into_iter().flat_map(|(_, all)| all.clone()))
+}
+
+/// Whether `import` is not undone here.
+pub(super) fn stands<R: Rows>(rows: &R, import: RequestId) -> Result<bool, StateError> {
+    Ok(rows.row::<ImportLog>(&import.row_key())?.is_none_or(|log| log.undone_at.is_none()))
+}
+
+/// `sources` without the claims that a lost history has undone.
+pub(crate) fn after_lost_undos<R: Rows>(rows: &R, mut sources: KeySources) -> Result<KeySources, StateError> {
+    for claim in std::mem::take(&mut sources.claims) {
+        if claim.import.map_or(Ok(None), |own| lost_undo(rows, own))?.is_none() {
+            sources.claims.push(claim);
+        }
+    }
+    Ok(sources)
 }
 
 /// When a lost history has undone `import`.

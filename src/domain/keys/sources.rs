@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::legacy;
 use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, VolumeId};
@@ -10,8 +11,10 @@ use crate::values::sealed::Fingerprint;
 
 /// Most copies of a secret that a reveal marks at once. A further one is marked when it is next sent.
 pub const COPIES_MAX: usize = 1_024;
-/// Most imports that are remembered of a key. A key that more have named stays when they are undone.
+/// Most imports that are remembered of a fact. A key has this many claims that overrule, and as many others.
 pub const CLAIMS_MAX: usize = 4;
+/// The id for imports that were not recorded, or are no longer remembered. Nobody knows whether they are undone.
+pub(crate) const UNRECORDED: RequestId = RequestId(uuid::Uuid::nil());
 
 /// The keys that have one secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +56,7 @@ pub struct KeySources {
 /// The place that an import or an officer gave a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyClaim {
-    /// The import; `None` for a claim that cannot be undone.
+    /// The import; `None` for a claim that cannot be undone. The nil id stands for imports that are not remembered.
     pub import: Option<RequestId>,
     /// The machine.
     pub machine: MachineId,
@@ -72,7 +75,7 @@ pub enum Withdrawal {
     ByOfficer,
     /// This import overruled it, or disputed it as invalid. It comes back if that one is undone.
     Overruled(RequestId),
-    /// This import was the last that named it, and was undone. The next import of the key brings it back.
+    /// This import was the last that is known to name it, and was undone. The next import of the key brings it back.
     Undone(RequestId),
 }
 
@@ -109,6 +112,12 @@ impl SecretRecord {
     }
 }
 
+impl KeyClaim {
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.import != Some(UNRECORDED)
+    }
+}
+
 impl KeySources {
     /// The sources of a key; empty ones if there are none.
     ///
@@ -125,12 +134,28 @@ impl KeySources {
 
     /// The claim that decides the key's place: the last that overrules, or else the first.
     pub fn ruling(&self) -> Option<&KeyClaim> {
-        self.claims.iter().rfind(|claim| claim.overrules).or(self.claims.first())
+        let unrecorded = self.claims.iter().filter(|claim| claim.machine != MachineId::none());
+        ruling_of(self.recorded()).or_else(|| ruling_of(unrecorded))
+    }
+
+    pub(crate) fn recorded(&self) -> impl Iterator<Item = &KeyClaim> + Clone {
+        self.claims.iter().filter(|claim| claim.is_recorded())
+    }
+
+    /// Whether the key's machine depends on imports that are not remembered.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        ruling_of(self.claims.iter()).map(|claim| &claim.machine)
+            != ruling_of(self.recorded()).map(|claim| &claim.machine)
     }
 
     /// Whether an officer has decided about the key. No import overrules that.
     pub fn is_vouched(&self) -> bool {
         self.claims.iter().any(|claim| claim.import.is_none() && claim.overrules)
+    }
+
+    /// Whether an undo has taken the key out of use, until its next import.
+    pub(crate) fn is_undone(&self) -> bool {
+        matches!(self.withdrawal, Some(Withdrawal::Undone(_)))
     }
 
     /// Whether undoing `import` concerns this key.
@@ -139,23 +164,50 @@ impl KeySources {
             || matches!(self.withdrawal, Some(Withdrawal::Overruled(by) | Withdrawal::Undone(by)) if by == import)
     }
 
-    /// Adds a claim. A nightly import stops adding them once the key is there to stay.
-    pub(crate) fn claim(&mut self, claim: KeyClaim) {
+    /// Adds a claim. One that does not overrule is needless if the key is there to stay.
+    pub(crate) fn claim<R: Rows>(&mut self, rows: &R, claim: KeyClaim) -> Result<(), StateError> {
+        let overrules = claim.overrules;
+        // The new claim settles the place, until it is undone too.
+        if !overrules && self.is_in_doubt() {
+            self.claims = vec![KeyClaim { import: Some(UNRECORDED), ..claim.clone() }];
+        }
         let is_final = self.claims.iter().any(|old| old.import.is_none());
         let is_repeated = self.claims.iter().any(|old| old.import == claim.import);
-        if self.is_vouched() || (!claim.overrules && (is_final || is_repeated)) {
-            return;
+        if self.is_vouched() || (!overrules && (is_final || is_repeated)) {
+            return Ok(());
         }
         self.claims.retain(|old| old.import != claim.import);
-        if self.claims.len() >= CLAIMS_MAX {
-            self.claims = self
-                .ruling()
-                .map(|old| KeyClaim { import: None, overrules: false, ..old.clone() })
-                .into_iter()
-                .collect();
+        if self.claims.len() >= CLAIMS_MAX && legacy::FIFTH_CLAIM_LASTS.holds(rows)? {
+            let lasting = self.ruling().map(|old| KeyClaim { import: None, overrules: false, ..old.clone() });
+            self.claims = Vec::from_iter(lasting);
         }
         self.claims.push(claim);
+        self.fold(overrules);
+        Ok(())
     }
+
+    /// Keeps the first claim of one kind and the newest ones. One unrecorded claim stands for the others.
+    /// It has no machine if they disagree.
+    fn fold(&mut self, overrules: bool) {
+        let kind = (0..self.claims.len()).filter(|place| self.claims[*place].overrules == overrules);
+        let mut places = Vec::from_iter(kind);
+        if places.len() <= CLAIMS_MAX {
+            return;
+        }
+        places.truncate(places.len() - (CLAIMS_MAX - 2));
+        let places = &places[usize::from(self.claims[places[0]].is_recorded())..];
+        for place in places[1..].iter().rev() {
+            let (dropped, kept) = (self.claims.remove(*place), &mut self.claims[places[0]]);
+            (kept.import, kept.made_at) = (Some(UNRECORDED), kept.made_at.or(dropped.made_at));
+            if kept.machine != dropped.machine {
+                kept.machine = MachineId::none();
+            }
+        }
+    }
+}
+
+fn ruling_of<'a>(mut claims: impl Iterator<Item = &'a KeyClaim> + Clone) -> Option<&'a KeyClaim> {
+    claims.clone().filter(|claim| claim.overrules).last().or_else(|| claims.next())
 }
 
 row!(ImportLog, Import, |import| import.id.row_key());

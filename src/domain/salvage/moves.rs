@@ -77,7 +77,9 @@ impl Misfiled {
             }
             Change::KeyWithdrawn { key_id, .. } | Change::KeyUnimported { key_id, .. } => {
                 // Another secret may have the id by now.
-                let key = lookup::key(rows, *key_id)?.filter(|key| key.state == KeyState::Withdrawn);
+                let is_undone = KeySources::read(rows, *key_id)?.is_undone();
+                let key =
+                    lookup::key(rows, *key_id)?.filter(|key| key.state == KeyState::Withdrawn || is_undone);
                 (*key_id, key.map(|key| key.machine), None)
             }
             _ => return Ok(None),

@@ -13,12 +13,12 @@ use crate::apply::keys::{batch, copies};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::command::filing::{KeyPlace, Renaming, RowNotes};
-use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources, Withdrawal};
+use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources, UNRECORDED, Withdrawal};
 use crate::keys::{KeyOrigin, KeyRecord};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
-use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
+use crate::values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 
 /// Notes that the command is part of an import, and records that import if it is new. An undone one that is run again
 /// counts as new.
@@ -108,14 +108,19 @@ pub(crate) fn claim<S: State>(
     is_new: bool,
 ) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, key.id)?;
-    let before = sources.clone();
     let only_follows = offer.only_follows(key) && !legacy::ANY_ROW_CLAIMS.holds(context.state)?;
-    // A key without claims is there to stay.
-    if is_new || !(sources.claims.is_empty() || only_follows) {
-        sources.claim(claim_of(context, offer, key));
-    }
-    if sources != before && (is_new || !has_come_by_key(context, key)?) {
-        context.state.put(&sources);
+    let import = match () {
+        () if is_new => offer.import,
+        // A key without claims is there to stay.
+        () if sources.claims.is_empty() || only_follows => None,
+        () => claimant(context, offer, key)?,
+    };
+    if import.is_some() {
+        let before = sources.clone();
+        sources.claim(context.state, KeyClaim { import, ..claim_of(context, offer, key) })?;
+        if sources != before {
+            context.state.put(&sources);
+        }
     }
     // A row may rename only if it has the machine's own name.
     if sources.refiled_at > 0 && offer.notes.rename != Renaming::Never && offer.escrow.machine == key.machine
@@ -139,19 +144,24 @@ pub(crate) fn claim<S: State>(
     Ok(())
 }
 
-/// Whether this import's row has only an id of Entra that the machine lacks, so that `key` has led its user there.
-fn has_come_by_key<S: State>(context: &ApplyContext<'_, S>, key: &KeyRecord) -> Result<bool, StateError> {
+/// The import of `offer`, unless its row has only an id of Entra that the machine lacks, so that `key` has led its user there.
+fn claimant<S: State>(
+    context: &ApplyContext<'_, S>,
+    offer: &Offer<'_>,
+    key: &KeyRecord,
+) -> Result<Option<RequestId>, StateError> {
     for device in KeyPast::of(context.state, key.id)?.devices {
         let is_its = |id: &MachineId| id.guid() == Some(device.fact);
-        if (device.imports.len() >= CLAIMS_MAX
-            || context.import.is_some_and(|own| device.imports.contains(&own)))
+        let has_id = offer.import.is_some_and(|own| device.imports.contains(&own));
+        if (has_id || device.imports.len() >= CLAIMS_MAX)
             && renames_of(context.state, &key.machine)?.guesses.iter().any(|own| is_its(&own.to))
             && !source_ids_of(context.state, &key.machine)?.iter().chain([&key.machine]).any(is_its)
         {
-            return Ok(true);
+            // A full list does not say whether this row has the id.
+            return Ok((!has_id).then_some(UNRECORDED));
         }
     }
-    Ok(false)
+    Ok(offer.import)
 }
 
 /// Changes the state of a key that the offer has sent again. If an undo took its last claim, it rests on this one.
@@ -163,7 +173,7 @@ pub(crate) fn revive<S: State>(
 ) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, id)?;
     if offer.import.is_some() {
-        sources.claim(claim_of(context, offer, &context.state.required(&id.row_key())?));
+        sources.claim(context.state, claim_of(context, offer, &context.state.required(&id.row_key())?))?;
         context.state.put(&sources);
     }
     refile::change_state(context, id, verdict, "it was sent again")
@@ -189,7 +199,7 @@ pub(crate) fn claim_move<S: State>(
     keep_first_place(context, key)?;
     let key = refile::to_place(context, key, to)?;
     let mut sources = KeySources::read(context.state, key.id)?;
-    sources.claim(KeyClaim { overrules: true, ..claim_of(context, offer, &key) });
+    sources.claim(context.state, KeyClaim { overrules: true, ..claim_of(context, offer, &key) })?;
     context.state.put(&sources);
     Ok(())
 }
@@ -202,6 +212,19 @@ pub(crate) fn keep_first_place<S: State>(
     let sources = KeySources::read(context.state, key.id)?;
     if context.import.is_some() && sources.claims.is_empty() && sources.withdrawal.is_none() {
         context.state.put(&KeySources { claims: vec![lasting_claim(context, key)?], ..sources });
+    }
+    Ok(())
+}
+
+/// Notes that an import of a lost history may have filed the salvaged `key`.
+pub(crate) fn claim_salvaged<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<(), StateError> {
+    if key.escrowed_by.role == Role::Importer && !legacy::FIFTH_CLAIM_LASTS.holds(context.state)? {
+        let claims = vec![KeyClaim { import: Some(UNRECORDED), ..lasting_claim(context, key)? }];
+        let sources = KeySources::read(context.state, key.id)?;
+        context.state.put(&KeySources { claims, ..sources });
     }
     Ok(())
 }

@@ -19,9 +19,9 @@ use crate::apply::keys::refile;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
 use crate::command::filing::{KeyPlace, REFILED_PER_ENTRY_MAX};
-use crate::keys::KeyRecord;
 use crate::keys::rotation::{first_keys_of, keys_of};
 use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeyClaim, KeySources};
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
@@ -115,7 +115,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             let (keys, now) = (first_keys_of(context.state, &from, REFILED_PER_ENTRY_MAX)?, context.at);
             edit_pasts(context, &keys, |_, past| past.joined = joined(now))?;
             let ids = source_ids_of(context.state, &id)?;
-            ids.iter().rev().skip(SOURCE_IDS_MAX - 1).try_for_each(|old| drop_id(context, &id, old))?;
+            ids.iter().rev().skip(SOURCE_IDS_MAX - 1).try_for_each(|old| free_id(context, &id, old))?;
             merge::join_keys(context, &from, &id)?;
             leave.use_up(context)?;
         }
@@ -138,6 +138,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             leave.use_up(context)?;
         }
     }
+    forget_unused_ids(context, &id)?;
     let (now, mut has_room) = (context.at, false);
     edit_id(context, &id, |access| {
         access.former_ids.retain(|known| !known.has_host_of(&link.source));
@@ -145,10 +146,6 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
         if has_room {
             access.former_ids.push(link.source.clone());
             access.usage.renames.labelled_at = Some(now);
-            if access.usage.source_imports.len() >= FORMER_IDS_MAX {
-                let known = access.former_ids.clone();
-                access.usage.source_imports.retain(|id, _| known.iter().any(|own| own.has_host_of(id)));
-            }
             note_import(&mut access.usage, &link.source, import);
         }
     })?;
@@ -179,7 +176,8 @@ fn claim_repeated_keys<S: State>(
                 && log.is_some_and(|log| log.undone_at.is_none())
                 && !key.state.is_disputed_or_withdrawn()
             {
-                sources.claim(KeyClaim { import: Some(import), overrules: false, ..ruling });
+                sources
+                    .claim(context.state, KeyClaim { import: Some(import), overrules: false, ..ruling })?;
                 context.state.put(&sources);
                 break;
             }
@@ -207,7 +205,7 @@ fn note_row_by_id<S: State>(
         }
     }
     let known = rights.usage.renames.guess_of_label(id);
-    if context.import.is_none_or(|own| !known.map_or(&said_by, |guess| &guess.said_by).lack(own)) {
+    if context.import.is_none_or(|own| !known.map_or(&said_by, |guess| &guess.said_by).may_lack(own)) {
         return Ok(());
     }
     if let (None, Some(first)) = (known, said_by.all().first()) {
@@ -265,7 +263,7 @@ pub(super) fn undo<S: State>(
         return Ok(true);
     }
     for (source, mut imports) in stated_ids_of(context.state, machine)? {
-        if imports.len() >= CLAIMS_MAX || !imports.contains(&import) {
+        if !imports.contains(&import) {
             continue;
         }
         imports.retain(|other| *other != import);
@@ -336,14 +334,38 @@ fn unjoin<S: State>(
     Ok(Unjoined::Done)
 }
 
+/// If `machine` has had many ids, forgets those that it has lost and by which none of its keys has come.
+fn forget_unused_ids<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+) -> Result<(), StateError> {
+    if stated_ids_of(context.state, machine)?.len() < FORMER_IDS_MAX {
+        return Ok(());
+    }
+    let mut used = source_ids_of(context.state, machine)?;
+    for key in first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX)? {
+        used.extend(KeyPast::of(context.state, key.id)?.joined.map(|own| own.source));
+    }
+    edit_id(context, machine, |access| {
+        access.usage.source_imports.retain(|id, _| used.iter().any(|own| own.has_host_of(id)))
+    })
+}
+
 fn drop_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     source: &MachineId,
 ) -> Result<(), StateError> {
+    free_id(context, machine, source)?;
+    edit_id(context, machine, |access| access.usage.source_imports.retain(|id, _| !id.has_host_of(source)))
+}
+
+/// Lets `source` no longer lead to `machine`. An undo still finds the keys that have come by it.
+fn free_id<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    source: &MachineId,
+) -> Result<(), StateError> {
     labels::serial_rows(machine, source).for_each(|row| context.state.delete::<MachineName>(&row.key()));
-    edit_id(context, machine, |access| {
-        access.former_ids.retain(|id| !id.has_host_of(source));
-        access.usage.source_imports.retain(|id, _| !id.has_host_of(source));
-    })
+    edit_id(context, machine, |access| access.former_ids.retain(|id| !id.has_host_of(source)))
 }

@@ -2,12 +2,13 @@
 //! keys, then the machines. Repeating a step changes no key and no machine.
 //!
 //! A key cannot go back to a machine that was purged or has lost its name. It stays where it is, and is disputed.
+//! So is one whose place depends on imports that are not remembered, because those may be undone too.
 
 use super::{erase, guesses, life, machine, sources};
 use crate::access::disclosure;
 use crate::access::guesses::Guess;
 use crate::access::life::RetiredBy;
-use crate::access::witnesses::lost_undo;
+use crate::access::witnesses::after_lost_undos;
 use crate::apply::access::{AccessEdit, access_of, edit_id};
 use crate::apply::control::leave::{self, Leave};
 use crate::apply::control::names;
@@ -20,12 +21,12 @@ use crate::command::Reply;
 use crate::command::filing::KeyPlace;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{ImportLog, KeySources, SecretRecord, Withdrawal};
-use crate::keys::{KeyOrigin, KeyState};
+use crate::keys::{KeyOrigin, KeyRecord, KeyState};
 use crate::legacy;
 use crate::policy::{Operation, allows};
 use crate::reports::lookup;
 use crate::salvage::Subject;
-use crate::state::State;
+use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 use crate::values::refusal::Refusal;
 
@@ -111,7 +112,7 @@ fn undo_key<S: State>(
         let is_free = access_of(context, &key.machine)?.rests_on_imports(&key);
         let is_taken = is_free
             && !key.state.is_disputed_or_withdrawn()
-            && (sources.claims.is_empty() || sources.ruling().is_some_and(|own| own.machine != key.machine));
+            && (sources.is_in_doubt() || sources.ruling().is_none_or(|own| own.machine != key.machine));
         let leave =
             match is_taken.then(|| Leave::for_other(context, &key.machine, String::new())).transpose()? {
                 Some(None) => return Ok(()),
@@ -149,6 +150,7 @@ fn undo_key<S: State>(
         leave.map(|leave| leave.use_up(context)).transpose()?;
         let stored = KeySources::read(context.state, id)?;
         context.state.put(&KeySources { claims: sources.claims.clone(), ..stored });
+        let is_rival = sources.stands_for.is_some() && sources.withdrawal.is_none();
         if sources.claims.is_empty() && is_free && sources.withdrawal != Some(Withdrawal::ByOfficer) {
             sources.withdrawal = Some(Withdrawal::Undone(import));
             refile::change_state(
@@ -157,16 +159,46 @@ fn undo_key<S: State>(
                 Verdict::Withdrawn(Withdrawal::Undone(import)),
                 "its import is undone",
             )?;
+        } else if sources.is_in_doubt() && is_free && (is_rival || !key.state.is_disputed_or_withdrawn()) {
+            dispute_until_imported(context, import, id)?;
         }
     }
     if sources.withdrawal == Some(Withdrawal::Overruled(import)) {
         // If another key has its id, that is settled below.
         let verdict = if sources.stands_for.is_some() { Verdict::Disputed } else { Verdict::InUse };
-        refile::change_state(context, id, verdict, "the import that overruled it is undone")?;
+        bring_back(context, (import, id), verdict, "the import that overruled it is undone")?;
     }
     let id = sources.stands_for.unwrap_or(id);
     // The key that gets the id may have a claim of this import too, and the walk over the ids would miss it now.
     if settle(context, id, import)? { undo_key(context, (import, began_at), id) } else { Ok(()) }
+}
+
+/// Gives a key that is out of use the `verdict`, unless its place is in doubt.
+fn bring_back<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (import, id): (RequestId, KeyId),
+    verdict: Verdict,
+    reason: &str,
+) -> Result<(), StateError> {
+    let key: KeyRecord = context.state.required(&id.row_key())?;
+    if after_lost_undos(context.state, KeySources::read(context.state, id)?)?.is_in_doubt()
+        && access_of(context, &key.machine)?.rests_on_imports(&key)
+    {
+        return dispute_until_imported(context, import, id);
+    }
+    refile::change_state(context, id, verdict, reason)
+}
+
+fn dispute_until_imported<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    import: RequestId,
+    id: KeyId,
+) -> Result<(), StateError> {
+    let reason = "the imports that are known to name it are undone: import it again, or accept it";
+    refile::change_state(context, id, Verdict::Disputed, reason)?;
+    let sources = KeySources::read(context.state, id)?;
+    context.state.put(&KeySources { withdrawal: Some(Withdrawal::Undone(import)), ..sources });
+    Ok(())
 }
 
 /// The part of a lost undo that gives nobody anything: withdraws a key that only `import` and other undone ones have
@@ -179,45 +211,50 @@ pub(crate) fn withdraw_only<S: State>(
     let Some(key) = lookup::key(context.state, id)?.filter(|key| key.state != KeyState::Withdrawn) else {
         return Ok(());
     };
-    let claims = KeySources::read(context.state, id)?.claims;
-    for claim in claims.iter().filter(|own| own.import != Some(import)) {
-        if claim.import.map_or(Ok(None), |own| lost_undo(context.state, own))?.is_none() {
-            return Ok(());
-        }
-    }
+    let sources = KeySources::read(context.state, id)?;
+    let claims = &sources.claims;
     // A disputed key of other imports has lost its id there, so `import` has meant another secret.
     let is_meant = key.state != KeyState::Disputed || claims.iter().any(|claim| claim.import == Some(import));
-    if is_meant && !claims.is_empty() && access_of(context, &key.machine)?.rests_on_imports(&key) {
-        refile::change_state(
-            context,
-            id,
-            Verdict::Withdrawn(Withdrawal::Undone(import)),
-            "its import is undone",
-        )?;
+    if !is_meant || claims.is_empty() || !access_of(context, &key.machine)?.rests_on_imports(&key) {
+        return Ok(());
+    }
+    let mut left = after_lost_undos(context.state, sources)?;
+    left.claims.retain(|claim| claim.import != Some(import));
+    if left.claims.is_empty() {
+        let verdict = Verdict::Withdrawn(Withdrawal::Undone(import));
+        refile::change_state(context, id, verdict, "its import is undone")?;
+    } else if left.is_in_doubt() && key.state != KeyState::Disputed {
+        dispute_until_imported(context, import, id)?;
     }
     Ok(())
 }
 
-/// Gives `id` to the only rival that is left, if its holder is withdrawn. The keys of the import `undone` do not count.
+/// Gives `id` to the only rival that is left, if its holder is withdrawn or undone. The keys of the import `undone` do not count.
 /// Returns whether it did.
 fn settle<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
     undone: RequestId,
 ) -> Result<bool, ApplyError> {
-    let Some(holder) = lookup::key(context.state, id)?.filter(|key| key.state == KeyState::Withdrawn) else {
+    let Some(holder) = lookup::key(context.state, id)? else { return Ok(false) };
+    let is_undone = KeySources::read(context.state, id)?.is_undone();
+    if holder.state != KeyState::Withdrawn && !is_undone {
         return Ok(false);
-    };
+    }
     let mut rivals = Vec::new();
     for rival in KeySources::read(context.state, id)?.rivals {
         let Some(rival) = lookup::key(context.state, rival)?.filter(|key| key.state == KeyState::Disputed)
         else {
             continue;
         };
-        let claims = KeySources::read(context.state, rival.id)?.claims;
+        let sources = KeySources::read(context.state, rival.id)?;
         // Any device can send a secret of its own for any id.
-        let counts = match claims.as_slice() {
-            [] => rival.machine == holder.machine || rival.fingerprint == holder.fingerprint,
+        let counts = match Vec::from_iter(sources.recorded()).as_slice() {
+            _ if sources.is_undone() => false,
+            [] => {
+                (rival.machine == holder.machine && holder.state == KeyState::Withdrawn)
+                    || rival.fingerprint == holder.fingerprint
+            }
             claims => claims.iter().any(|claim| claim.import != Some(undone)),
         };
         rivals.extend(counts.then_some(rival));
@@ -226,7 +263,7 @@ fn settle<S: State>(
         refile::displace(context, &holder, Some(only))?;
         // Unless its own source says that it is invalid.
         if KeySources::read(context.state, id)?.withdrawal.is_none() {
-            refile::change_state(context, id, Verdict::InUse, "the other key of its id is withdrawn")?;
+            bring_back(context, (undone, id), Verdict::InUse, "the other key of its id is withdrawn")?;
         }
     }
     Ok(rivals.len() == 1)
@@ -250,7 +287,9 @@ fn undo_machine<S: State>(
             access.usage.unit_import = None;
         })?;
     }
-    if !sources::undo(context, import, id)? || !known.is_named_by(import) {
+    if !sources::undo(context, import, id)?
+        || !(known.is_named_by(import) || (!known.is_by_name && known.has_user_of(import)))
+    {
         return Ok(false);
     }
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
@@ -258,6 +297,7 @@ fn undo_machine<S: State>(
     life::undo_source(context, &mut edit, import)?;
     let before = users(&edit);
     edit.users_before = UsersBefore::of(context, &edit.access)?;
+    edit.access.recall_repetitions(context.state, import)?;
     edit.access.undo_import(import, context.at);
     if !edit.settle_users(context)? {
         edit.finish(context)?;
@@ -268,10 +308,14 @@ fn undo_machine<S: State>(
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
         context.audit(AuditEvent::UsersRestored { machine: id.clone(), users: after, import });
     }
-    let is_left_over = edit.access.named_by().next().is_none()
+    let mut is_left_over = edit.access.named_by().next().is_none()
         && edit.access.current().next().is_none()
-        && lookup::last_contact(context.state, id)?.is_none()
-        && recent_keys_of(context.state, id)?.iter().all(|known| known.key.state == KeyState::Withdrawn);
+        && lookup::last_contact(context.state, id)?.is_none();
+    let mut keys = if is_left_over { recent_keys_of(context.state, id)? } else { Vec::new() };
+    keys.retain(|known| known.key.state != KeyState::Withdrawn);
+    for known in &keys {
+        is_left_over &= KeySources::read(context.state, known.key.id)?.is_undone();
+    }
     if is_left_over {
         // A wrong serial number or domain would make the next import take the machine for another.
         let names = edit.access.names.clone();
@@ -280,7 +324,9 @@ fn undo_machine<S: State>(
         edit.access.claimed_names.retain(|name| !names.contains(name));
         edit.access.claimed_names.extend(names);
         edit.access.usage.renames.guesses.iter_mut().for_each(Guess::close);
-        life::retire(context, &mut edit, RetiredBy::Undo, "")?;
+        if keys.is_empty() {
+            life::retire(context, &mut edit, RetiredBy::Undo, "")?;
+        }
     }
     edit.finish(context)?;
     Ok(true)

@@ -34,6 +34,7 @@ use crate::access::assignments::Assignment;
 use crate::access::names::domain_by;
 use crate::access::sign_ins::{Call, Sighting};
 use crate::access::sources::renames_of;
+use crate::apply::machines::imports::claim_salvaged;
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
 use crate::command::{Reply, SalvageOutcome, SalvagedKey};
@@ -269,6 +270,7 @@ fn keep<S: State>(
         earlier::store(context, salvaged)?;
     } else {
         store(context, salvaged)?;
+        claim_salvaged(context, key)?;
     }
     context.audit(AuditEvent::KeySalvaged {
         key_id: key.id,

@@ -57,6 +57,7 @@ impl Service {
                 Some(after) => {
                     let is_named = |row: &MachineAccess| {
                         Ok(row.is_named_by(import)
+                            || row.has_user_of(import)
                             || Usage::read(view, &row.key())?.is_some_and(|usage| usage.rests_on(import)))
                     };
                     let (found, last) = page(view, after.as_bytes(), is_named, |row| row.machine.clone())?;

@@ -316,6 +316,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         listings: Vec::new(),
         lost_users: Vec::new(),
         retired_by_import_at: None,
+        repetitions: Vec::new(),
         renames: Default::default(),
         listed_serial: Some("SERIAL-2".parse().unwrap()),
     }

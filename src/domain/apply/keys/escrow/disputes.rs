@@ -272,7 +272,7 @@ pub(super) fn plan_take_over<S: State>(
         _ if sources.stands_for.is_some() => Revival::No,
         true if access.is_authoritative(context.command.source.device()) => Revival::Yes,
         // It is acknowledged, so the key must not stay withdrawn. But it may be on another computer of this name.
-        true if matches!(sources.withdrawal, Some(Withdrawal::Undone(_))) => Revival::IfAlone,
+        true if sources.is_undone() => Revival::IfAlone,
         false if is_wanted(offer, &sources) => Revival::Yes,
         _ => Revival::No,
     };
@@ -318,6 +318,7 @@ fn contest<S: State>(
         // A device must not take the id of another machine's key, which may yet be right.
         KeyState::Disputed => {
             holder.machine == escrow.machine
+                || (is_elsewhere(&holder, escrow) && KeySources::read(context.state, holder.id)?.is_undone())
                 || (offer.import.is_some() && !was_overruled_elsewhere(context.state, holder.id)?)
         }
         state => state == KeyState::Withdrawn,

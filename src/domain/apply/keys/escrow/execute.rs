@@ -218,9 +218,12 @@ fn resolve_own<S: State>(
         }
         OwnCase::Wins { holder, rival, overrules } => {
             let loser = refile::displace(context, &holder, rival.as_ref())?;
+            let is_undone = KeySources::read(context.state, loser.id)?.is_undone();
+            let is_refiled = is_undone && loser.fingerprint == escrow.fingerprint;
             match offer.import {
                 _ if holder.state == KeyState::Withdrawn => {}
-                Some(import) if overrules => overrule(context, &loser, import)?,
+                Some(import) if overrules || is_refiled => overrule(context, &loser, import)?,
+                _ if is_undone => {}
                 _ => refile::change_state(
                     context,
                     loser.id,
@@ -371,7 +374,7 @@ fn store_as_disputed<S: State>(
     let escrow = offer.escrow;
     let (key, is_new) = match rival {
         Some(rival) => {
-            if matches!(KeySources::read(context.state, rival.id)?.withdrawal, Some(Withdrawal::Undone(_))) {
+            if KeySources::read(context.state, rival.id)?.is_undone() {
                 imports::revive(context, offer, rival.id, Verdict::Disputed)?;
             }
             store::already_escrowed(context, &rival, offer)?;
