@@ -131,6 +131,27 @@ fn an_undo_gives_back_what_a_wrong_file_has_kept_from_a_user() {
 }
 
 #[test]
+fn a_fact_whose_first_nights_are_undone_opens_no_key_until_it_comes_again() {
+    let mut fleet = Fleet::staffed().with_pc(&[KIM]);
+    fleet.import_lone_key(&device(1), 1);
+    assert_eq!(fleet.gets(KIM), [2]);
+    let nights = Vec::from_iter((0..6).map(|_| fleet.import_lone_key(&device(2), 1)));
+    assert_eq!(fleet.gets(KIM), [1, 2]);
+    nights.into_iter().for_each(|import| fleet.undo_on("PC-1", import, &[1]));
+    assert_eq!(fleet.gets(KIM), [2]);
+    fleet.import_lone_key(&device(2), 1);
+    assert_eq!(fleet.gets(KIM), [1, 2]);
+}
+
+#[test]
+fn but_it_still_limits_because_a_later_night_may_stand() {
+    let mut fleet = Fleet::staffed().with_pc(&[KIM]);
+    let nights = Vec::from_iter((0..6).map(|_| fleet.list(3, &[ADA])));
+    nights[..5].iter().for_each(|import| fleet.undo_on(&device(3), *import, &[]));
+    assert!(fleet.gets(KIM).is_empty());
+}
+
+#[test]
 fn many_namesakes_do_not_push_out_what_limits_a_user() {
     let mut fleet = Fleet::staffed().with_pc(&[KIM]);
     fleet.import_lone_key(&device(2), 1);

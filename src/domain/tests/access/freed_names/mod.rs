@@ -6,6 +6,7 @@ mod moves;
 mod oracle;
 mod overruled;
 mod purges;
+mod repeated;
 mod stories;
 mod undone;
 

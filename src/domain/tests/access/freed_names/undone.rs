@@ -1,5 +1,7 @@
 //! One wrong row ties Ada's PC-1 to Ben's NEXT, and all other rows are true. Once it is undone, nobody gets a key of the other.
 
+use std::iter::repeat_n;
+
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -9,12 +11,12 @@ use super::*;
 use crate::keys::sources::ImportLog;
 use crate::machines::MachineRecord;
 
-const BENS: Step = List("NEXT", BEN);
+pub(super) const BENS: Step = List("NEXT", BEN);
 const WRONG_NAME: Step = RenameByImport(9, "NEXT");
 const WRONG_SERIAL: Step = Serial("PC-1", NEW_SERIAL);
 
 /// The last row of each is wrong.
-const MISTAKES: &[&[Step]] = &[
+pub(super) const MISTAKES: &[&[Step]] = &[
     &[Key("PC-1", 1, None)],
     &[Key("NEXT", 8, None)],
     &[List("PC-1", BEN)],
@@ -126,8 +128,12 @@ const WAYS: &[Way] = &[
     Way::WithMistake,
 ];
 
-fn last_import(story: &Story) -> RequestId {
-    story.fleet.replica.state.all::<ImportLog>().unwrap().iter().max_by_key(|own| own.began_at).unwrap().id
+pub(super) fn last_import(story: &Story) -> RequestId {
+    last_import_of(&story.fleet)
+}
+
+fn last_import_of(fleet: &Fleet) -> RequestId {
+    fleet.replica.state.all::<ImportLog>().unwrap().iter().max_by_key(|own| own.began_at).unwrap().id
 }
 
 /// Undoes `import` on every key and machine.
@@ -138,38 +144,66 @@ fn undo(fleet: &mut Fleet, import: RequestId) {
     fleet.correct(Correction::UndoImport { import, keys, machines });
 }
 
+pub(super) fn undo_all(fleet: &mut Fleet, imports: &[RequestId]) {
+    imports.iter().for_each(|import| undo(fleet, *import));
+}
+
 impl Story {
     /// The last of `rows` is undone after the `further` ones.
     fn undone(rows: &[Step], further: &[Step], way: Way) -> Self {
-        let import = last_import(&Self::new(rows, &[]));
+        Self::with_undone(rows, further, way, |_| false).0
+    }
+
+    /// So is each further row that `is_wrong`. Returns the undone imports too.
+    fn with_undone(
+        rows: &[Step],
+        further: &[Step],
+        way: Way,
+        is_wrong: impl Fn(&Step) -> bool,
+    ) -> (Self, Vec<RequestId>) {
+        let mut wrong = vec![last_import(&Self::new(rows, &[]))];
         let (saved, unsaved) = rows.split_at(rows.len() - usize::from(way == Way::WithMistake));
         let mut story = Self::new(saved, &[]);
+        // A lost history can undo only what it has seen.
+        let (seen, rest) = further.split_at(further.iter().rposition(&is_wrong).map_or(0, |last| last + 1));
         let (before, lost, after): (&[Step], &[Step], &[Step]) = match way {
             Way::Directly | Way::Late => (further, &[], &[]),
-            Way::WithRows | Way::AfterRows | Way::BeforeRows | Way::WithMistake => (&[], further, &[]),
-            Way::Early(_) | Way::Repeated => (&[], &[], further),
+            Way::WithRows | Way::WithMistake => (&[], further, &[]),
+            Way::AfterRows | Way::BeforeRows => (seen, rest, &[]),
+            Way::Early(_) | Way::Repeated => (seen, &[], rest),
         };
-        story.then(before);
+        let run = |fleet: &mut Fleet, steps: &[Step], wrong: &mut Vec<RequestId>| {
+            for step in steps {
+                take(fleet, *step, &[]);
+                wrong.extend(is_wrong(step).then(|| last_import_of(fleet)));
+            }
+            // An officer may begin with any of them.
+            let first = fleet.replica.index as usize % wrong.len();
+            wrong.rotate_left(first);
+        };
+        run(&mut story.fleet, before, &mut wrong);
+        let saved = if unsaved.is_empty() { wrong.clone() } else { Vec::new() };
         if way != Way::Directly {
             story.lost = story.fleet.losing(|fleet| {
-                unsaved.iter().chain(lost).for_each(|step| take(fleet, *step, &[]));
+                unsaved.iter().for_each(|step| take(fleet, *step, &[]));
+                run(fleet, lost, &mut wrong);
                 if !matches!(way, Way::AfterRows | Way::BeforeRows) {
-                    undo(fleet, import);
+                    undo_all(fleet, &wrong);
                 }
                 story.old_disk = fleet.replica.state.clone();
             });
         }
         story.then(after);
         if matches!(way, Way::Directly | Way::Repeated | Way::BeforeRows) {
-            undo(&mut story.fleet, import);
+            undo_all(&mut story.fleet, &saved);
         }
         if way != Way::Directly {
             story.then(&[if let Way::Early(salvage) = way { salvage } else { Salvage }]);
         }
         if way == Way::AfterRows {
-            undo(&mut story.fleet, import);
+            undo_all(&mut story.fleet, &saved);
         }
-        story
+        (story, saved)
     }
 }
 
@@ -409,16 +443,18 @@ proptest! {
     #[test]
     fn an_undo_keeps_the_two_computers_apart(
         rows in select(MISTAKES),
-        further in vec(select(TRUTHS), 0..6),
+        further in vec((select(&[0, 0, 0, 1, 2, 5][..]), select(TRUTHS)), 0..6),
         way in select(WAYS),
         after in vec(select(TRUTHS), 0..5),
         repeated_at in 0..10_usize,
     ) {
-        let mut story = Story::undone(rows, &further, way);
+        let mistake = rows[rows.len() - 1];
+        let further = Vec::from_iter(further.into_iter().flat_map(|(nights, truth)| repeat_n(mistake, nights).chain([truth])));
+        let (mut story, wrong) = Story::with_undone(rows, &further, way, |step| *step == mistake);
         prop_assert!(are_apart(&story.then(&[])));
         for (place, step) in after.into_iter().chain([BENS, List("PC-1", ADA)]).enumerate() {
-            if place == repeated_at && way != Way::WithMistake {
-                undo(&mut story.fleet, last_import(&Story::new(rows, &[])));
+            if place == repeated_at {
+                undo_all(&mut story.fleet, &wrong);
             }
             let keys = story.then(&[step]);
             prop_assert!(are_apart(&keys), "{step:?}: {keys:?}");
