@@ -196,12 +196,6 @@ impl Renames {
         }
     }
 
-    /// Whether an undo of `import` may refute a guess.
-    pub(super) fn rests_on(&self, import: RequestId) -> bool {
-        let mut halves = self.guesses.iter().flat_map(|own| [&own.placed_by, &own.said_by]);
-        halves.any(|own| own.all().contains(&import))
-    }
-
     /// What an undo tells of a refuted guess, after the name of the machine.
     pub fn warning(&self) -> Option<String> {
         let FreedName { from, to, .. } = self.open().find(|own| own.is_of_guess)?;

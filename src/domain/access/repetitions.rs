@@ -22,16 +22,16 @@ const REPETITIONS_MAX: usize = 12;
 pub struct Repetitions {
     /// What they said.
     pub statement: ImportStatement,
-    /// The newest ones, in order: the time, the import, and whether it overruled.
-    pub copies: Vec<(Timestamp, RequestId, bool)>,
+    /// The newest ones, in order: the time and the import.
+    pub copies: Vec<(Timestamp, RequestId)>,
     /// The time of the newest one that is not remembered.
     pub unrecorded_at: Option<Timestamp>,
 }
 
 impl Repetitions {
     fn add(&mut self, copy: &ImportStatement) {
-        self.copies.push((copy.at, copy.import, copy.overrules));
-        self.copies.sort_by_key(|(at, ..)| *at);
+        self.copies.push((copy.at, copy.import));
+        self.copies.sort_by_key(|(at, _)| *at);
         if self.copies.len() > REPETITIONS_MAX {
             self.unrecorded_at = self.unrecorded_at.max(Some(self.copies.remove(0).0));
         }
@@ -45,10 +45,10 @@ impl Repetitions {
         undone: RequestId,
     ) -> Result<Option<ImportStatement>, StateError> {
         let mut left = all.iter().filter(|own| own.import != undone);
-        let kept_at = left.clone().rfind(|own| own.says_the_same(&self.statement)).map(|own| own.at);
-        while let Some((at, import, overrules)) = self.copies.pop_if(|(at, ..)| Some(*at) > kept_at) {
+        let kept_at = left.clone().rfind(|own| own.is_copy_of(&self.statement)).map(|own| own.at);
+        while let Some((at, import)) = self.copies.pop_if(|(at, _)| Some(*at) > kept_at) {
             if stands(rows, import)? {
-                return Ok(Some(ImportStatement { at, import, overrules, ..self.statement.clone() }));
+                return Ok(Some(ImportStatement { at, import, ..self.statement.clone() }));
             }
         }
         let is_needed = |at: &mut Timestamp| {
@@ -57,14 +57,29 @@ impl Repetitions {
                     && kept_at.is_none_or(|kept| kept < own.at && own.at < *at)
             })
         };
+        // The rows of older keys have counted as outdated, however late they came.
+        let outdated = all.iter().filter(|own| {
+            own.has_other_users(&self.statement)
+                && own.made_at.is_some()
+                && own.made_at < self.statement.made_at
+        });
         Ok(self.unrecorded_at.take_if(is_needed).map(|at| ImportStatement {
             users: vec![UserName::forgotten()],
-            ..ImportStatement::without_users(UNRECORDED, at, None)
+            ..ImportStatement::without_users(
+                UNRECORDED,
+                outdated.map(|own| own.at).fold(at, Timestamp::max),
+                None,
+            )
         }))
     }
 }
 
 impl ImportStatement {
+    /// A correction does more than a plain row, so only another correction repeats it.
+    fn is_copy_of(&self, other: &Self) -> bool {
+        self.says_the_same(other) && (self.users.is_empty() || self.overrules == other.overrules)
+    }
+
     fn has_other_users(&self, other: &Self) -> bool {
         !self.users.is_empty() && !other.users.is_empty() && self.users != other.users
     }
@@ -73,8 +88,10 @@ impl ImportStatement {
 impl Rights {
     /// Makes room for `new` among the statements that say the same.
     pub(super) fn drop_repetition(&mut self, new: &ImportStatement) {
-        let same =
-            Vec::from_iter((0..self.imports.len()).filter(|place| self.imports[*place].says_the_same(new)));
+        let is_same = |old: &ImportStatement| {
+            if self.is_by_name { old.says_the_same(new) } else { old.is_copy_of(new) }
+        };
+        let same = Vec::from_iter((0..self.imports.len()).filter(|place| is_same(&self.imports[*place])));
         let back = (!self.is_by_name && same.len() >= COPIES_MAX).then(|| self.last_return(new)).flatten();
         let mut spare = same.iter().skip(1).take((same.len() + 1).saturating_sub(COPIES_MAX));
         let Some(place) = spare.find(|place| Some(**place) != back) else { return };
@@ -83,8 +100,8 @@ impl Rights {
         if self.is_by_name || !all.iter().any(|own| own.has_other_users(new)) {
             return;
         }
-        known.retain(|own| all.iter().any(|old| old.says_the_same(&own.statement)));
-        let place = known.iter().position(|own| own.statement.says_the_same(new)).unwrap_or_else(|| {
+        known.retain(|own| all.iter().any(|old| old.is_copy_of(&own.statement)));
+        let place = known.iter().position(|own| own.statement.is_copy_of(new)).unwrap_or_else(|| {
             let statement = ImportStatement { has_new_key: false, ..dropped.clone() };
             known.push(Repetitions { statement, copies: Vec::new(), unrecorded_at: None });
             known.len() - 1
@@ -100,7 +117,7 @@ impl Rights {
     ) -> Result<(), StateError> {
         let all = &mut self.released.imports;
         for known in &mut self.usage.repetitions {
-            if all.iter().any(|own| own.import == import && own.says_the_same(&known.statement))
+            if all.iter().any(|own| own.import == import && own.is_copy_of(&known.statement))
                 && let Some(recalled) = known.recall(rows, all, import)?
             {
                 all.insert(all.iter().take_while(|own| own.at <= recalled.at).count(), recalled);
@@ -119,6 +136,6 @@ impl Rights {
             let is_outdated = old.made_at.is_some() && old.made_at < newest_key;
             old.has_other_users(new) && !is_outdated && !has_them(old.import)
         };
-        (all.iter().rposition(is_of_others)?..all.len()).find(|place| all[*place].says_the_same(new))
+        (all.iter().rposition(is_of_others)?..all.len()).find(|place| all[*place].is_copy_of(new))
     }
 }

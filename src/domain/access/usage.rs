@@ -210,9 +210,13 @@ impl Usage {
 
     /// Whether an undo of `import` changes it. The machine may have dropped that import's statement as a repetition.
     pub fn rests_on(&self, import: RequestId) -> bool {
-        self.unit_import == Some(import)
-            || self.source_imports.values().any(|all| all.contains(&import))
-            || self.renames.rests_on(import)
+        self.witnesses().any(|own| own == import)
+    }
+
+    /// The imports on which its unit, its ids and its guesses rest.
+    pub(crate) fn witnesses(&self) -> impl Iterator<Item = RequestId> {
+        let of_guesses = self.renames.guesses.iter().flat_map(|own| [own.placed_by.all(), own.said_by.all()]);
+        self.source_imports.values().flatten().chain(of_guesses.flatten()).chain(&self.unit_import).copied()
     }
 
     /// Adds what is known of `other`, which is the same machine under another id.

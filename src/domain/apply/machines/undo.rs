@@ -316,7 +316,7 @@ fn undo_machine<S: State>(
     for known in &keys {
         is_left_over &= KeySources::read(context.state, known.key.id)?.is_undone();
     }
-    if is_left_over {
+    if is_left_over && (keys.is_empty() || edit.access.usage.witnesses().all(|own| own == import)) {
         // A wrong serial number or domain would make the next import take the machine for another.
         let names = edit.access.names.clone();
         erase::forget_description(context, &mut edit.access)?;

@@ -318,7 +318,9 @@ fn contest<S: State>(
         // A device must not take the id of another machine's key, which may yet be right.
         KeyState::Disputed => {
             holder.machine == escrow.machine
-                || (is_elsewhere(&holder, escrow) && KeySources::read(context.state, holder.id)?.is_undone())
+                || (is_elsewhere(&holder, escrow)
+                    && !is_visiting(context, offer, &holder)
+                    && KeySources::read(context.state, holder.id)?.is_undone())
                 || (offer.import.is_some() && !was_overruled_elsewhere(context.state, holder.id)?)
         }
         state => state == KeyState::Withdrawn,

@@ -219,7 +219,9 @@ fn resolve_own<S: State>(
         OwnCase::Wins { holder, rival, overrules } => {
             let loser = refile::displace(context, &holder, rival.as_ref())?;
             let is_undone = KeySources::read(context.state, loser.id)?.is_undone();
-            let is_refiled = is_undone && loser.fingerprint == escrow.fingerprint;
+            let is_refiled = is_undone
+                && loser.fingerprint == escrow.fingerprint
+                && (loser.sealed_package.is_none() || escrow.sealed_package.is_some());
             match offer.import {
                 _ if holder.state == KeyState::Withdrawn => {}
                 Some(import) if overrules || is_refiled => overrule(context, &loser, import)?,
@@ -272,7 +274,10 @@ fn take_over<S: State>(
         Revival::IfAlone => {
             let has_others =
                 recent_keys_of(context.state, &key.machine)?.iter().any(|own| copies::is_live(&own.key));
-            Some(if has_others { Verdict::Disputed } else { Verdict::InUse })
+            match has_others {
+                true => (key.state == KeyState::Withdrawn).then_some(Verdict::Disputed),
+                false => Some(Verdict::InUse),
+            }
         }
     };
     verdict.map(|verdict| imports::revive(context, offer, key.id, verdict)).transpose()?;

@@ -130,6 +130,15 @@ fn a_computer_that_only_undone_nights_have_made_takes_the_repaired_row() {
 }
 
 #[test]
+fn but_it_keeps_a_serial_number_for_which_a_night_stands() {
+    let mut story = Story::new(&[], &[]);
+    let mut imports = story.nights(6, WholeRow("NEXT", NEW_SERIAL, 1, BEN));
+    imports.remove(2);
+    story.without(&imports);
+    assert_eq!(story.fleet.access("NEXT").serial, Some(id(NEW_SERIAL)));
+}
+
+#[test]
 fn a_salvage_makes_no_wrong_place_permanent() {
     let mut story = Story::new(&[], &[MISFILED]);
     story.then(&[Salvage]);
@@ -186,12 +195,30 @@ fn the_same_holds_for_the_owners_of_dated_keys() {
         };
         night(&mut story, 8, ADA);
         let mut imports = Vec::from_iter((0..count).map(|_| night(&mut story, 9, CARL)));
+        night(&mut story, 8, ADA);
         let standing = imports.remove(2);
         assert_eq!(story.without(&imports)[0], NOTHING, "{count}");
         story.without(&[standing]);
         night(&mut story, 8, ADA);
         assert_eq!(story.then(&[]), [vec![8], vec![], vec![]], "{count}");
     }
+}
+
+#[test]
+fn a_wrong_correction_of_the_owner_is_undone_after_plain_rows_have_repeated_it() {
+    let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
+    story.fleet.import("PC-1", &[(9, Some(CARL), Some(Timestamp(9)))]);
+    let imports = [false, true, false, false, false].map(|overrules| {
+        let fleet = &mut story.fleet;
+        let request = RequestId(Uuid::from_u128(u128::from(fleet.replica.index) << 80));
+        let (escrow, made_at) = (fleet.key("PC-1", "", 8, Some(ADA)), Some(Timestamp(8)));
+        let row = ImportedKey { request, escrow, domain: String::new(), made_at };
+        let rows = vec![(row, RowNotes { overrules, ..RowNotes::default() })];
+        fleet.run(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
+        last_import(&story)
+    });
+    assert!(story.then(&[])[0].contains(&9));
+    assert_eq!(story.without(&imports[1..2]), [vec![], vec![9], vec![]]);
 }
 
 #[test]
