@@ -20,6 +20,7 @@ use super::names::is_same_domain;
 use super::reason::Reason;
 use super::rights::Rights;
 use super::usage::Usage;
+use super::witnesses::has_lost_witness;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, lookup};
 use crate::policy::Domains;
@@ -257,6 +258,7 @@ impl Rights {
         let renames = &self.usage.renames;
         let together_since = own.rights_from.max(key.escrowed_at).max(renames.joined_at.unwrap_or_default());
         let is_in_doubt = renames.in_doubt_since().is_some_and(|since| since < together_since)
+            || (renames.in_doubt_since().is_some() && has_lost_witness(rows, &self.usage, key.id)?)
             || renames.unsorted.contains(&key.id)
             || self.must_be_named_again(own)
             || self.coming_doubt(rows)?.is_some();

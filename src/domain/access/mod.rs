@@ -99,7 +99,8 @@ mod spelling;
 mod targets;
 mod tenure;
 pub(crate) mod usage;
-pub(crate) mod witnesses;
+#[doc(hidden)]
+pub mod witnesses;
 
 use serde::{Deserialize, Serialize};
 

@@ -16,7 +16,7 @@ const COPIES_MAX: usize = 3;
 /// Most imports that are remembered besides. If these are undone too, the machine has no imported user until its next import.
 const REPETITIONS_MAX: usize = 12;
 
-/// The dropped copies of a statement, on a machine that has had other users too.
+/// The dropped copies of a statement that keeps other users out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Repetitions {
@@ -97,7 +97,11 @@ impl Rights {
         let Some(place) = spare.find(|place| Some(**place) != back) else { return };
         let (all, known) = (&mut self.released.imports, &mut self.usage.repetitions);
         let dropped = all.remove(*place);
-        if self.is_by_name || !all.iter().any(|own| own.has_other_users(new)) {
+        // The row of the newest key also outdates the rows that come later.
+        let is_of_newest_key = !new.users.is_empty()
+            && new.made_at.is_some()
+            && dated_users(all).all(|(at, _)| Some(at) <= new.made_at);
+        if self.is_by_name || !(is_of_newest_key || all.iter().any(|own| own.has_other_users(new))) {
             return;
         }
         known.retain(|own| all.iter().any(|old| old.is_copy_of(&own.statement)));

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::invitations::ProfileRecord;
 use super::latest::{Credential, Source};
+use super::witnesses::unit_awaits_undo;
 use crate::policy::document::Policy;
 use crate::policy::latest;
 use crate::policy::patterns::{MachinePatterns, PatternTargets};
@@ -219,7 +220,13 @@ impl Members {
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn has<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
-        Ok(!self.is_limited() || self.matches(&PatternTargets::read_without_reports(rows, machine)?))
+        if !self.is_limited() {
+            return Ok(true);
+        }
+        let targets = PatternTargets::read_without_reports(rows, machine)?;
+        Ok(self.matches(&targets)
+            && (!unit_awaits_undo(rows, machine)?
+                || self.matches(&PatternTargets { units: Vec::new(), ..targets })))
     }
 
     /// Whether one of the groups has the machine.

@@ -29,6 +29,7 @@ use super::guesses::Guess;
 use super::labels::MachineLabel;
 use super::listings::{DeviceFact, Listing, Listings, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
+use super::rights::Rights;
 use super::usage::Usage;
 use super::witnesses::witnesses_of_id;
 use super::{FORMER_IDS_MAX, MachineAccess, lookup};
@@ -126,6 +127,8 @@ pub(crate) enum LinkChange {
     Rename(MachineId),
     /// One more import states the id that the row's machine has.
     Restated,
+    /// The row has only that id, and this key, which other imports have filed there.
+    Agrees(Box<KeyRecord>),
     /// These new keys have come to the row's machine by the id alone.
     Followed(Vec<KeyRecord>),
     /// These keys are under the row's name, but are of another device.
@@ -333,6 +336,7 @@ impl SourceLink {
                 [only] if only.import == import => new.push(key),
                 // It may be another key than the row's.
                 _ if self.key.is_none() => {}
+                _ if key.state.is_disputed_or_withdrawn() => new.push(key),
                 // Only a salvage has put it there.
                 claims if !claims.iter().any(KeyClaim::is_recorded) && is_withheld(rows, &key)? => {
                     new.push(key)
@@ -340,10 +344,24 @@ impl SourceLink {
                 // It has come together with the id, and may be as wrong.
                 claims if !claims.is_empty() && came_with_id(claims, &past) => new.push(key),
                 // The key was there before, so this row shows that the id is right.
-                _ => return Ok(restated),
+                _ => return Ok(self.agreement(rows, import, key)?.or(restated)),
             }
         }
         Ok((!new.is_empty()).then_some(LinkChange::Followed(new)))
+    }
+
+    /// [`LinkChange::Agrees`], if a guess must learn of it.
+    fn agreement<R: Rows>(
+        &self,
+        rows: &R,
+        import: Option<RequestId>,
+        key: KeyRecord,
+    ) -> Result<Option<LinkChange>, StateError> {
+        if !import.map_or(Ok(false), |import| self.is_new_use(rows, import, &key.machine))? {
+            return Ok(None);
+        }
+        let rights = Rights::read(rows, &rows.required(&key.machine.row_key())?, Timestamp(0))?;
+        Ok((!rights.witnesses_of(rows, &key)?.is_none()).then(|| LinkChange::Agrees(key.into())))
     }
 
     /// The keys of `machine` that the row may mean. The id of a key that comes without one is derived from its secret.

@@ -7,7 +7,7 @@ use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeySources};
 use crate::state::decision::Decision;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp};
+use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 
 /// The imports on which a fact rests. No undo takes it back if there is no list.
 ///
@@ -73,6 +73,26 @@ pub(crate) fn witnesses_of_id(usage: &Usage, source: &MachineId) -> Witnesses {
     Witnesses::of(stated.into_iter().flat_map(|(_, all)| all.clone()))
 }
 
+/// Whether a lost history has undone an import that may have brought `key` to its machine.
+pub(super) fn has_lost_witness<R: Rows>(rows: &R, usage: &Usage, key: KeyId) -> Result<bool, StateError> {
+    let claims = KeySources::read(rows, key)?.claims.into_iter().filter_map(|own| own.import);
+    claims
+        .chain(usage.witnesses())
+        .try_fold(false, |is_lost, own| Ok(is_lost || lost_undo(rows, own)?.is_some()))
+}
+
+/// Whether a lost history has undone the import that gave `machine` its unit. No desk gets a key by that unit until it comes again.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn unit_awaits_undo<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+    // A desk asks for each row that it reads, and most clusters have never lost an undo.
+    if Decision::read(rows, &key_of_any_lost_undo())?.is_none() {
+        return Ok(false);
+    }
+    Witnesses::of(Usage::read(rows, &machine.row_key())?.and_then(|own| own.unit_import)).await_undo(rows)
+}
+
 /// Whether `import` is not undone here.
 pub(super) fn stands<R: Rows>(rows: &R, import: RequestId) -> Result<bool, StateError> {
     Ok(rows.row::<ImportLog>(&import.row_key())?.is_none_or(|log| log.undone_at.is_none()))
@@ -95,6 +115,7 @@ pub(crate) fn lost_undo<R: Rows>(rows: &R, import: RequestId) -> Result<Option<T
 
 pub(crate) fn note_lost_undo<S: State>(state: &mut S, import: RequestId, at: Timestamp) {
     Decision { at }.put(state, &key_of_lost_undo(import));
+    Decision { at: Timestamp(0) }.put(state, &key_of_any_lost_undo());
 }
 
 /// For an import that runs again after its undo.
@@ -107,4 +128,8 @@ pub(crate) fn forget_lost_undo<S: State>(state: &mut S, import: RequestId) -> Re
 
 fn key_of_lost_undo(import: RequestId) -> [u8; 32] {
     Decision::key_of_kind(24).uuid(import.0).sha256()
+}
+
+fn key_of_any_lost_undo() -> [u8; 32] {
+    Decision::key_of_kind(24).sha256()
 }

@@ -4,6 +4,7 @@
 use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::{domain_by, resolve};
+use strongroom_domain::access::witnesses::unit_awaits_undo;
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::{Denial, Rights, Usage};
@@ -90,6 +91,7 @@ fn place_one<R: Rows>(
             let rights = Rights::read(rows, &machine, now())?;
             rights.is_new_label(device, label)
                 || (caller.identity.role == Role::Importer && rights.is_news_for_guess(import, label))
+                || (!label.unit.is_empty() && unit_awaits_undo(rows, &id)?)
         }
         None => true,
     };

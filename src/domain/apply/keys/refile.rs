@@ -312,6 +312,9 @@ pub(crate) fn change_state<S: State>(
     if state.is_disputed_or_withdrawn() && !key.state.is_disputed_or_withdrawn() {
         need::keep_with_key(context, &key, false)?;
     }
+    if key.state.is_disputed_or_withdrawn() && !state.is_disputed_or_withdrawn() {
+        freed_names::retake_key(context, &key.machine)?;
+    }
     if state == KeyState::Active {
         context.state.delete::<KeyHistory>(&key_id.row_key());
     } else if key.state == KeyState::Disclosed && history.disclosed_at.is_none() {

@@ -13,7 +13,7 @@ use crate::apply::access::access_of;
 use crate::apply::control::leave::may_change;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::rotation::first_keys_of;
-use crate::keys::sources::KeySources;
+use crate::keys::sources::{ImportLog, KeySources};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyState};
 use crate::reports::lookup;
 use crate::state::{Row as _, Rows, State, StateError};
@@ -100,6 +100,26 @@ pub(super) fn use_label<S: State>(
     let import = context.import;
     change(context, machine, |_, rights| {
         rights.usage.renames.use_label(name, import);
+        Ok(())
+    })
+}
+
+/// Notes that a row of `import` has come to `machine` by the source's `id`, which it has because of the imports `said_by`.
+pub(super) fn use_id<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    (machine, id): (&MachineId, &MachineId),
+    said_by: Witnesses,
+    import: Option<RequestId>,
+) -> Result<(), StateError> {
+    change(context, machine, |rows, rights| {
+        let renames = &mut rights.usage.renames;
+        if let (None, Some(first)) = (renames.guess_of_label(id), said_by.all().first()) {
+            let at = rows.row::<ImportLog>(&first.row_key())?.map_or(Timestamp(0), |log| log.began_at);
+            renames.note_guess(Guess::of_label((machine, id), said_by, at));
+        }
+        if !machine.has_host_of(id) {
+            renames.use_label(id, import);
+        }
         Ok(())
     })
 }

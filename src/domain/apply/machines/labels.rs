@@ -5,7 +5,7 @@ use super::{earlier, guesses, imports, machine, merge};
 use crate::access::guesses::Guess;
 use crate::access::labels::MachineLabel;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
-use crate::access::witnesses::Witnesses;
+use crate::access::witnesses::{Witnesses, unit_awaits_undo};
 use crate::access::{FORMER_IDS_MAX, MachineAccess};
 use crate::apply::access::AccessEdit;
 use crate::apply::control::leave::is_importer;
@@ -105,7 +105,7 @@ pub(super) fn store<S: State>(
     if is_import
         && takes_unit
         && !label.unit.is_empty()
-        && label.unit != edit.access.unit
+        && (label.unit != edit.access.unit || unit_awaits_undo(context.state, &id)?)
         && (known.is_none() || names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
         edit.access.move_to(&label.unit, &lookup::policy(context.state)?);

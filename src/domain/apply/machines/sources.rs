@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{guesses, imports, labels, listings, merge};
+use super::{freed_names, guesses, imports, labels, listings, merge};
 use crate::access::FORMER_IDS_MAX;
 use crate::access::control::need::{Joined, KeyPast, Namesake};
 use crate::access::guesses::{Evidence, Guess};
@@ -12,7 +12,7 @@ use crate::access::sources::{
     FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of, stated_ids_of,
 };
 use crate::access::usage::Usage;
-use crate::access::witnesses::witnesses_of_id;
+use crate::access::witnesses::{Witnesses, witnesses_of_id};
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::control::leave::{Leave, is_importer, may_change};
 use crate::apply::keys::refile;
@@ -89,6 +89,11 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
         LinkChange::Restated => {
             edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?;
             return Ok(guesses::confirm(context, &id, |own| link.says(own))?);
+        }
+        LinkChange::Agrees(key) => {
+            let of_id = witnesses_of_id(&access_of(context, &id)?.usage, &link.source);
+            note_agreement(context, &key, (&link.source, of_id.all()), import)?;
+            return Ok(edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?);
         }
         LinkChange::Followed(keys) => {
             return Ok(edit_pasts(context, &keys, |key, past| past.joined = joined(key.escrowed_at))?);
@@ -176,6 +181,7 @@ fn claim_repeated_keys<S: State>(
                 && log.is_some_and(|log| log.undone_at.is_none())
                 && !key.state.is_disputed_or_withdrawn()
             {
+                note_agreement(context, &key, (source, &Vec::from_iter(context.import)), Some(import))?;
                 sources
                     .claim(context.state, KeyClaim { import: Some(import), overrules: false, ..ruling })?;
                 context.state.put(&sources);
@@ -208,11 +214,21 @@ fn note_row_by_id<S: State>(
     if context.import.is_none_or(|own| !known.map_or(&said_by, |guess| &guess.said_by).may_lack(own)) {
         return Ok(());
     }
-    if let (None, Some(first)) = (known, said_by.all().first()) {
-        let at = context.state.row::<ImportLog>(&first.row_key())?.map_or(Timestamp(0), |log| log.began_at);
-        guesses::note(context, machine, Guess::of_label((machine, id), said_by, at))?;
-    }
-    Ok(guesses::use_label(context, machine, id)?)
+    Ok(guesses::use_id(context, (machine, id), said_by, context.import)?)
+}
+
+/// Notes that the import `by` has only `key` and the id `source`. It speaks for either place because of the other, so the guess falls
+/// with the imports of both.
+fn note_agreement<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+    (source, of_id): (&MachineId, &[RequestId]),
+    by: Option<RequestId>,
+) -> Result<(), StateError> {
+    let of_key = access_of(context, &key.machine)?.witnesses_of(context.state, key)?;
+    let Some(first) = of_key.all().first() else { return Ok(()) };
+    let said_by = of_id.iter().filter(|own| *own != first).chain([first]).filter(|own| Some(**own) != by);
+    guesses::use_id(context, (&key.machine, source), Witnesses::of(said_by.copied()), by)
 }
 
 /// Keeps `keys` from the users of `machine`. While that waits for a second person, it holds for new users only.
@@ -266,12 +282,14 @@ pub(super) fn undo<S: State>(
         if !imports.contains(&import) {
             continue;
         }
+        let was_first = imports.first() == Some(&import);
         imports.retain(|other| *other != import);
         match imports.is_empty().then(|| unjoin(context, machine, &source, String::new())).transpose()? {
             Some(Unjoined::Waits) => return Ok(false),
             Some(Unjoined::Done) => {}
             // The id keeps the keys that stay from the users of a namesake.
             Some(Unjoined::Never) | None => {
+                was_first.then(|| freed_names::retake_key(context, machine)).transpose()?;
                 edit_id(context, machine, |access| {
                     drop(access.usage.source_imports.insert(source, imports))
                 })?;

@@ -4,7 +4,7 @@
 //! A key cannot go back to a machine that was purged or has lost its name. It stays where it is, and is disputed.
 //! So is one whose place depends on imports that are not remembered, because those may be undone too.
 
-use super::{erase, guesses, life, machine, sources};
+use super::{erase, freed_names, guesses, life, machine, sources};
 use crate::access::disclosure;
 use crate::access::guesses::Guess;
 use crate::access::life::RetiredBy;
@@ -106,9 +106,10 @@ fn undo_key<S: State>(
     else {
         return Ok(());
     };
-    let claims = sources.claims.len();
+    let own = sources.claims.iter().position(|claim| claim.import == Some(import));
+    let has_placed = own.is_some_and(|place| place == 0 || sources.claims[place].overrules);
     sources.claims.retain(|claim| claim.import != Some(import));
-    if sources.claims.len() < claims {
+    if own.is_some() {
         let is_free = access_of(context, &key.machine)?.rests_on_imports(&key);
         let is_taken = is_free
             && !key.state.is_disputed_or_withdrawn()
@@ -161,6 +162,8 @@ fn undo_key<S: State>(
             )?;
         } else if sources.is_in_doubt() && is_free && (is_rival || !key.state.is_disputed_or_withdrawn()) {
             dispute_until_imported(context, import, id)?;
+        } else if has_placed && !is_taken {
+            freed_names::retake_key(context, &key.machine)?;
         }
     }
     if sources.withdrawal == Some(Withdrawal::Overruled(import)) {

@@ -134,6 +134,13 @@ fn an_undo_takes_back_the_unit_that_its_import_gave_but_no_need_of_approvals() {
     fleet.run(&importer, undo);
     assert_eq!(fleet.shown_to(&berlin), [1, 2], "a later import has placed PC-2");
 
+    let (mut fleet, undo) = misplaced("");
+    let lost = fleet.losing(|fleet| drop(fleet.run(&importer, undo)));
+    fleet.merge(&lost);
+    assert_eq!(fleet.shown_to(&berlin), [1], "a lost undo counts too");
+    fleet.place(&importer, "PC-2", "corp.example/Sites/Berlin");
+    assert_eq!(fleet.shown_to(&berlin), [1, 2]);
+
     let (mut fleet, undo) = misplaced(r#", "approval": {"groups": ["berlin"]}"#);
     fleet.run(&importer, undo);
     assert!(fleet.access("PC-4").unit.is_empty() && fleet.needs_approval(4));

@@ -1,6 +1,11 @@
 //! A nightly import repeats its rows more often than the cluster remembers. That must make no mistake permanent, and an undo of some
 //! nights must not take a right key from the help desk.
 
+use proptest::bool::weighted;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::{Index, select};
+
 use super::misfiled::are_apart;
 use super::undone::{BENS, MISTAKES, last_import, undo_all};
 use super::*;
@@ -15,6 +20,17 @@ impl Story {
             last_import(self)
         };
         (0..count).map(night).collect()
+    }
+
+    /// Imports a key of PC-1 whose number is its date.
+    fn dated(&mut self, key: u64, owner: &str, overrules: bool) -> RequestId {
+        let request = RequestId(Uuid::from_u128(u128::from(self.fleet.replica.index) << 80));
+        let escrow = self.fleet.key("PC-1", "", key.into(), Some(owner));
+        let row = ImportedKey { request, escrow, domain: String::new(), made_at: Some(Timestamp(key)) };
+        let rows = vec![(row, RowNotes { overrules, ..RowNotes::default() })];
+        self.fleet
+            .run(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
+        last_import(self)
     }
 
     /// The keys that Ada, Carl and Ben get once `imports` are undone.
@@ -189,17 +205,13 @@ fn if_nobody_knows_that_the_next_import_decides() {
 fn the_same_holds_for_the_owners_of_dated_keys() {
     for count in [9, 20] {
         let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
-        let night = |story: &mut Story, key: u64, owner| {
-            story.fleet.import("PC-1", &[(key.into(), Some(owner), Some(Timestamp(key)))]);
-            last_import(story)
-        };
-        night(&mut story, 8, ADA);
-        let mut imports = Vec::from_iter((0..count).map(|_| night(&mut story, 9, CARL)));
-        night(&mut story, 8, ADA);
+        story.dated(8, ADA, false);
+        let mut imports = Vec::from_iter((0..count).map(|_| story.dated(9, CARL, false)));
+        story.dated(8, ADA, false);
         let standing = imports.remove(2);
         assert_eq!(story.without(&imports)[0], NOTHING, "{count}");
         story.without(&[standing]);
-        night(&mut story, 8, ADA);
+        story.dated(8, ADA, false);
         assert_eq!(story.then(&[]), [vec![8], vec![], vec![]], "{count}");
     }
 }
@@ -207,16 +219,8 @@ fn the_same_holds_for_the_owners_of_dated_keys() {
 #[test]
 fn a_wrong_correction_of_the_owner_is_undone_after_plain_rows_have_repeated_it() {
     let mut story = Story::at_level(FeatureLevel::SUPPORTED, &[], &[]);
-    story.fleet.import("PC-1", &[(9, Some(CARL), Some(Timestamp(9)))]);
-    let imports = [false, true, false, false, false].map(|overrules| {
-        let fleet = &mut story.fleet;
-        let request = RequestId(Uuid::from_u128(u128::from(fleet.replica.index) << 80));
-        let (escrow, made_at) = (fleet.key("PC-1", "", 8, Some(ADA)), Some(Timestamp(8)));
-        let row = ImportedKey { request, escrow, domain: String::new(), made_at };
-        let rows = vec![(row, RowNotes { overrules, ..RowNotes::default() })];
-        fleet.run(&caller(Role::Importer, "import"), Action::Filing(Filing::ImportKeys(rows), Vec::new()));
-        last_import(&story)
-    });
+    story.dated(9, CARL, false);
+    let imports = [false, true, false, false, false].map(|overrules| story.dated(8, ADA, overrules));
     assert!(story.then(&[])[0].contains(&9));
     assert_eq!(story.without(&imports[1..2]), [vec![], vec![9], vec![]]);
 }
@@ -267,4 +271,29 @@ fn two_sources_that_rename_by_turns_cause_no_doubt_and_hide_no_wrong_rename() {
     let place = place_of(&story.fleet, 9).unwrap().to_string().leak();
     assert_eq!(story.then(&[Key(place, 1, None)])[0], [1, 9]);
     assert!(are_apart(&story.without(&wrong)));
+}
+
+proptest! {
+    #[test]
+    fn no_undo_of_some_nights_leaves_a_user_whom_the_others_would_not(
+        runs in vec((select(&[0, 0, 7, 8, 9][..]), select(&[ADA, CARL, BEN][..]), weighted(0.15), vec(weighted(0.8), 1..9)), 1..6),
+        first in any::<Index>(),
+    ) {
+        let ([mut all, mut standing], mut undone) = ([(); 2].map(|()| Story::new(&[], &[])), Vec::new());
+        for (key, owner, overrules, nights) in runs {
+            let night = |story: &mut Story| match key {
+                0 => story.nights(1, List("PC-1", owner))[0],
+                _ => story.dated(key, owner, overrules),
+            };
+            for is_undone in nights {
+                let import = night(&mut all);
+                if is_undone { undone.push(import) } else { _ = night(&mut standing) }
+            }
+        }
+        let first = first.index(undone.len() + 1);
+        undone.rotate_left(first);
+        undo_all(&mut all.fleet, &undone);
+        let [left, right] = [all, standing].map(|story| Vec::from_iter(story.fleet.access("PC-1").current().map(|own| own.user.clone())));
+        prop_assert!(left.iter().all(|user| right.contains(user)), "{left:?} {right:?}");
+    }
 }

@@ -238,6 +238,27 @@ fn no_way_of_the_undo_leaves_a_user_with_a_key_of_the_other_computer() {
 }
 
 #[test]
+fn nor_do_two_mistakes_that_support_each_other() {
+    let (wrong_id, misfiled, lone_key) =
+        (Device(NEW_ID, "PC-1", Some(ADA)), Key("PC-1", 1, None), LoneKey(NEW_ID, 1));
+    for (rows, further, after) in [
+        (&[misfiled][..], &[wrong_id, lone_key][..], BENS),
+        (&[misfiled], &[lone_key, wrong_id], BENS),
+        (&[misfiled], &[WRONG_NAME], Key("NEXT", 1, None)),
+        (&[misfiled], &[WRONG_NAME, MoveByImport(1, "NEXT")], BENS),
+        (&[lone_key, wrong_id], &[WRONG_NAME, DeviceKey(NEW_ID, "NEXT", 1)], BENS),
+    ] {
+        for way in WAYS {
+            let mut story = Story::with_undone(rows, further, *way, |step| !TRUTHS.contains(step)).0;
+            assert!(
+                are_apart(&story.then(&[])) && are_apart(&story.then(&[after])),
+                "{rows:?} {further:?} {way:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn nor_does_an_id_take_one_along_that_only_a_nameless_row_has_repeated() {
     let rows = [Device(OLD_ID, "PC-1", Some(ADA)), LoneKey(OLD_ID, 1)];
     let steps = [OwnedKey(NEW_ID, 1, BEN), Key("OLD", 8, None), Device(OLD_ID, "OLD", Some(ADA))];
