@@ -20,6 +20,7 @@ use crate::access::invitations::{InvitationAction, Invitee, ProfileRecord};
 use crate::access::scope::Scope;
 use crate::cluster::KeyringRecord;
 use crate::cluster::recipients::{OfflineRecipients, RecipientChange};
+use crate::command::EscrowAnswer;
 use crate::command::filing::{Correction, Filing};
 use crate::latest::{self, AddedAction, AddedEvent, Answer, AnyAction, AuditRecord, Credential, Denial};
 use crate::state::growth::Grown;
@@ -113,10 +114,15 @@ impl Fleet {
             let answer = command
                 .apply(&mut self.replica.state, LogPosition { term: 1, index: self.replica.index })
                 .unwrap();
-            match answer.reply {
-                Reply::NeedsSealing(requests) => command = command.with_sealings(sealings(requests)),
+            let requests = match &answer.reply {
+                Reply::NeedsSealing(requests) => requests,
+                Reply::EscrowedMany(answers) => match &answers[..] {
+                    [EscrowAnswer::NeedsSealing(requests)] => requests,
+                    _ => return answer,
+                },
                 _ => return answer,
-            }
+            };
+            command = command.with_sealings(sealings(requests.clone()));
         }
     }
 

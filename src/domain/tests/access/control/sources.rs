@@ -75,7 +75,11 @@ impl Fleet {
             domain: String::new(),
             made_at: None,
         };
-        self.send_as(import, &importer(), Action::ImportKeys(vec![row]).into());
+        self.send_as(
+            import,
+            &importer(),
+            Action::Filing(Filing::ImportKeys(vec![(row, RowNotes::default())]), Vec::new()).into(),
+        );
         self.join_row(import, own, &details);
         import
     }
