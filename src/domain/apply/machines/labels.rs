@@ -88,13 +88,17 @@ pub(super) fn store<S: State>(
             }
         }
         // Only an importer's serial number is a name under which keys are stored, and only if it means nothing yet.
-        let is_name = is_import && matches!(resolve(context.state, serial, "")?, NamedMachine::New(_));
+        let meant = resolve(context.state, serial, "")?;
+        let is_name = is_import && matches!(meant, NamedMachine::New(_));
         put_name(context, serial_rows(&id, serial).find(|row| row.is_told != is_name));
         if !edit.access.is_by_name {
             let renames = &mut edit.access.usage.renames;
             renames.guesses.retain(|own| own.is_used() || !own.is_of_label(serial));
             if is_name {
                 renames.labelled_at = renames.labelled_at.max(known.as_ref().map(|_| context.at));
+            }
+            // An officer may type any serial number.
+            if is_name || (is_import && meant.id() != id) {
                 renames.note_guess(Guess::of_label((&id, serial), Witnesses::of(context.import), context.at));
             }
         }

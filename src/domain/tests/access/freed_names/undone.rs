@@ -1,4 +1,4 @@
-//! One wrong row ties Ada's PC-1 to Ben's NEXT, and all other rows are true. Once it is undone, nobody gets a key of the other.
+//! Wrong rows tie Ada's PC-1 to Ben's NEXT, and all other rows are true. Once they are undone, nobody gets a key of the other.
 
 use std::iter::repeat_n;
 
@@ -244,6 +244,7 @@ fn nor_do_two_mistakes_that_support_each_other() {
     for (rows, further, after) in [
         (&[misfiled][..], &[wrong_id, lone_key][..], BENS),
         (&[misfiled], &[lone_key, wrong_id], BENS),
+        (&[Serial("SPARE", NEW_SERIAL)], &[WRONG_SERIAL], Assign(NEW_SERIAL, BEN)),
         (&[misfiled], &[WRONG_NAME], Key("NEXT", 1, None)),
         (&[misfiled], &[WRONG_NAME, MoveByImport(1, "NEXT")], BENS),
         (&[lone_key, wrong_id], &[WRONG_NAME, DeviceKey(NEW_ID, "NEXT", 1)], BENS),
@@ -464,14 +465,15 @@ proptest! {
     #[test]
     fn an_undo_keeps_the_two_computers_apart(
         rows in select(MISTAKES),
-        further in vec((select(&[0, 0, 0, 1, 2, 5][..]), select(TRUTHS)), 0..6),
+        others in select(MISTAKES),
+        further in vec((select(&[0, 0, 0, 1, 2, 5][..]), 0..2_usize, select(TRUTHS)), 0..6),
         way in select(WAYS),
         after in vec(select(TRUTHS), 0..5),
         repeated_at in 0..10_usize,
     ) {
-        let mistake = rows[rows.len() - 1];
-        let further = Vec::from_iter(further.into_iter().flat_map(|(nights, truth)| repeat_n(mistake, nights).chain([truth])));
-        let (mut story, wrong) = Story::with_undone(rows, &further, way, |step| *step == mistake);
+        let mistakes = [rows, others].map(|rows| rows[rows.len() - 1]);
+        let further = further.into_iter().flat_map(|(nights, which, truth)| repeat_n(mistakes[which], nights).chain([truth]));
+        let (mut story, wrong) = Story::with_undone(rows, &Vec::from_iter(further), way, |step| mistakes.contains(step));
         prop_assert!(are_apart(&story.then(&[])));
         for (place, step) in after.into_iter().chain([BENS, List("PC-1", ADA)]).enumerate() {
             if place == repeated_at {
