@@ -25,7 +25,7 @@ use uuid::Uuid;
 use super::control::need::KeyPast;
 use super::enrolment::devices_of;
 use super::freed_name::{Renames, may_mix_two};
-use super::guesses::Guess;
+use super::guesses::{Evidence, Guess};
 use super::labels::MachineLabel;
 use super::listings::{DeviceFact, Listing, Listings, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
@@ -306,7 +306,8 @@ impl SourceLink {
         let witnesses = imports.zip(import).and_then(|((_, all), own)| (!all.contains(&own)).then_some(all));
         let is_unstated = witnesses.is_some_and(|all| all.len() < CLAIMS_MAX);
         let renames = renames_of(rows, &id)?;
-        let confirms = |import| renames.guesses.iter().any(|own| self.says(own) && own.said_by.lack(import));
+        let confirms =
+            |import| renames.guesses.iter().any(|own| self.says(own, &renames) && own.said_by.lack(import));
         let restated =
             (is_unstated || (has_id && import.is_some_and(confirms))).then_some(LinkChange::Restated);
         if self.is_apart && !(has_id && ids.len() == 1) {
@@ -332,11 +333,12 @@ impl SourceLink {
             if past.joined.is_some() {
                 continue;
             }
-            match &KeySources::read(rows, key.id)?.claims[..] {
+            let sources = KeySources::read(rows, key.id)?;
+            match &sources.claims[..] {
                 [only] if only.import == import => new.push(key),
                 // It may be another key than the row's.
                 _ if self.key.is_none() => {}
-                _ if key.state.is_disputed_or_withdrawn() => new.push(key),
+                _ if sources.is_undone() => new.push(key),
                 // Only a salvage has put it there.
                 claims if !claims.iter().any(KeyClaim::is_recorded) && is_withheld(rows, &key)? => {
                     new.push(key)
@@ -459,9 +461,13 @@ impl SourceLink {
         }
     }
 
-    /// Whether the row says what `guess` does.
-    pub(crate) fn says(&self, guess: &Guess) -> bool {
-        !self.is_apart && guess.is_said_by_row(&self.label.machine, &self.source)
+    /// Whether the row says what `guess` does, which is one of `renames`. Any name of the record will do, unless an import has guessed one.
+    pub(crate) fn says(&self, guess: &Guess, renames: &Renames) -> bool {
+        let has_sure_names =
+            renames.guesses.iter().all(|own| own.evidence == Evidence::Row || !own.is_open());
+        !self.is_apart
+            && (guess.is_said_by_row(&self.label.machine, &self.source)
+                || (has_sure_names && !self.lacks_machine() && guess.is_of_label(&self.source)))
     }
 
     pub(crate) fn lacks_machine(&self) -> bool {

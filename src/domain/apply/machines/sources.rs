@@ -9,7 +9,7 @@ use crate::access::guesses::{Evidence, Guess};
 use crate::access::listings::{DeviceFact, Tie};
 use crate::access::names::MachineName;
 use crate::access::sources::{
-    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, source_ids_of, stated_ids_of,
+    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, renames_of, source_ids_of, stated_ids_of,
 };
 use crate::access::usage::Usage;
 use crate::access::witnesses::{Witnesses, witnesses_of_id};
@@ -88,7 +88,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
     match change {
         LinkChange::Restated => {
             edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?;
-            return Ok(guesses::confirm(context, &id, |own| link.says(own))?);
+            return Ok(confirm(context, &id, link)?);
         }
         LinkChange::Agrees(key) => {
             let of_id = witnesses_of_id(&access_of(context, &id)?.usage, &link.source);
@@ -161,7 +161,16 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             context.state.delete::<MachineName>(&row.key());
         }
     }
-    Ok(guesses::confirm(context, &id, |own| link.says(own))?)
+    Ok(confirm(context, &id, link)?)
+}
+
+fn confirm<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    machine: &MachineId,
+    link: &SourceLink,
+) -> Result<(), StateError> {
+    let renames = renames_of(context.state, machine)?;
+    guesses::confirm(context, machine, |own| link.says(own, &renames))
 }
 
 /// Lets the first row that has repeated a key of `machine` under the unknown id `source` speak for it, because it has that id now.

@@ -179,6 +179,15 @@ fn the_next_list_brings_back_a_label_that_has_fallen_with_its_first_imports() {
 }
 
 #[test]
+fn also_after_an_officer_has_renamed_the_computer() {
+    let mut story = Story::new(&[], &[]);
+    let trial = [last_import(&story), story.nights(1, Device(OLD_ID, "PC-1", Some(ADA)))[0]];
+    story.then(&[LoneKey(OLD_ID, 9), Rename("OLD"), List("OLD", ADA)]);
+    assert_eq!(story.without(&trial)[0], NOTHING);
+    assert_eq!(story.then(&[Device(OLD_ID, "OLD", Some(ADA))])[0], [9]);
+}
+
+#[test]
 fn a_former_user_returns_only_if_no_import_of_the_hand_over_stands() {
     for later in [&[][..], &[BEN, CARL, CARL, CARL]] {
         let mut story = Story::new(&[], &[]);
