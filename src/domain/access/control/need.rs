@@ -79,6 +79,9 @@ pub struct Joined {
     pub source: MachineId,
     /// When the key moved.
     pub at: Timestamp,
+    /// A correction has taken it to a machine without that id, so it no longer follows the id.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_left: bool,
 }
 
 impl AddedRow for KeyPast {

@@ -72,7 +72,7 @@ impl SourceLink {
         let mut new = Vec::new();
         for key in if has_id { self.keys_on(rows, &id)? } else { Vec::new() } {
             let past = KeyPast::of(rows, key.id)?;
-            if past.joined.is_some() {
+            if past.joined.as_ref().is_some_and(|own| !own.has_left) {
                 continue;
             }
             let sources = KeySources::read(rows, key.id)?;

@@ -8,7 +8,7 @@ use crate::access::control::need::KeyPast;
 use crate::access::guesses::Evidence;
 use crate::apply::access::edit_id;
 use crate::apply::control::need;
-use crate::apply::machines::{freed_names, guesses, holds, machine};
+use crate::apply::machines::{freed_names, guesses, holds, machine, sources};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -128,6 +128,7 @@ fn move_key<S: State>(
     store(context, old, new)?;
     if !stays {
         holds::note_moved(context, old, new)?;
+        sources::note_moved(context, new)?;
         guesses::note_moved(context, (&old.machine, &new.machine), &Evidence::Key(old.id))?;
     } else if old.id == new.id {
         return Ok(());

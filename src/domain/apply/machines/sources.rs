@@ -25,8 +25,8 @@ use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
-use crate::state::{Row as _, State, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp};
+use crate::state::{Row as _, Rows, State, StateError};
+use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 use crate::values::refusal::Refusal;
 
 pub(crate) fn apply<S: State>(
@@ -84,7 +84,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
     if lookup::machine(context.state, &id)?.is_none() && !matches!(change, LinkChange::Rename(_)) {
         labels::store(context, &link.label)?;
     }
-    let joined = |at| Some(Joined { source: link.source.clone(), at });
+    let joined = |at| Some(Joined { source: link.source.clone(), at, has_left: false });
     match change {
         LinkChange::Restated => {
             edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?;
@@ -278,6 +278,26 @@ fn edit_pasts<S: State>(
     Ok(())
 }
 
+/// Whether `key` has come by an id that `machine` does not have.
+pub(super) fn lacks_id_of<R: Rows>(rows: &R, machine: &MachineId, key: KeyId) -> Result<bool, StateError> {
+    let Some(Joined { source, .. }) = KeyPast::of(rows, key)?.joined else { return Ok(false) };
+    let mut ids = stated_ids_of(rows, machine)?.into_keys().chain(source_ids_of(rows, machine)?);
+    Ok(!machine.has_host_of(&source) && !ids.any(|own| own.has_host_of(&source)))
+}
+
+/// Notes that `key` has come from another machine.
+pub(crate) fn note_moved<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<(), StateError> {
+    let mut past = KeyPast::of(context.state, key.id)?;
+    if let Some(joined) = &mut past.joined {
+        joined.has_left = lacks_id_of(context.state, &key.machine, key.id)?;
+        past.put(context.state, &key.id.row_key());
+    }
+    Ok(())
+}
+
 /// Takes back the ids that `import` has stated for `machine`. Returns false if that waits for a second person.
 pub(super) fn undo<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -326,7 +346,9 @@ fn unjoin<S: State>(
     let (access, mut keys) = (access_of(context, machine)?, Vec::new());
     for known in keys_of(context.state, &context.state.required(&machine.row_key())?)? {
         let key = known.key;
-        if !KeyPast::of(context.state, key.id)?.joined.is_some_and(|joined| joined.source.has_host_of(source))
+        if !KeyPast::of(context.state, key.id)?
+            .joined
+            .is_some_and(|own| own.source.has_host_of(source) && !own.has_left)
         {
             continue;
         }

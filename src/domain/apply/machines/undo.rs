@@ -1,7 +1,7 @@
 //! Taking back an import. The node finds the keys and machines that it has named, and proposes some at a time: first the
 //! keys, then the machines. Repeating a step changes no key and no machine.
 //!
-//! A key cannot go back to a machine that was purged or has lost its name. It stays where it is, and is disputed.
+//! A key cannot go back to a machine that was purged, or has lost its name or the key's id. It stays where it is, and is disputed.
 //! So is one whose place depends on imports that are not remembered, because those may be undone too.
 
 use super::{erase, freed_names, guesses, life, machine, sources};
@@ -127,7 +127,9 @@ fn undo_key<S: State>(
             let is_newer = !ruling.import.is_some_and(|import| known.is_named_by(import))
                 && lookup::machine(context.state, &machine)?.is_none_or(|known| known.first_seen > began_at);
             let is_gone = machine != key.machine
-                && (is_newer || known.usage.renames.sorted_at >= Some(key.escrowed_at));
+                && (is_newer
+                    || (!ruling.overrules && sources::lacks_id_of(context.state, &machine, id)?)
+                    || known.usage.renames.sorted_at >= Some(key.escrowed_at));
             if is_gone && !key.state.is_disputed_or_withdrawn() {
                 refile::change_state(
                     context,

@@ -245,6 +245,24 @@ fn no_id_takes_a_key_along_that_a_directory_has_filed_by_name() {
 }
 
 #[test]
+fn nor_one_that_a_correction_has_taken_from_it() {
+    let right = Device(OLD_ID, "PC-1", Some(ADA));
+    let mut story = Story::new(&[right, LoneKey(OLD_ID, 1), MoveByImport(1, "NEXT")], &[]);
+    story.then(&[Device(OLD_ID, "NEXT", Some(BEN)), right]);
+    assert_eq!(place_of(&story.fleet, 1), Some(id("NEXT")));
+}
+
+#[test]
+fn no_key_goes_back_to_a_computer_that_had_it_by_an_undone_id() {
+    for order in [[0, 1], [1, 0]] {
+        let mut story = Story::new(&[LoneKey(NEW_ID, 1)], &[]);
+        let wrong =
+            [Device(NEW_ID, "PC-1", Some(ADA)), MoveByImport(1, "SPARE")].map(|row| story.nights(1, row)[0]);
+        assert_eq!(story.without(&order.map(|place| wrong[place]))[0], [9], "{order:?}");
+    }
+}
+
+#[test]
 fn an_undo_finds_a_user_whose_statement_has_made_room() {
     let mut story = Story::new(&[], &[]);
     story.fleet.import("PC-1", &[(8, Some(BEN), Some(story.fleet.now))]);

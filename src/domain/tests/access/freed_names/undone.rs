@@ -41,6 +41,8 @@ pub(super) const MISTAKES: &[&[Step]] = &[
     &[Device(OLD_ID, "PC-1", Some(ADA)), WRONG_NAME],
     &[Device(OLD_ID, "PC-1", Some(ADA)), LoneKey(OLD_ID, 1)],
     &[Serial("NEXT", OLD_SERIAL)],
+    &[MoveByImport(1, "PC-1")],
+    &[MoveByImport(1, "SPARE")],
 ];
 
 const TRUTHS: &[Step] = &[
