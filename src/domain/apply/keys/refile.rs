@@ -314,7 +314,7 @@ pub(crate) fn change_state<S: State>(
         need::keep_with_key(context, &key, false)?;
     }
     if key.state.is_disputed_or_withdrawn() && !state.is_disputed_or_withdrawn() {
-        freed_names::retake_key(context, &key.machine)?;
+        freed_names::take_key(context, &key.machine)?;
     }
     if state == KeyState::Active {
         context.state.delete::<KeyHistory>(&key_id.row_key());

@@ -6,7 +6,6 @@ use crate::access::freed_name::{NameUse, is_in_doubt, is_same_id};
 use crate::access::guesses::Guess;
 use crate::access::names::resolve;
 use crate::access::rights::Rights;
-use crate::access::sources::renames_of;
 use crate::access::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::access::{AccessEdit, access_of};
@@ -75,7 +74,8 @@ pub(super) fn note_repeat<S: State>(
     Ok(is_in_time)
 }
 
-/// Notes that `machine` is about to get a key of another machine.
+/// Notes that `machine` gets a key whose age does not show whose it is: it comes from another machine, or no longer rests on what
+/// first brought it.
 pub(crate) fn take_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -169,16 +169,4 @@ pub(super) fn change<S: State>(
     let before = edit.access.usage.clone();
     change(context.state, &mut edit.access)?;
     if edit.access.usage == before { Ok(()) } else { edit.finish(context) }
-}
-
-/// Notes that a key of `machine` no longer rests on what first brought it. So its age does not show whose it is.
-pub(crate) fn retake_key<S: State>(
-    context: &mut ApplyContext<'_, S>,
-    machine: &MachineId,
-) -> Result<(), StateError> {
-    let renames = renames_of(context.state, machine)?;
-    if renames.in_doubt_since().is_none() && !renames.guesses.iter().any(Guess::is_open) {
-        return Ok(());
-    }
-    take_key(context, machine)
 }

@@ -318,7 +318,7 @@ pub(super) fn undo<S: State>(
             Some(Unjoined::Done) => {}
             // The id keeps the keys that stay from the users of a namesake.
             Some(Unjoined::Never) | None => {
-                was_first.then(|| freed_names::retake_key(context, machine)).transpose()?;
+                was_first.then(|| freed_names::take_key(context, machine)).transpose()?;
                 edit_id(context, machine, |access| {
                     drop(access.usage.source_imports.insert(source, imports))
                 })?;

@@ -165,7 +165,7 @@ fn undo_key<S: State>(
         } else if sources.is_in_doubt() && is_free && (is_rival || !key.state.is_disputed_or_withdrawn()) {
             dispute_until_imported(context, import, id)?;
         } else if has_placed && !is_taken && !key.state.is_disputed_or_withdrawn() {
-            freed_names::retake_key(context, &key.machine)?;
+            freed_names::take_key(context, &key.machine)?;
         }
     }
     if sources.withdrawal == Some(Withdrawal::Overruled(import)) {

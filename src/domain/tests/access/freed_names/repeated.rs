@@ -155,6 +155,16 @@ fn but_it_keeps_a_serial_number_for_which_a_night_stands() {
 }
 
 #[test]
+fn a_misfiled_key_is_no_old_key_for_a_later_salvage() {
+    let mut story = Story::new(&[MISFILED], &[Rename("OLD")]);
+    let wrong = last_import(&story);
+    // Its computer has taken the free name, so the same row is right now.
+    story.then(&[MISFILED]);
+    story.without(&[wrong]);
+    assert!(are_apart(&story.then(&[Salvage])));
+}
+
+#[test]
 fn a_salvage_makes_no_wrong_place_permanent() {
     let mut story = Story::new(&[], &[MISFILED]);
     story.then(&[Salvage]);
