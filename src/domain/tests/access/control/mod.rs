@@ -107,6 +107,7 @@ impl Fleet {
 
     fn send_as(&mut self, request: RequestId, Staff(by, credential): &Staff, action: AnyAction) -> Answer {
         let source = latest::Source::new(1, "192.0.2.7").with(credential.clone());
+        let takes_sealings = matches!(action, Grown::Released(Action::Filing(..)));
         let mut command = latest::Command { request, at: self.now, by: by.clone(), source, action };
         loop {
             (self.replica.index, self.now.0) = (self.replica.index + 1, self.now.0 + 1_000);
@@ -117,7 +118,7 @@ impl Fleet {
             let requests = match &answer.reply {
                 Reply::NeedsSealing(requests) => requests,
                 Reply::EscrowedMany(answers) => match &answers[..] {
-                    [EscrowAnswer::NeedsSealing(requests)] => requests,
+                    [EscrowAnswer::NeedsSealing(requests)] if takes_sealings => requests,
                     _ => return answer,
                 },
                 _ => return answer,
