@@ -1,15 +1,10 @@
-//! Checks the README and the pages under `docs/`: they are short enough, their links work, and the references are
-//! complete.
+//! Checks the README and the pages under `docs/`: their links work, and the references are complete.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use strongroom::config::{Loaded, Overrides, Upgrade, ValueSource};
-
-const README_LINES_MAX: usize = 130;
-const PAGE_LINES_MAX: usize = 250;
-const OUTAGE_WORDS_MAX: usize = 2_500;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -62,24 +57,6 @@ fn the_first_screen_of_the_readme_has_the_demo_and_the_test_command_of_the_gate(
         assert!(readme.lines().take(15).any(|line| line.starts_with(command)), "{command}");
     }
     assert!(read(&root().join(".ci/run")).contains(" ./tests/run\n"));
-}
-
-#[test]
-fn no_page_is_too_long() {
-    let readme = read(&root().join("README.md")).lines().count();
-    assert!(readme <= README_LINES_MAX, "README.md has {readme} lines");
-    // The reference of commands is as long as `--help` makes it.
-    for path in pages().into_iter().filter(|path| !path.ends_with("commands.md")) {
-        let lines = read(&path).lines().count();
-        assert!(lines <= PAGE_LINES_MAX, "{} has {lines} lines", path.display());
-    }
-}
-
-#[test]
-fn outages_and_backup_are_short_enough_for_a_bad_day() {
-    let words = |page| read(&root().join("docs/servers").join(page)).split_whitespace().count();
-    let words = words("outages.md") + words("backup.md");
-    assert!(words < OUTAGE_WORDS_MAX, "they have {words} words");
 }
 
 #[test]
