@@ -3,7 +3,7 @@ name: strongroom
 
 x-node: &node
   # Built here and never pulled: a registry may have something else by this name.
-  image: strongroom:0.3.0
+  image: strongroom:0.4.0
   pull_policy: never
   build:
     context: ../..

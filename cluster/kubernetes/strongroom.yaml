@@ -125,7 +125,7 @@ spec:
         - name: node
           # A release by its number, the same on every machine: with a tag that moves, a pod that is only restarted
           # would be an upgrade nobody asked for.
-          image: registry.acme.example/strongroom:0.3.0
+          image: registry.acme.example/strongroom:0.4.0
           imagePullPolicy: IfNotPresent
           # A pod never creates a cluster by itself: after the loss of a volume that would be a second one.
           # `setup` and `join` hold a lock on the folder until they have finished.

@@ -225,6 +225,12 @@ async fn a_rolling_upgrade_from_9ad9564_fails_no_request_of_either_program_or_ag
     upgrade_from(Release { commit: "9ad9564", version: "0.2.0", level: 12 }).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "tests/long upgrade"]
+async fn a_rolling_upgrade_from_9f0f5a6f_fails_no_request_of_either_program_or_agent() {
+    upgrade_from(Release { commit: "9f0f5a6f", version: "0.3.0", level: 13 }).await;
+}
+
 async fn upgrade_from(release: Release) {
     let mut mixed = Mixed::of_old_nodes(release).await;
     let (old, new) = (Cli::of(program_of(release.commit), &mixed.test), Cli::of(program(), &mixed.test));
