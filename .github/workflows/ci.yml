@@ -35,8 +35,8 @@ jobs:
   msi:
     runs-on: ubuntu-latest
     timeout-minutes: 75
-    # Root on Debian, so the script installs its own tools.
-    container: rust:1.95-trixie
+    # Root on Debian, so the script installs its own tools. Releases are built on the same image.
+    container: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
