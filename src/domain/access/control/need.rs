@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::access::assignments::EndCause;
-use crate::access::disclosure::opened_by;
+use crate::access::disclosure::{is_lost, needs_second_person_under, opened_by};
 use crate::access::listings::{DEVICES_OF_KEY_MAX, Stated};
 use crate::access::people::UserNames;
 use crate::access::rights::Rights;
@@ -27,6 +27,7 @@ use crate::keys::sources::SecretRecord;
 use crate::mutation::Mutation;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
+use crate::state::features::feature_level;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError, Table};
 use crate::values::digest::Canonical;
@@ -144,6 +145,38 @@ impl KeyPast {
         self.was_lost |= other.was_lost;
         self.user_waits_since = self.user_waits_since.max(other.user_waits_since);
         self.namesake = self.namesake.iter().chain(&other.namesake).min_by_key(|own| own.since).cloned();
+    }
+}
+
+/// Why every reveal of a key needs approval.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Need {
+    /// The key opens a lost machine.
+    Lost,
+    /// The key, or a copy of it, was moved or withdrawn from a lost machine.
+    WasLost,
+    /// A pattern of the policy matches its machine or a user.
+    Policy,
+}
+
+impl Need {
+    /// The most serious reason that applies to a key; `None` if the key needs no approval or does not exist.
+    pub fn of<R: Rows>(
+        rows: &R,
+        policy: &Policy,
+        key: KeyId,
+        at: Timestamp,
+    ) -> Result<Option<Self>, StateError> {
+        let Some(key) = crate::keys::lookup::key(rows, key)? else { return Ok(None) };
+        if is_lost(rows, &key)? {
+            return Ok(Some(Self::Lost));
+        }
+        for copy in SecretRecord::read(rows, key.fingerprint)?.keys.into_iter().chain([key.id]) {
+            if KeyPast::of(rows, copy)?.was_lost {
+                return Ok(Some(Self::WasLost));
+            }
+        }
+        Ok(needs_second_person_under(rows, (policy, feature_level(rows)?), &key, at)?.then_some(Self::Policy))
     }
 }
 

@@ -361,7 +361,12 @@ fn has_removed_user<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<bool, 
         && access.is_some_and(|access| access.assignments.iter().any(|own| own.ended_by_officer().is_some())))
 }
 
-fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+/// Whether `key` opens a machine that is reported lost.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+#[doc(hidden)]
+pub fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
     for machine in opened_by(rows, key)? {
         if lookup::access(rows, &machine.id)?.is_some_and(|access| access.life.loss.is_some()) {
             return Ok(true);
@@ -380,7 +385,7 @@ pub(crate) fn needs_second_person<R: Rows>(
 }
 
 /// As [`needs_second_person`], by this policy and level. The policy may list a machine under any of its names.
-fn needs_second_person_under<R: Rows>(
+pub(crate) fn needs_second_person_under<R: Rows>(
     rows: &R,
     (policy, level): (&Policy, FeatureLevel),
     key: &KeyRecord,
