@@ -8,7 +8,7 @@ use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::Term;
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
 use strongroom_domain::values::secrets::SecretKind;
-use strongroom_protocol::proto;
+use strongroom_protocol::proto::latest as proto;
 
 use super::args::ReadArgs;
 use super::output::{WIDTH, facts, freshness, table};
@@ -60,7 +60,7 @@ impl FindCommand {
             return printer.result(&found, || text_of_search(&found));
         }
         let by_id = self.key_id.is_some();
-        let found = global.client()?.find(&self.request()).await?;
+        let found = global.client()?.find_with_losses(&self.request()).await?;
         printer.result(&found, || {
             let text = text_of(&found);
             if by_id && found.keys.is_empty() && !found.incomplete {
@@ -144,6 +144,9 @@ pub(super) fn text_of(found: &proto::FindResponse) -> String {
     } else {
         key_table(found.keys.iter().map(cells).collect())
     };
+    for machine in &found.lost_machines {
+        text.push_str(&format!("\n\nwarning: {machine} is reported lost or stolen"));
+    }
     for (machine, since) in owing(&found.keys) {
         text.push_str(&format!("\n\n{machine} owes a rotation since {}", minute(&at(since))));
     }
@@ -267,6 +270,7 @@ mod tests {
         proto::FindResponse {
             keys: vec![key, old, displaced],
             truncated: true,
+            lost_machines: Vec::new(),
             incomplete: true,
             freshness: Some(freshness),
         }

@@ -19,7 +19,7 @@ use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use zeroize::Zeroizing;
 
 use super::output::{OutputFormat, facts, freshness, line, wrapped};
-use super::reveal_caution::{caution_text, refusal};
+use super::reveal_caution::{LOST_WARNING, caution_text, refusal};
 use super::reveal_many::ManyMachines;
 use super::whole_file::{IfExists, WholeFile};
 use super::{Exit, Failure, Global, Printer, find, receipt};
@@ -126,7 +126,7 @@ impl RevealCommand {
         };
         let machine = self.machine.as_ref().map(ToString::to_string).unwrap_or_default();
         let request = proto::FindRequest { key_id_prefix, machine, ..Default::default() };
-        let found = client.find(&request).await?;
+        let found = client.find_with_losses(&request).await?;
         if found.keys.is_empty() {
             let message = match prefix {
                 Some(_) => "no key is known whose id begins so",
@@ -251,7 +251,8 @@ fn shown_json(secret: Option<&str>, details: &Value) -> Zeroizing<String> {
 /// standard output for the key.
 fn warnings(details: &proto::RecoverResponse, caution: &RevealWarning) -> impl Iterator<Item = String> {
     let of_caller = caution_text(&details.stranger, caution).map(|text| wrapped("warning: ", &text));
-    warning(details).into_iter().chain(of_caller)
+    let of_loss = caution.lost.then(|| wrapped("warning: ", LOST_WARNING));
+    warning(details).into_iter().chain(of_caller).chain(of_loss)
 }
 
 /// The warning about a key that was revealed without a quorum.
@@ -306,6 +307,7 @@ fn details_text(details: &proto::RecoverResponse, caution: &RevealWarning) -> St
         let users: Vec<&str> = details.users.iter().rev().take(USERS_SHOWN_MAX).map(String::as_str).collect();
         rows.push(("user", users.join("\n")));
     }
+    rows.extend(caution.lost.then(|| ("warning", LOST_WARNING.to_owned())));
     rows.extend(caution_text(&details.stranger, caution).map(|text| ("warning", text)));
     rows.extend([
         ("state", state),

@@ -9,6 +9,9 @@ use strongroom_protocol::proto::latest::RevealWarning;
 
 use super::Failure;
 
+/// The warning for whoever approves or reveals a key of a lost computer, in lines that fit beside their label.
+pub(super) const LOST_WARNING: &str = "this key unlocks a LOST OR STOLEN computer;\nbefore it is given out, call the user back on a known number";
+
 /// The warning for the advanced help desk, in lines that fit beside their label.
 pub(super) fn caution_text(stranger: &str, caution: &RevealWarning) -> Option<String> {
     if let Some(at) = caution.removed_at_ms {

@@ -288,6 +288,15 @@ impl UnaryRequest for FindRequest {
     }
 }
 
+impl UnaryRequest for WithAdditions<FindRequest> {
+    type Response = latest::FindResponse;
+
+    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
+        let node = latest::recovery_service_client::RecoveryServiceClient::new(channel);
+        node.max_decoding_message_size(FOUND_MAX_BYTES).find(request.map(|request| request.0)).await
+    }
+}
+
 impl UnaryRequest for SearchRequest {
     type Response = SearchResponse;
 

@@ -23,7 +23,7 @@ impl Client {
         self.call(|_| ShowRequestRequest { id: id.to_owned(), after: after.to_owned() }).await
     }
 
-    /// As [`Client::approvals`], with the refusal that each grant would overrule.
+    /// As [`Client::approvals`], with the reasons why each request needs approval.
     #[doc(hidden)]
     pub async fn approvals_with_causes(
         &self,

@@ -187,6 +187,15 @@ impl Client {
         self.call(|_| request.clone()).await
     }
 
+    /// As [`Client::find`], and also says which of the machines are lost.
+    #[doc(hidden)]
+    pub async fn find_with_losses(
+        &self,
+        request: &proto::FindRequest,
+    ) -> Result<proto::latest::FindResponse, ClientError> {
+        self.call(|_| WithAdditions(request.clone())).await
+    }
+
     /// Finds machines and their keys by a key id, or by a part of a name; never returns a secret.
     pub async fn search(&self, request: &proto::SearchRequest) -> Result<proto::SearchResponse, ClientError> {
         self.call(|_| request.clone()).await

@@ -49,7 +49,15 @@ const PRINTED_MESSAGES: &[(&str, &[(&str, &str)])] = &[
         &[("hardware_test", TEXT_OR_NULL), ("secure_boot_binding", TEXT_OR_NULL), ("tpm", TEXT_OR_NULL)],
     ),
     ("AgentFault", &[]),
-    ("Approval", &[("granted_by", TEXT_OR_NULL), ("overrules", TEXT_OR_NULL), ("user", TEXT_OR_NULL)]),
+    (
+        "Approval",
+        &[
+            ("granted_by", TEXT_OR_NULL),
+            ("overrules", TEXT_OR_NULL),
+            ("user", TEXT_OR_NULL),
+            ("why", TEXT_OR_NULL),
+        ],
+    ),
     ("AskManyResponse", &[("granted_by", TEXT_OR_NULL)]),
     ("AssignmentFacts", &[("by", TEXT_OR_NULL), ("end_cause", TEXT_OR_NULL)]),
     ("AuthorityStatus", &[("next", "skip")]),

@@ -125,13 +125,20 @@ impl RequestArgs {
     async fn decide(self, granted: bool, global: &Global, printer: Printer) -> Result<(), Failure> {
         let (client, id) = (self.how.client(global)?, self.approval);
         // Before the decision, which may take the request out of the queue.
-        let request = match printer.format() {
-            OutputFormat::Json => None,
-            OutputFormat::Table => Box::pin(look_up(&client, id)).await,
+        let (request, reveal) = match printer.format() {
+            OutputFormat::Json => (None, None),
+            OutputFormat::Table => {
+                tokio::join!(Box::pin(look_up(&client, id)), Box::pin(look_up_reveal(&client, id)))
+            }
         };
         let decided = client.decide_approval(id, granted).await?;
         printer.result(&decided_json(id, granted, &decided), || {
-            format!("{}{}", text::decision(id, granted, request.as_ref()), text::decided_where(&decided))
+            let reveal = reveal.as_ref().filter(|_| granted).map(text::granted_reveal).unwrap_or_default();
+            format!(
+                "{}{reveal}{}",
+                text::decision(id, granted, request.as_ref()),
+                text::decided_where(&decided)
+            )
         })
     }
 }
@@ -142,6 +149,16 @@ async fn look_up(client: &Client, id: Uuid) -> Option<GuardedRequest> {
         tokio::time::timeout(LOOKUP_TIMEOUT, client.requests(Consistency::Local)).await.ok()?.ok()?;
     let id = id.to_string();
     listed.requests.into_iter().find(|request| request.id == id)
+}
+
+/// As [`look_up`], for a reveal.
+async fn look_up_reveal(client: &Client, id: Uuid) -> Option<Approval> {
+    let listed = tokio::time::timeout(LOOKUP_TIMEOUT, client.approvals_with_causes(Consistency::Local))
+        .await
+        .ok()?
+        .ok()?;
+    let id = id.to_string();
+    listed.approvals.into_iter().find(|reveal| reveal.id == id)
 }
 
 fn decided_json(approval: Uuid, granted: bool, decided: &DecideApprovalResponse) -> Value {

@@ -53,6 +53,9 @@ fn an_approval_shows_all_that_the_decision_needs() {
         granted_by: String::new(),
         degraded: true,
         overrules: "the limit is reached".into(),
+        lost: true,
+        causes: vec!["lost".into()],
+        why: "the computer is reported lost or stolen".into(),
     };
     assert_says(
         &text::queue(&queue(vec![approval], None)),
@@ -64,6 +67,8 @@ fn an_approval_shows_all_that_the_decision_needs() {
             "waits",
             "at this node alone",
             "overrules  the limit is reached",
+            "warning    this key unlocks a LOST OR STOLEN computer",
+            "cause      the computer is reported lost or stolen",
         ],
     );
 }

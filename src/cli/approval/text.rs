@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::Queue;
 use crate::cli::output::{freshness, table, wrapped};
+use crate::cli::reveal_caution::LOST_WARNING;
 
 /// Width of the labels of a block, with the space after them.
 const LABEL_WIDTH: usize = 11;
@@ -37,6 +38,9 @@ pub(super) fn reveal(approval: &Approval) -> String {
         granted_by,
         degraded,
         overrules,
+        lost,
+        causes: _,
+        why,
     } = approval;
     let counts = if *degraded { "at this node alone, until a quorum answers" } else { "at every node" };
     let user = if user.is_empty() { "not named" } else { user };
@@ -45,9 +49,11 @@ pub(super) fn reveal(approval: &Approval) -> String {
         ("kind", "reveal".to_owned()),
         ("key", key_id.clone()),
         ("machine", machine.clone()),
+        ("warning", if *lost { LOST_WARNING.to_owned() } else { String::new() }),
         ("user", user.to_owned()),
         ("asked by", asked_by.clone()),
         ("reason", reason.clone()),
+        ("cause", why.clone()),
         ("overrules", overrules.clone()),
         ("asked", Timestamp(*asked_at_ms).to_string()),
         ("expires", Timestamp(*expires_at_ms).to_string()),
@@ -101,6 +107,18 @@ pub(super) fn decision(id: Uuid, granted: bool, request: Option<&GuardedRequest>
     };
     let what = request.map(|request| format!("\n{}", wrapped("  ", &request.what))).unwrap_or_default();
     wrapped("", &format!("request {id} is {next}")) + &what
+}
+
+/// What an approver must know about a reveal that they have just granted, perhaps without listing it first.
+pub(super) fn granted_reveal(Approval { id, machine, lost, why, .. }: &Approval) -> String {
+    let mut rows = vec![("machine", machine.clone()), ("cause", why.clone())];
+    if *lost {
+        rows.extend([
+            ("warning", LOST_WARNING.to_owned()),
+            ("to undo", format!("strongroom approval reject {id}")),
+        ]);
+    }
+    format!("\n\n{}", block(&rows))
 }
 
 /// Where a decision without a quorum counts, and how long.

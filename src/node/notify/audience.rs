@@ -23,7 +23,7 @@ pub(super) fn messages<R: Rows>(
     settings: &ReceiverSettings,
     record: &AuditRecord,
 ) -> Result<Vec<Message>, StateError> {
-    let (message, facts) = (Message::of(record), record.event.facts());
+    let (mut message, facts) = (Message::of(record), record.event.facts());
     let is_wanted = settings.events.iter().any(|event| event == EVERY_EVENT || message.is_about(event));
     let is_for_users = !settings.user_domains.is_empty()
         && facts.outcome == AuditOutcome::Allowed
@@ -38,6 +38,7 @@ pub(super) fn messages<R: Rows>(
     }
     let mut messages = Vec::new();
     if is_wanted {
+        message.explain(rows, policy, record)?;
         messages
             .extend(mailboxes(settings).into_iter().map(|mailbox| Message { mailbox, ..message.clone() }));
     }

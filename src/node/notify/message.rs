@@ -1,16 +1,20 @@
 //! One message: a record as a line for programs, and as words for people.
 //!
-//! It is made from the audit record alone, which holds no secret.
+//! It is made from the audit record, which holds no secret, and from fixed sentences about the state of its key.
 
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
 use strongroom_domain::latest::{AddedEvent, AuditRecord, Event, RecoveryCause};
+use strongroom_domain::policy::document::Policy;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Identity, Timestamp};
 use uuid::Uuid;
 
 use crate::raft::now;
+use crate::service::approval_cause::{ApprovalCause, unlocks_lost_machine};
 
 /// Longest value that is shown to people, in characters. With this bound every message fits into Slack's fields.
 const VALUE_MAX_CHARS: usize = 500;
@@ -71,6 +75,27 @@ impl Message {
             mailbox: None,
             is_for_user: false,
         }
+    }
+
+    /// Puts first what `record` does not say: that the computer is lost, and why an open request needs approval.
+    pub fn explain<R: Rows>(
+        &mut self,
+        rows: &R,
+        policy: &Policy,
+        record: &AuditRecord,
+    ) -> Result<(), StateError> {
+        if let Some(AuditEvent::ApprovalAsked { approval, .. }) = record.event.released()
+            && let Some(request) = lookup::approval(rows, *approval)?
+            && let Some(why) = ApprovalCause::sentence(&ApprovalCause::of(rows, policy, &request, false))
+        {
+            self.facts.insert(0, ("Why it needs approval", plain(&why)));
+        }
+        if matches!(usual_event(&self.event), "approval-asked" | "approval-decided" | "reveal")
+            && record.event.facts().key_id.is_some_and(|key_id| unlocks_lost_machine(rows, key_id))
+        {
+            self.facts.insert(0, ("Warning", "this key unlocks a LOST OR STOLEN computer".to_owned()));
+        }
+        Ok(())
     }
 
     /// This message about a reveal, for the user with `address`.
@@ -194,7 +219,7 @@ fn person(identity: &Identity) -> String {
     format!("{} ({})", identity.name, identity.role)
 }
 
-/// At most ten for any event, which is Slack's limit.
+/// Together with those of [`Message::explain`], at most ten for any event, which is Slack's limit.
 fn shown_facts(record: &AuditRecord, facts: &Facts<'_>, details: &Value) -> Vec<(&'static str, String)> {
     // A decision without a quorum has its details one level further down.
     let details = ["reveal", "ask"].into_iter().find_map(|inner| details.get(inner)).unwrap_or(details);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use strongroom_domain::access::disclosure::assigned_since;
 use strongroom_domain::access::scope::Members;
+use strongroom_domain::audit::journal::approvals::open_approvals;
 use strongroom_domain::audit::key_requests::{self, KeyRequest, RequestState};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -11,6 +12,7 @@ use strongroom_domain::values::ids::{Identity, Role, VolumeId};
 use strongroom_domain::values::tally::DAY_MS;
 use tokio::time::timeout;
 
+use super::approval_cause::{ApprovalCause, unlocks_lost_machine};
 use super::authz::Caller;
 use super::{Service, ServiceError, now};
 
@@ -30,6 +32,10 @@ pub struct ListedRequest {
     pub user_is_known: bool,
     /// How many keys the person who asked was shown within the last day.
     pub shown_today: u64,
+    /// Whether its key unlocks a machine that is currently reported lost or stolen.
+    pub(crate) is_lost: bool,
+    /// Why it needs approval; empty once it has ended.
+    pub(crate) causes: Vec<ApprovalCause>,
 }
 
 impl Service {
@@ -49,10 +55,10 @@ impl Service {
         let members = self.authorize_within(caller, Operation::Recover)?;
         let own = caller.identity.clone();
         let mut listed = self.reveal_requests(Some(own.clone()), members).await?;
-        for ListedRequest { request, volume, .. } in &mut listed {
+        for ListedRequest { request, volume, is_lost, .. } in &mut listed {
             // An end user must not learn whether somebody else's key exists.
             if own.role == Role::SelfService && request.state == RequestState::Denied {
-                (request.machine, *volume) = (None, None);
+                (request.machine, *volume, *is_lost) = (None, None, false);
             }
         }
         Ok(listed)
@@ -77,6 +83,7 @@ impl Service {
         let listed = self.read_state(move |view| {
             let (at, policy) = (now(), lookup::policy(view)?);
             let (mut listed, mut ended) = (Vec::new(), 0);
+            let open = [lookup::approvals(view, at)?, open_approvals(view, &journal, at)?].concat();
             for mut request in key_requests::recent(view, &journal, at)? {
                 let is_wanted = match &of {
                     Some(own) => request.by == *own,
@@ -92,7 +99,13 @@ impl Service {
                 let named = key.as_ref().zip(request.user.as_ref());
                 let assigned =
                     named.map(|(key, user)| assigned_since(view, &policy, key, user, at)).transpose()?;
+                let causes = request.approval.as_ref().filter(|_| key.is_some()).and_then(|steps| {
+                    let approval = open.iter().find(|approval| approval.id == steps.id)?;
+                    Some(ApprovalCause::of(view, &policy, approval, steps.degraded))
+                });
                 listed.push(ListedRequest {
+                    is_lost: key.is_some() && unlocks_lost_machine(view, request.key_id),
+                    causes: causes.unwrap_or_default(),
                     volume: key.map(|key| key.volume),
                     user_is_known: assigned.flatten().is_some(),
                     shown_today: lookup::reveals(view, Some(request.by.person()))?.slots.within(DAY_MS, at),

@@ -18,6 +18,7 @@ use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,
 };
 
+use super::approval_cause::unlocks_lost_machine;
 use super::authz::Caller;
 use super::recovery::SealedKey;
 use super::{Service, ServiceError, now};
@@ -180,10 +181,12 @@ impl Remarks {
         named: Option<&UserName>,
         has_assignments: bool,
     ) -> Self {
-        Self::try_read(rows, key, by, named, has_assignments).unwrap_or_else(|error| {
+        let mut remarks = Self::try_read(rows, key, by, named, has_assignments).unwrap_or_else(|error| {
             tracing::error!(%error, key_id = %key.id, "the users of a revealed key cannot be read");
             Self { stranger: named.filter(|_| is_unchecked(by)).cloned(), ..Self::default() }
-        })
+        });
+        remarks.warning.lost = unlocks_lost_machine(rows, key.id);
+        remarks
     }
 
     fn try_read<R: Rows>(

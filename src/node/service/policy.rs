@@ -3,17 +3,19 @@
 use strongroom_domain::access::approval::{Approval, DecideApproval};
 use strongroom_domain::audit::journal::{DegradedDecision, JournalEvent};
 use strongroom_domain::command::{Action, Reply, SetPolicy};
-use strongroom_domain::latest::{self, Command, Denial};
+use strongroom_domain::latest::{self, Command};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
+use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Invalid, RequestId};
 use strongroom_protocol::proto::latest::{
     self as proto, DecideApprovalRequest, DecideApprovalResponse, ListApprovalsRequest,
     ListApprovalsResponse, SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
 };
 
+use super::approval_cause::{ApprovalCause, unlocks_lost_machine};
 use super::authz::Caller;
 use super::error::{self, unexpected};
 use super::{Service, ServiceError, now, wire};
@@ -88,8 +90,7 @@ impl Service {
             let (policy, mut approvals) = (lookup::policy(&view)?, Vec::new());
             for (asked, is_degraded) in known.chain(alone) {
                 if members.may_decide(&view, asked.key_id)? {
-                    let overrules = asked.overrules(&view)?;
-                    approvals.push(approval(asked, &policy, overrules, is_degraded));
+                    approvals.push(approval(&view, asked, &policy, is_degraded)?);
                 }
             }
             Ok(approvals)
@@ -174,12 +175,14 @@ fn decision(message: &DecideApprovalRequest) -> Result<(RequestId, DecideApprova
     Ok((wire::request_id(&message.request_id)?, DecideApproval { approval, granted: message.granted }))
 }
 
-fn approval(
+fn approval<R: Rows>(
+    rows: &R,
     approval: Approval,
     policy: &Policy,
-    overrules: Option<Denial>,
     degraded: bool,
-) -> proto::Approval {
+) -> Result<proto::Approval, StateError> {
+    let (overrules, causes) =
+        (approval.overrules(rows)?, ApprovalCause::of(rows, policy, &approval, degraded));
     let is_granted = policy.grants(&approval);
     let Approval {
         id,
@@ -193,7 +196,7 @@ fn approval(
         granted_by,
         asked_again: _,
     } = approval;
-    proto::Approval {
+    Ok(proto::Approval {
         id: id.to_string(),
         key_id: key_id.to_string(),
         machine: machine.to_string(),
@@ -205,5 +208,8 @@ fn approval(
         granted_by: granted_by.filter(|_| is_granted).map(|by| by.to_string()).unwrap_or_default(),
         degraded,
         overrules: overrules.map(|denial| denial.to_string()).unwrap_or_default(),
-    }
+        lost: unlocks_lost_machine(rows, key_id),
+        causes: causes.iter().map(|cause| cause.code().to_owned()).collect(),
+        why: ApprovalCause::sentence(&causes).unwrap_or_default(),
+    })
 }

@@ -26,6 +26,9 @@ pub struct RevealDetails<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime)]
     user_removed_at: Option<String>,
+    /// True if the key unlocks a machine that is reported lost or stolen; otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost: Option<bool>,
     kind: &'a str,
     state: &'a str,
     replaced_by: Option<&'a str>,
@@ -50,6 +53,7 @@ impl<'a> RevealDetails<'a> {
             stranger: known(&details.stranger),
             stranger_reason: None,
             user_removed_at: None,
+            lost: None,
             kind: &details.kind,
             state: &details.state,
             replaced_by: known(&details.replaced_by),
@@ -66,7 +70,12 @@ impl<'a> RevealDetails<'a> {
     #[must_use]
     pub fn with(self, warning: &'a RevealWarning) -> Self {
         let user_removed_at = warning.removed_at_ms.map(|at| Timestamp(at).to_string());
-        Self { stranger_reason: known(&warning.reason), user_removed_at, ..self }
+        Self {
+            stranger_reason: known(&warning.reason),
+            user_removed_at,
+            lost: warning.lost.then_some(true),
+            ..self
+        }
     }
 }
 

@@ -7,6 +7,7 @@ mod wave;
 use strongroom_domain::access::control::many::{
     self, ASKED_PER_ENTRY_MAX, AskMany, ManyRequest, Omission, Page, RevealMany,
 };
+use strongroom_domain::access::control::need::Need;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Command};
 use strongroom_domain::policy::Operation;
@@ -20,6 +21,7 @@ use strongroom_protocol::proto::latest::{
 };
 use strongroom_store::view::View;
 
+use super::approval_cause::ApprovalCause;
 use super::authz::Caller;
 use super::error::{self, unexpected};
 use super::recovery::SealedKey;
@@ -281,11 +283,16 @@ fn open_page(
             }
         }
     }
+    let policy = lookup::policy(view)?;
+    let need_of = |key| Need::of(view, &policy, key, now()).ok().flatten();
     let describe = |(machine, key, why): (MachineId, Option<KeyId>, Omission)| LeftOutKey {
         machine: machine.to_string(),
         key_id: key.map(|id| id.to_string()).unwrap_or_default(),
         cause: why.code().to_owned(),
-        why: why.to_string(),
+        why: match key.filter(|_| why == Omission::NeedsApproval).and_then(need_of) {
+            Some(need) => format!("{}: ask for this key separately", ApprovalCause::Key(need)),
+            None => why.to_string(),
+        },
     };
     Ok(RevealManyResponse {
         keys,

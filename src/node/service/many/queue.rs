@@ -9,11 +9,13 @@ use strongroom_domain::values::ids::{MachineId, RequestId, Role};
 use strongroom_protocol::proto::latest::{GuardedRequest, RequestedMachine, ShowRequestResponse};
 use strongroom_store::view::View;
 
+use crate::service::approval_cause::is_lost;
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};
 
 /// Most machines of a page.
 const PAGE_MACHINES: usize = 1_000;
+const LOST_NOTE: &str = "reported lost or stolen, so its keys are left out";
 
 impl Service {
     /// Those that the caller has made, or whose machines are all in the caller's scope. The caller is authorised.
@@ -45,8 +47,11 @@ impl Service {
             let Some(request) = describe(view, &caller, many)? else { return Ok(None) };
             let machines = many.machines(view, after.as_ref(), PAGE_MACHINES + 1)?;
             let next = machines.get(PAGE_MACHINES).map(|_| machines[PAGE_MACHINES - 1].to_string());
-            let listed =
-                |id: &MachineId| RequestedMachine { machine: id.to_string(), ..RequestedMachine::default() };
+            let listed = |id: &MachineId| RequestedMachine {
+                machine: id.to_string(),
+                other_changes: Vec::from_iter(is_lost(view, id).then(|| LOST_NOTE.to_owned())),
+                ..RequestedMachine::default()
+            };
             Ok(Some(ShowRequestResponse {
                 request: Some(request),
                 machines: machines.iter().take(PAGE_MACHINES).map(listed).collect(),
@@ -80,6 +85,7 @@ fn describe(view: &View, caller: &Caller, many: &ManyRequest) -> Result<Option<G
     let mut details = vec![
         "keys: those that the computers had when it was asked for; each is audited, and its rotation becomes due".to_owned(),
         "left out: the keys of lost and guarded computers, which need approvals of their own".to_owned(),
+        "why: a request for many keys always needs approval".to_owned(),
     ];
     if many.held.is_some() {
         details.push("without a quorum: it counts at this node alone, until a quorum answers".to_owned());

@@ -1,13 +1,14 @@
 //! Finding and revealing keys, and proving that every member holds them.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use strongroom_domain::access::control;
+use strongroom_domain::access::approval::Approval;
 use strongroom_domain::access::scope::Members;
-use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
+use strongroom_domain::audit::journal::{DegradedAsk, JournalEntry, JournalEvent};
 use strongroom_domain::command::{Action, ApprovalAsked, Reply, Reveal};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
@@ -24,8 +25,10 @@ use strongroom_protocol::proto::latest::{
     CustodyRequest, CustodyResponse, FindRequest, FindResponse, Freshness, RecoverRequest, RecoverResponse,
 };
 use strongroom_protocol::signed::receipt::disclosure::OnRecord;
+use strongroom_store::view::View;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::approval_cause::{ApprovalCause, is_lost};
 use super::authz::Caller;
 use super::disclosure::AllowedReveal;
 use super::error::{self, unexpected};
@@ -184,28 +187,42 @@ impl Service {
             query.domains = lookup::policy(&self.node.view()?).map_err(NodeError::from)?.domains;
         }
         let members = caller.source.members(&self.node.view()?)?;
-        let found = self.run_query(query, members).await?;
+        let (found, lost_machines) = self.run_query(query, members).await?;
         Ok(FindResponse {
             keys: found.keys.into_iter().map(wire::key).collect(),
             truncated: found.truncated,
+            lost_machines,
             incomplete: !freshness.leader_known && !wire::wants_quorum(request.consistency)?,
             freshness: Some(freshness),
         })
     }
 
-    /// Runs a query. Most ask for one key, which takes less time than handing the query to another thread.
-    async fn run_query(&self, query: Query, members: Members) -> Result<FoundKeys, NodeError> {
+    /// Runs a query, and also returns the lost machines among those found. Most queries ask for one key, which takes less
+    /// time than handing the query to another thread.
+    async fn run_query(&self, query: Query, members: Members) -> Result<(FoundKeys, Vec<String>), NodeError> {
+        let with_losses = |view: &View, found: FoundKeys| {
+            let machines = BTreeSet::from_iter(found.keys.iter().map(|found| &found.key.machine));
+            let lost =
+                Vec::from_iter(machines.into_iter().filter(|id| is_lost(view, id)).map(ToString::to_string));
+            (found, lost)
+        };
         let brief = query.clone();
         // A limited role may pass over many rows of other machines.
         if !members.is_limited()
             && let Some(found) = self
                 .node
-                .read_briefly(move |node| Ok(lookup::find_briefly_at(&node.view()?, &brief, now())?))
+                .read_briefly(move |node| {
+                    let view = node.view()?;
+                    Ok(lookup::find_briefly_at(&view, &brief, now())?.map(|found| with_losses(&view, found)))
+                })
                 .await?
         {
             return Ok(found);
         }
-        self.read_state(move |view| Ok(lookup::find_at(&members.over(view), &query, now())?)).await
+        self.read_state(move |view| {
+            Ok(with_losses(view, lookup::find_at(&members.over(view), &query, now())?))
+        })
+        .await
     }
 
     /// Audits a reveal through a quorum, then returns the key.
@@ -286,17 +303,33 @@ impl Service {
         Ok(response)
     }
 
-    /// The answer to a reveal that the entry at `index` makes wait. If a limit is the cause, the hint says so.
+    /// The answer to a reveal that the entry at `index` makes wait. The hint says why it needs approval.
     async fn needs_approval(&self, asked: &ApprovalAsked, index: u64, began: Instant) -> ServiceError {
-        let cause = async {
-            control::is_on(&self.node.view().ok()?).ok().filter(|is_on| *is_on)?;
+        let request = async {
             self.apply_unless_cut_off(index, began).await.ok()?;
-            let view = self.node.view().ok()?;
-            lookup::approval(&view, asked.approval).ok()??.overrules(&view).ok()?
+            lookup::approval(&self.node.view().ok()?, asked.approval).ok()?
         };
         let waits = error::needs_approval(asked);
-        let Some(Denial::Limit { limit, .. }) = cause.await else { return waits };
-        let hint = format!("the limit of {limit} keys is reached; {}", waits.hint().unwrap_or_default());
+        let Some(request) = request.await else { return waits };
+        self.with_causes(waits, &request, false)
+    }
+
+    /// As [`Service::needs_approval`], for a request that was made without a quorum.
+    fn needs_approval_alone(&self, asked: &DegradedAsk) -> ServiceError {
+        self.with_causes(error::needs_approval_alone(asked), &asked.to_approval(), true)
+    }
+
+    fn with_causes(&self, waits: ServiceError, request: &Approval, is_degraded: bool) -> ServiceError {
+        let why = self.node.view().ok().and_then(|view| {
+            ApprovalCause::sentence(&ApprovalCause::of(
+                &view,
+                &lookup::policy(&view).ok()?,
+                request,
+                is_degraded,
+            ))
+        });
+        let Some(why) = why else { return waits };
+        let hint = format!("{why}; {}", waits.hint().unwrap_or_default());
         waits.with_hint(&hint)
     }
 
@@ -362,7 +395,7 @@ impl Service {
         let (entry, denial, freshness) = self.decide_without_quorum(command, no_quorum).await?;
         let granted = match entry.what {
             JournalEvent::Reveal(reveal) => reveal,
-            JournalEvent::ApprovalAsked(request) => return Err(error::needs_approval_alone(&request)),
+            JournalEvent::ApprovalAsked(request) => return Err(self.needs_approval_alone(&request)),
             JournalEvent::ApprovalDecided(_) => {
                 return Err(ServiceError::internal("a reveal was taken for a decision"));
             }
@@ -430,7 +463,7 @@ impl Service {
             DegradedOutcome::Closed => Err(no_quorum.into()),
             // By the policy that this node has: another node may have a newer one.
             DegradedOutcome::Refused(refusal) => Err(ServiceError::refused(refusal, denial).degraded()),
-            DegradedOutcome::Waits(request) => Err(error::needs_approval_alone(&request)),
+            DegradedOutcome::Waits(request) => Err(self.needs_approval_alone(&request)),
             DegradedOutcome::Journalled(entry) => Ok((*entry, denial, freshness)),
         }
     }

@@ -8,15 +8,16 @@ use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::tally::DAY_MS;
 use strongroom_protocol::proto::json::{JournalReport, RevealDetails};
+use strongroom_protocol::proto::latest::FindResponse;
 use strongroom_protocol::proto::{
-    Consistency, DecideApprovalRequest, FindRequest, FindResponse, Freshness, RecoverRequest, SearchRequest,
-    SearchResponse,
+    Consistency, DecideApprovalRequest, FindRequest, Freshness, RecoverRequest, SearchRequest, SearchResponse,
 };
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
 use super::{ApiCall, ApiResult, json_bytes, json_response, number};
+use crate::service::approval_cause::ApprovalCause;
 use crate::service::desk::ListedRequest;
 use crate::service::{ServiceError, now, wire};
 
@@ -207,6 +208,8 @@ struct RequestObject {
     key_id: String,
     machine: Option<String>,
     volume: Option<String>,
+    /// The key unlocks a machine that is currently reported lost or stolen.
+    lost: bool,
     asked_by: String,
     /// How many keys that person was shown within the last 24 hours.
     shown_today: u64,
@@ -230,14 +233,19 @@ struct ApprovalObject {
     decided_at: Option<String>,
     /// It was made without a quorum, and can be approved and used only at the same node.
     degraded: bool,
+    /// Why it needs approval: lost, was-lost, policy, user, limit, no-quorum or obsolete. Empty once it has ended.
+    causes: Vec<&'static str>,
+    /// The same as a sentence.
+    why: Option<String>,
 }
 
 impl From<ListedRequest> for RequestObject {
-    fn from(ListedRequest { request, volume, shown_today, .. }: ListedRequest) -> Self {
+    fn from(ListedRequest { request, volume, shown_today, is_lost, causes, .. }: ListedRequest) -> Self {
         Self {
             key_id: request.key_id.to_string(),
             machine: request.machine.map(String::from),
             volume: volume.map(String::from),
+            lost: is_lost,
             asked_by: request.by.into(),
             shown_today,
             user: request.user.map(String::from),
@@ -250,6 +258,8 @@ impl From<ListedRequest> for RequestObject {
                 decided_by: steps.decided_by.map(String::from),
                 decided_at: steps.decided_at.map(|at| at.to_string()),
                 degraded: steps.degraded,
+                causes: causes.iter().map(|cause| cause.code()).collect(),
+                why: ApprovalCause::sentence(&causes),
             }),
         }
     }

@@ -41,6 +41,8 @@ pub struct MachineAnswer {
     pub last_contact: Option<UtcTime>,
     /// The device that sent its last report is revoked, so its status may no longer be true. False for the past.
     pub is_revoked: bool,
+    /// It is reported lost or stolen. False for the past.
+    pub lost: bool,
     /// It is lost or retired, so its last report says nothing about its present state. False for the past.
     #[serde(skip)]
     pub has_left: bool,
@@ -115,6 +117,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
         serial: bundle.access.as_ref().and_then(|access| access.serial.clone()).map(String::from),
         last_contact: bundle.contact.as_ref().filter(|_| past.is_none()).map(|contact| UtcTime(contact.at)),
         is_revoked: past.is_none() && by.service().is_reporter_revoked(&bundle.machine)?,
+        lost: life.is_some_and(|life| life.loss.is_some()),
         has_left: life.is_some_and(|life| life.loss.is_some() || life.retirement().is_some()),
         volumes: state
             .iter()

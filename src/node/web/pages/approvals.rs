@@ -3,11 +3,11 @@
 
 use askama::Template;
 use axum::response::Response;
+use strongroom_domain::access::control::need::Need;
 use strongroom_domain::audit::key_requests::{ApprovalSteps, KeyRequest, RequestState};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::latest::Denial;
-use strongroom_domain::reports::lookup;
-use strongroom_domain::values::ids::{Identity, RequestId, Role};
+use strongroom_domain::values::ids::{Identity, Role};
 use strongroom_protocol::proto::{DecideApprovalRequest, ListApprovalsRequest};
 
 use super::frame::{error_page_titled, render};
@@ -15,8 +15,9 @@ use super::oversight::{exemptions, guarded};
 use super::page_request::PageRequest;
 use super::texts::Text;
 use super::{APPROVERS, ASKERS, END_USER, PageResult, key, redirect};
+use crate::service::approval_cause::ApprovalCause;
 use crate::service::desk::ListedRequest;
-use crate::service::{ErrorKind, ServiceError, now};
+use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;
 use crate::web::with_header;
 
@@ -32,6 +33,12 @@ struct RequestPage<'a> {
     listed: &'a ListedRequest,
     steps: &'a ApprovalSteps,
     approvers: Vec<Role>,
+}
+
+impl RequestPage<'_> {
+    fn is_obsolete(&self) -> bool {
+        self.listed.causes == [ApprovalCause::Obsolete]
+    }
 }
 
 /// Shows how the visitor's own request stands.
@@ -63,8 +70,6 @@ struct ApprovalsPage<'a> {
     v: &'a PageRequest,
     /// Each request, with the reason why the visitor cannot decide it.
     waiting: Vec<(ListedRequest, Option<Text>)>,
-    /// The denial that a grant would overrule, for each request that has one.
-    overruled: Vec<(RequestId, Denial)>,
     /// The other commands that wait, as HTML.
     commands: Option<String>,
     /// The requests for exemptions as HTML, and whether more of them wait.
@@ -74,23 +79,17 @@ struct ApprovalsPage<'a> {
 }
 
 impl ApprovalsPage<'_> {
-    /// The sentences about the denial that a grant would overrule.
-    fn overrules(&self, request: &KeyRequest) -> Vec<Text> {
-        let (v, id) = (self.v, request.approval.as_ref().map(|steps| steps.id));
-        let Some(&(_, denial)) = self.overruled.iter().find(|(known, _)| Some(*known) == id) else {
-            return Vec::new();
-        };
-        let user = request.user.clone().map(String::from).unwrap_or_default();
-        match denial {
-            Denial::NotTheirs(_, reason) => {
-                let advice = if reason.is_decided() { "denied.do_not_give" } else { "key.check_first" };
-                vec![v.why(&user, false, reason.code()), v.t(advice)]
+    /// The warning that an approval would overrule a refusal; empty if it would not.
+    fn overrules(&self, listed: &ListedRequest) -> Vec<Text> {
+        let mut sentences = Vec::new();
+        for cause in &listed.causes {
+            let ApprovalCause::Refused(denial) = cause else { continue };
+            sentences.push("queue.overrules");
+            if let Denial::NotTheirs(_, reason) = denial {
+                sentences.push(if reason.is_decided() { "denied.do_not_give" } else { "key.check_first" });
             }
-            Denial::WrongUser(_) => vec![v.t("denied.user").code("user", &user)],
-            Denial::NoUsers => vec![v.t("denied.no_users")],
-            Denial::Limit { limit, .. } => vec![v.t("queue.over_limit").with("count", limit)],
-            other => vec![Text::quote(other)],
         }
+        sentences.into_iter().map(|key| self.v.t(key)).collect()
     }
 }
 
@@ -101,14 +100,6 @@ pub(super) async fn list(v: &PageRequest) -> PageResult {
 async fn list_with(v: &PageRequest, problem: Option<Text>) -> PageResult {
     let (approver, policy) = (v.signed_in()?.account.approver(v.service())?, v.service().policy()?);
     let all = v.service().approval_requests(&v.http.caller(approver)).await?;
-    let overruled = v.service().read_state(|view| {
-        let mut overruled = Vec::new();
-        for approval in lookup::approvals(view, now())? {
-            overruled.extend(approval.overrules(view)?.map(|denial| (approval.id, denial)));
-        }
-        Ok(overruled)
-    });
-    let overruled = overruled.await?;
     let (commands, exemptions) =
         (guarded::beside_approvals(v).await?, exemptions::beside_approvals(v).await?);
     let (waiting, mut decided): (Vec<_>, _) =
@@ -122,8 +113,7 @@ async fn list_with(v: &PageRequest, problem: Option<Text>) -> PageResult {
         let outage = (needs_quorum && v.is_alone()).then_some("approvals.stuck");
         (listed, policy.may_approve(approver, &person).err().map(|_| obstacle).or(outage).map(|key| v.t(key)))
     });
-    let page =
-        ApprovalsPage { v, waiting: waiting.collect(), overruled, commands, exemptions, decided, problem };
+    let page = ApprovalsPage { v, waiting: waiting.collect(), commands, exemptions, decided, problem };
     Ok(reloading(v, render(&page)?))
 }
 
@@ -180,6 +170,26 @@ impl PageRequest {
     /// A visitor can stop it: a screen reader begins anew with each reload.
     pub(super) fn reloads(&self) -> bool {
         self.field("still").is_empty()
+    }
+
+    /// Why a request needs approval, with one sentence for each cause.
+    fn causes(&self, listed: &ListedRequest) -> Vec<Text> {
+        let user = listed.request.user.clone().map(String::from).unwrap_or_default();
+        let sentence = |cause: &ApprovalCause| match *cause {
+            ApprovalCause::Key(Need::Lost) => self.t("need.lost"),
+            ApprovalCause::Key(Need::WasLost) => self.t("need.was_lost"),
+            ApprovalCause::Key(Need::Policy) => self.t("need.policy"),
+            ApprovalCause::Refused(Denial::Limit { limit, .. }) => {
+                self.t("queue.over_limit").with("count", limit)
+            }
+            ApprovalCause::Refused(Denial::NotTheirs(_, reason)) => self.why(&user, false, reason.code()),
+            ApprovalCause::Refused(Denial::NoUsers) => self.t("denied.no_users"),
+            ApprovalCause::Refused(_) => self.t("denied.user").code("user", &user),
+            ApprovalCause::NoQuorum => self.t("need.no_quorum"),
+            ApprovalCause::LimitWithoutQuorum => self.t("need.limit"),
+            ApprovalCause::Obsolete => self.t("need.obsolete"),
+        };
+        listed.causes.iter().map(sentence).collect()
     }
 
     fn role(&self, role: &Role) -> Text {

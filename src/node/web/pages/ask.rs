@@ -36,6 +36,7 @@ const DOMAINS_MAX: usize = 16;
 struct DeskForm<'a> {
     v: &'a PageRequest,
     key: Key,
+    is_lost: bool,
     needs_user: bool,
     lacks_user: bool,
     has_bad_ticket: bool,
@@ -57,13 +58,14 @@ pub(super) async fn at_the_desk(v: &PageRequest) -> PageResult {
     }
     let id = key_id.to_string();
     let query = FindRequest { key_id_prefix: id.clone(), ..FindRequest::default() };
+    let found = find(v, identity, query).await?;
     // The search also gives the rivals of a key.
-    let key =
-        find(v, identity, query).await?.keys.into_iter().find(|key| key.key_id == id).ok_or_else(unknown)?;
+    let key = found.keys.into_iter().find(|key| key.key_id == id).ok_or_else(unknown)?;
     form(
         v,
         &DeskForm {
             v,
+            is_lost: found.lost_machines.contains(&key.machine),
             key,
             needs_user,
             lacks_user,

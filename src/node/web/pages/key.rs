@@ -23,6 +23,7 @@ use super::page_request::PageRequest;
 use super::session::{EXPIRED, SESSION_COOKIE, with_cookie};
 use super::texts::Text;
 use super::{PageResult, redirect};
+use crate::service::approval_cause::unlocks_lost_machine;
 use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;
 use crate::web::{form_encoded, with_header};
@@ -59,6 +60,8 @@ struct DeniedPage<'a> {
     is_end_user: bool,
     /// Whether a second person can overrule the denial.
     may_escalate: bool,
+    /// Whether to warn the help desk that the computer is lost.
+    is_lost: bool,
     /// The cluster knows the user who was named, so the spelling is right.
     is_name_known: bool,
     /// Somebody has decided that this user must not get the key.
@@ -129,6 +132,7 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
     let is_decided = reason.is_some_and(Reason::is_decided);
     let is_blocked = matches!(denial, Some(Denial::TooManyDenials { .. }));
     let why = match (error.kind(), error.denial_cause()) {
+        _ if denial == Some(Denial::Lost) => v.t("denied.lost"),
         _ if denial == Some(Denial::QueueFull) => v.t("denied.too_many"),
         (_, Some(DenialCause::Limit(until))) if is_blocked => {
             v.t("denied.blocked").time(until).code("name", v.name(to))
@@ -154,7 +158,14 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
     // Only a quorum takes such a request.
     let may_escalate = !is_end_user && !v.is_alone() && denial.is_some_and(Denial::can_be_overruled);
     let (key_id, is_name_known) = (asked.key_id, reason.is_some());
-    let page = DeniedPage { v, key_id, why, is_end_user, may_escalate, is_name_known, is_decided, again };
+    // A desk must learn nothing about a computer outside its groups.
+    let is_lost = !is_end_user && {
+        let view = v.service().node.view()?;
+        v.http.caller(to).source.members(&view)?.may_decide(&view, key_id)?
+            && unlocks_lost_machine(&view, key_id)
+    };
+    let page =
+        DeniedPage { v, key_id, is_lost, why, is_end_user, may_escalate, is_name_known, is_decided, again };
     Ok(failed(render(&page)?, &error))
 }
 

@@ -8,7 +8,8 @@ use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::{Shape, TERM_MAX_CHARS, Term, fold, is_recovery_key};
 use strongroom_domain::values::ids::{Identity, Timestamp};
 use strongroom_domain::values::secrets::SecretKind;
-use strongroom_protocol::proto::{FindRequest, FindResponse, FoundMachine, Key, SearchRequest};
+use strongroom_protocol::proto::latest::FindResponse;
+use strongroom_protocol::proto::{FindRequest, FoundMachine, Key, SearchRequest};
 
 use super::frame::render;
 use super::page_request::PageRequest;
