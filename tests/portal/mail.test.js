@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
+import { ask, hides, inspect, press, says, search, signedIn } from "./browser.js";
 import { Cluster, eventually, key } from "./cluster.js";
 import { certificates, MailServer, Webhook } from "./receivers.js";
 
@@ -92,4 +93,76 @@ test("a refused password is tried once, until the file changes or somebody tests
   mail.password = "new";
   await cluster.cli("operator", "notify", "test");
   await arrived(address(FULL));
+});
+
+test("every page, command and message on the way to a key says that its computer is stolen", async () => {
+  const [laptop, guarded] = [key(20), key(21)];
+  const [BANNER, WARNING, CAUSE] = ["Lost or stolen computer", /LOST OR STOLEN/, /is reported lost or stolen/];
+  const reasons = { listed: ["Forgotten PIN"] };
+  await cluster.setPolicy({ approval: { machines: [guarded.machine] }, reasons });
+  await cluster.escrow(laptop, guarded);
+  const [desk, officer] = [await signedIn(cluster, "helpdesk"), await signedIn(cluster, "officer")];
+  const newest = async () => (await cluster.ok("officer", "/api/v1/approvals")).requests[0];
+
+  // A loss that is reported after the request.
+  await ask(desk, guarded);
+  await says(desk, "Why it needs approval: The policy requires approval");
+  await eventually(() => assert.match(mail.text, /Why it needs approval: the policy .*\nComputer: PC-0021/));
+  assert.doesNotMatch(mail.text + (await cluster.cli("officer", "approval", "list")), /stolen/i);
+  await cluster.cli("officer", "machine", "lost", guarded.machine);
+  await officer.goto("/approvals?still=1");
+  await says(officer, BANNER, "Why it needs approval: The computer is reported lost or stolen");
+  const { lost, approval } = await newest();
+  assert.deepEqual([lost, approval.causes], [true, ["lost"]]);
+  await cluster.cli("officer", "approval", "reject", approval.id);
+
+  // A loss before the request, in the portal.
+  await cluster.cli("officer", "machine", "lost", laptop.machine);
+  const warns = async (/** @type {string} */ name, page = desk) => {
+    await says(page, BANNER);
+    await inspect(page, `stolen-${name}`);
+  };
+  await desk.goto(`/computer?name=${laptop.machine}`);
+  await warns("computer");
+  await search(desk, laptop.key_id.slice(0, 8));
+  await warns("ask");
+  await ask(desk, { ...laptop, user: "CORP\\thief" });
+  await warns("denied");
+  await press(desk, "Ask for approval");
+  assert.deepEqual((await newest()).approval.causes, ["lost", "user"]);
+  await ask(desk, laptop);
+  await desk.goto(`${desk.url()}?still=1`);
+  await warns("request");
+  await officer.reload();
+  await warns("approvals", officer);
+  await eventually(() => assert.match(mail.text, /LOST OR STOLEN.*\nWhy .* lost or stolen\nComputer: PC-0020/));
+  await eventually(() => assert.match(JSON.stringify(chat.taken), /LOST OR STOLEN[^\]]*Why it needs[^\]]*PC-0020/));
+  await cluster.cli("officer", "approval", "grant", (await newest()).approval.id);
+  await desk.reload();
+  await says(desk, BANNER);
+  await press(desk, "Reveal the key");
+  await warns("key");
+
+  // The same on the command line.
+  const command = (/** @type {string[]} */ ...words) =>
+    cluster.cli("helpdesk-advanced", "reveal", "--reason", "Forgotten PIN", ...words);
+  assert.match(await cluster.cli("helpdesk", "find", "--key-id", laptop.key_id), CAUSE);
+  await assert.rejects(command(laptop.key_id), CAUSE);
+  assert.match(await cluster.cli("officer", "approval", "list"), WARNING);
+  assert.match(await cluster.cli("officer", "approval", "grant", (await newest()).approval.id), WARNING);
+  assert.match(await command(laptop.key_id), WARNING);
+
+  // A request for many keys leaves the key out, and so does self-service.
+  const body = { reason: "Forgotten PIN", machines: [laptop.machine] };
+  const { id } = await cluster.ok("helpdesk-advanced", "/api/v1/reveals", { body });
+  assert.match(await cluster.cli("officer", "approval", "show", id), /PC-0020 +reported lost or stolen/);
+  await cluster.cli("officer", "approval", "grant", id);
+  const { left_out } = await cluster.ok("helpdesk-advanced", `/api/v1/reveals/${id}`, { body: {} });
+  assert.match(left_out[0].why, CAUSE);
+  const user = await signedIn(cluster, await cluster.issue("self-service", "CORP/user20"));
+  await user.getByLabel("Forgotten PIN").check();
+  await user.getByRole("checkbox").check();
+  await user.locator("form.kept button").click();
+  await user.getByText(CAUSE).waitFor();
+  await hides(user, laptop);
 });

@@ -81,6 +81,8 @@ export class MailServer {
   /** The address of each mail that it took.
    * @type {string[]} */
   taken = [];
+  /** The text of all mails, without the soft line breaks of quoted-printable. */
+  text = "";
   /** The name in the last `EHLO`. */
   greeted = "";
 
@@ -95,6 +97,7 @@ export class MailServer {
     const answer = (/** @type {string} */ line) => {
       const [verb, word, secret] = line.split(" ");
       if (isInData) {
+        this.text += line.endsWith("=") ? line.slice(0, -1) : `${line}\n`;
         if (line !== ".") return null;
         isInData = false;
         this.taken.push(to);
