@@ -9,6 +9,7 @@
 //! | [`grpc`] | the gRPC adapters, and the service for other nodes |
 //! | [`service`] | the operations, with their checks of roles and input, and their one error |
 //! | [`notify`] | follows the audit trail, and sends webhooks, syslog and mail |
+//! | `approval_cause` | why a request needs approval, and whether its computer is lost |
 //! | [`https`] | a small client for calls to other services |
 //! | [`backup`] | backup files: write, verify, restore, drill, schedule |
 //! | [`raft`] | consensus, membership and background tasks; no other module names openraft |
@@ -17,6 +18,7 @@
 //! | [`metrics`] | the counters and timers of a node |
 //! | [`telemetry`] | logs |
 
+mod approval_cause;
 pub mod backup;
 mod duties;
 pub mod grpc;

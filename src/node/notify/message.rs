@@ -13,8 +13,8 @@ use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Identity, Timestamp};
 use uuid::Uuid;
 
+use crate::approval_cause::{ApprovalCause, unlocks_lost_machine};
 use crate::raft::now;
-use crate::service::approval_cause::{ApprovalCause, unlocks_lost_machine};
 
 /// Longest value that is shown to people, in characters. With this bound every message fits into Slack's fields.
 const VALUE_MAX_CHARS: usize = 500;

@@ -12,9 +12,9 @@ use strongroom_domain::values::ids::{Identity, Role, VolumeId};
 use strongroom_domain::values::tally::DAY_MS;
 use tokio::time::timeout;
 
-use super::approval_cause::{ApprovalCause, unlocks_lost_machine};
 use super::authz::Caller;
 use super::{Service, ServiceError, now};
+use crate::approval_cause::{ApprovalCause, unlocks_lost_machine};
 
 /// Longest wait for a quorum before a page is made from this replica as it is.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -18,10 +18,10 @@ use strongroom_protocol::signed::receipt::disclosure::{
     DisclosureReceipt, DisclosureStatement, DisclosureTag, OnRecord,
 };
 
-use super::approval_cause::unlocks_lost_machine;
 use super::authz::Caller;
 use super::recovery::SealedKey;
 use super::{Service, ServiceError, now};
+use crate::approval_cause::unlocks_lost_machine;
 use crate::raft::{Consensus, NodeError};
 
 /// For so long after an officer has removed a user, the advanced help desk is warned if it names nobody.

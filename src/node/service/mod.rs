@@ -5,7 +5,6 @@
 //! with a [`ServiceError`].
 
 mod access;
-pub(crate) mod approval_cause;
 pub mod audit;
 pub mod authority;
 pub mod authz;

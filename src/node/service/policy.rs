@@ -15,10 +15,10 @@ use strongroom_protocol::proto::latest::{
     ListApprovalsResponse, SetPolicyRequest, SetPolicyResponse, ShowPolicyRequest, ShowPolicyResponse,
 };
 
-use super::approval_cause::{ApprovalCause, unlocks_lost_machine};
 use super::authz::Caller;
 use super::error::{self, unexpected};
 use super::{Service, ServiceError, now, wire};
+use crate::approval_cause::{ApprovalCause, unlocks_lost_machine};
 use crate::raft::{NodeError, on_own_thread};
 
 impl Service {

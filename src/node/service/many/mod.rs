@@ -21,11 +21,11 @@ use strongroom_protocol::proto::latest::{
 };
 use strongroom_store::view::View;
 
-use super::approval_cause::ApprovalCause;
 use super::authz::Caller;
 use super::error::{self, unexpected};
 use super::recovery::SealedKey;
 use super::{ErrorKind, Service, ServiceError, now, wire};
+use crate::approval_cause::ApprovalCause;
 use crate::metrics::RevealOutcome;
 use crate::raft::NodeError;
 use crate::raft::maintenance::degraded_reveals::DegradedOutcome;

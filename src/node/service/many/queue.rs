@@ -9,7 +9,7 @@ use strongroom_domain::values::ids::{MachineId, RequestId, Role};
 use strongroom_protocol::proto::latest::{GuardedRequest, RequestedMachine, ShowRequestResponse};
 use strongroom_store::view::View;
 
-use crate::service::approval_cause::is_lost;
+use crate::approval_cause::is_lost;
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};
 

@@ -28,11 +28,11 @@ use strongroom_protocol::signed::receipt::disclosure::OnRecord;
 use strongroom_store::view::View;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::approval_cause::{ApprovalCause, is_lost};
 use super::authz::Caller;
 use super::disclosure::AllowedReveal;
 use super::error::{self, unexpected};
 use super::{ErrorKind, Service, ServiceError, now, wire};
+use crate::approval_cause::{ApprovalCause, is_lost};
 use crate::metrics::RevealOutcome;
 use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
 use crate::raft::{Committed, Consensus, NodeError};

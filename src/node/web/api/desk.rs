@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
 use super::{ApiCall, ApiResult, json_bytes, json_response, number};
-use crate::service::approval_cause::ApprovalCause;
+use crate::approval_cause::ApprovalCause;
 use crate::service::desk::ListedRequest;
 use crate::service::{ServiceError, now, wire};
 

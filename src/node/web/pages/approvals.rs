@@ -15,7 +15,7 @@ use super::oversight::{exemptions, guarded};
 use super::page_request::PageRequest;
 use super::texts::Text;
 use super::{APPROVERS, ASKERS, END_USER, PageResult, key, redirect};
-use crate::service::approval_cause::ApprovalCause;
+use crate::approval_cause::ApprovalCause;
 use crate::service::desk::ListedRequest;
 use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;

@@ -23,7 +23,7 @@ use super::page_request::PageRequest;
 use super::session::{EXPIRED, SESSION_COOKIE, with_cookie};
 use super::texts::Text;
 use super::{PageResult, redirect};
-use crate::service::approval_cause::unlocks_lost_machine;
+use crate::approval_cause::unlocks_lost_machine;
 use crate::service::{ErrorKind, ServiceError};
 use crate::web::failure::failed;
 use crate::web::{form_encoded, with_header};

@@ -15,7 +15,7 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{KeyId, MachineId};
 
-use super::now;
+use crate::raft::now;
 
 /// One reason why a request needs approval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,7 +102,7 @@ pub(crate) fn unlocks_lost_machine<R: Rows>(rows: &R, key_id: KeyId) -> bool {
 }
 
 /// Whether a machine is reported lost or stolen.
-pub(super) fn is_lost<R: Rows>(rows: &R, machine: &MachineId) -> bool {
+pub(crate) fn is_lost<R: Rows>(rows: &R, machine: &MachineId) -> bool {
     logging_errors(|| Ok(access::lookup::access(rows, machine)?.is_some_and(|own| own.life.loss.is_some())))
 }
 
