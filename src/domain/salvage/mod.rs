@@ -244,7 +244,8 @@ impl LostChange {
     /// # Errors
     /// [`Invalid`] if the bytes are damaged, or a later release wrote them.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Invalid> {
-        rmp_serde::from_slice(bytes).map_err(|_| Invalid::new("changes", "changes that this release knows"))
+        crate::state::message_pack::decode(bytes)
+            .map_err(|_| Invalid::new("changes", "changes that this release knows"))
     }
 }
 

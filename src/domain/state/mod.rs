@@ -16,6 +16,7 @@ pub mod features;
 #[doc(hidden)]
 pub mod growth;
 pub mod memory;
+pub(crate) mod message_pack;
 pub mod rows;
 
 use serde::de::DeserializeOwned;

@@ -5,6 +5,8 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
+use crate::state::message_pack;
+
 /// A value that is stored with its names. Replicas compare bytes, so a field that a later release adds must be left out
 /// while it is not set, and fields keep their order.
 pub(super) struct ByName<T>(pub T);
@@ -23,6 +25,6 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for ByName<T> {
         if deserializer.is_human_readable() {
             return T::deserialize(deserializer).map(Self);
         }
-        rmp_serde::from_slice(&ByteBuf::deserialize(deserializer)?).map(Self).map_err(D::Error::custom)
+        message_pack::decode(&ByteBuf::deserialize(deserializer)?).map(Self).map_err(D::Error::custom)
     }
 }

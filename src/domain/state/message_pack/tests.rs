@@ -1,0 +1,86 @@
+use std::collections::BTreeMap;
+
+use rmp_serde::to_vec_named;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use uuid::Uuid;
+
+use super::decode;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Unit;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Newtype(Uuid);
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Pair(char, [u8; 2]);
+
+/// Every kind of value that serde has.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+enum Value {
+    Empty,
+    Optional(Option<Box<Value>>),
+    Numbers(u64, i64, u128, i128, f32, f64, bool),
+    Structs((), Unit, Newtype, Pair),
+    Sized { text: String, bytes: ByteBuf, list: Vec<u8>, map: BTreeMap<usize, bool> },
+}
+
+/// Numbers of every width, and values of each of these lengths.
+fn values(lengths: &[usize]) -> Vec<Value> {
+    let numbers = (0..64).map(|shift| {
+        Value::Numbers(
+            u64::MAX >> shift,
+            i64::MIN >> shift,
+            u128::MAX >> shift,
+            -2,
+            0.1,
+            -0.1,
+            shift % 2 == 0,
+        )
+    });
+    let sized = lengths.iter().map(|&length| Value::Sized {
+        text: "x".repeat(length),
+        bytes: vec![0xc0; length].into(),
+        list: vec![200; length],
+        map: (0..length).map(|key| (key, true)).collect(),
+    });
+    let others = [
+        Value::Optional(None),
+        Value::Optional(Some(Box::new(Value::Empty))),
+        Value::Structs((), Unit, Newtype(Uuid::from_u128(7)), Pair('ü', [1, 255])),
+    ];
+    numbers.chain(sized).chain(others).collect()
+}
+
+#[test]
+fn everything_that_rmp_serde_writes_is_read_back() {
+    let values = values(&[0, 15, 16, 31, 32, 255, 256, 65_536]);
+    assert!(decode::<Vec<Value>>(&to_vec_named(&values).unwrap()).unwrap() == values);
+}
+
+#[test]
+fn damaged_input_is_refused_or_read_as_rmp_serde_reads_it() {
+    for value in values(&[3]).iter().skip(60) {
+        let bytes = to_vec_named(value).unwrap();
+        for at in 0..bytes.len() {
+            assert!(decode::<Value>(&bytes[..at]).is_err(), "{at} bytes of {value:?}");
+            for bit in 0..8 {
+                let mut damaged = bytes.clone();
+                damaged[at] ^= 1 << bit;
+                if let Ok(read) = decode::<Value>(&damaged) {
+                    assert_eq!(read, rmp_serde::from_slice(&damaged).unwrap());
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn surplus_entries_and_endless_nesting_are_refused() {
+    assert!(decode::<(u8, u8)>(&to_vec_named(&(1, 2, 3)).unwrap()).is_err());
+    assert!(decode::<Value>(&to_vec_named(&BTreeMap::from([("Empty", 1)])).unwrap()).is_err());
+    let error = decode::<IgnoredAny>(&[0x91; 100_000]).unwrap_err();
+    assert!(error.to_string().contains("nesting"), "{error}");
+}
