@@ -10,6 +10,7 @@ use strongroom_domain::machines::reported::words::{MachineType, TpmState};
 use strongroom_domain::machines::reported::{
     ComplianceDocument, DeviceError, DevicePolicy, MachineReport, VolumeReport,
 };
+use strongroom_domain::order::Order as _;
 use strongroom_domain::values::ids::{MachineId, UserName, is_plain};
 use strongroom_domain::values::secrets::check_is_none;
 
@@ -82,7 +83,7 @@ async fn compose(
     let Description { mut facts, tpm, policy, mut volumes, error_code, mut agent_report } =
         driver.describe(state).await;
     // Past the bound, removable volumes are left out first.
-    volumes.sort_by_key(|volume| volume.kind);
+    volumes.order_by_key(|volume| volume.kind);
     volumes.truncate(VOLUMES_MAX);
     facts.users.truncate(USERS_MAX);
     let text = |text: &str| reportable(text, TEXT_MAX_BYTES);

@@ -5,6 +5,7 @@ use super::report::{self, Description};
 use super::state::{AgentState, ManagedVolume, StateDir};
 use super::uplink::Cluster;
 use super::{AgentError, now};
+use strongroom_domain::order::Order as _;
 
 /// What one kind of disk encryption does in a round.
 pub(crate) trait Driver {
@@ -58,7 +59,7 @@ pub(crate) async fn run(
     }
     // During an outage, problems that need a person come last, so that the status does not call for one.
     if problems.iter().any(|problem| problem.kind == Away) {
-        problems.sort_by_key(|problem| problem.kind == NeedsPerson);
+        problems.order_by_key(|problem| problem.kind == NeedsPerson);
     }
     if let Some(members) = Box::pin(cluster.members()).await {
         state.members = members;

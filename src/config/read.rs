@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::order::Order as _;
 use strongroom_domain::values::ids::Invalid;
 use toml::{Table, Value};
 
@@ -258,7 +259,7 @@ impl<'a> FieldReader<'a> {
         for (field, (_, source)) in std::mem::take(&mut self.overrides) {
             self.problems.push(source.problem(&field, "no such field"));
         }
-        self.problems.sort_by(|one, other| one.field.cmp(&other.field));
+        self.problems.order_by(|one, other| one.field.cmp(&other.field));
         (self.problems, self.sources)
     }
 

@@ -26,6 +26,7 @@
 //! | `legacy` | the rules of earlier feature levels, by which old logs replay |
 //! | [`state`] | tables and rows, feature levels, and how stored types grow |
 //! | [`values`] | ids, secrets and times, checked when they are made |
+//! | `order` | sorting that is compiled once |
 //! | `mutation` | rules that are broken on purpose, for tests |
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -43,6 +44,8 @@ mod legacy;
 pub mod machines;
 #[doc(hidden)]
 pub mod mutation;
+#[doc(hidden)]
+pub mod order;
 pub mod policy;
 mod released;
 pub mod reports;

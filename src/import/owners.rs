@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
+use strongroom_domain::order::Order as _;
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use strongroom_domain::values::typed::lower;
 
@@ -123,7 +124,7 @@ impl Owners {
         let without_serial = devices.range((NO_SERIAL, 0)..=(NO_SERIAL, u64::MAX));
         let all = without_serial.chain(devices.range((first, 0)..=(last, u64::MAX)));
         let mut all: Vec<_> = all.map(|(place, device)| (*place, device)).take(DEVICES_MAX + 1).collect();
-        all.sort_by_key(|(_, device)| device.seen_at);
+        all.order_by_key(|(_, device)| device.seen_at);
         all.iter().any(|(_, device)| device.users != own.users).then_some(all)
     }
 

@@ -9,6 +9,7 @@
 
 use strongroom_client::Deposit;
 use strongroom_domain::machines::reported::words::{Conversion, Protection};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::values::ids::KeyId;
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_domain::values::tally::DAY_MS;
@@ -98,8 +99,9 @@ impl<C: Cluster> VolumeWork<'_, C> {
         let mut older = Vec::from_iter(replaces.into_iter().filter(|id| self.has_receipt(*id)));
         // Remove the most recently revealed password last. Otherwise the round after a crash would begin a recovery for an
         // older one.
-        older
-            .sort_by_key(|id| self.stored().recovery.as_ref().is_some_and(|recovery| recovery.key_id == *id));
+        older.order_by_key(|id| {
+            self.stored().recovery.as_ref().is_some_and(|recovery| recovery.key_id == *id)
+        });
         for id in older.into_iter().chain(others.into_iter().filter(|_| removes_others)) {
             self.remove(id)?;
         }

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use strongroom_domain::latest::{MayChange, Requirements};
 use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::values::ids::{MachineId, VolumeId};
 use uuid::Uuid;
 
@@ -274,7 +275,7 @@ pub(super) fn drives(windows: &dyn Windows) -> Result<Vec<Drive>, CallError> {
         Volume { windows, drive }.facts().is_ok_and(|facts| facts.conversion == Conversion::Decrypted)
     };
     drives.retain(|drive| !drive.is_virtual && (drive.letter.is_some() || !is_plain(drive)));
-    drives.sort_by_key(|drive| drive.kind);
+    drives.order_by_key(|drive| drive.kind);
     Ok(drives)
 }
 

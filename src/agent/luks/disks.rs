@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use strongroom_domain::machines::reported::words::VolumeKind;
+use strongroom_domain::order::Order as _;
 
 use super::program;
 use crate::error::AgentError;
@@ -71,7 +72,7 @@ fn parse(json: &[u8]) -> Result<Vec<UsedVolume>, AgentError> {
         found.iter_mut().for_each(|used| used.inside.retain(|(uuid, _)| !plain.contains(&uuid.as_str())));
     }
     // A RAID or a logical volume is listed under each of its disks.
-    found.sort_by(|one, other| one.device.cmp(&other.device));
+    found.order_by(|one, other| one.device.cmp(&other.device));
     found.dedup_by(|one, other| one.device == other.device);
     Ok(found)
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use strongroom_dialog::{Answer, Outcome, Question, Questions, Topic};
 use strongroom_domain::latest::MayChange;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::values::tally::DAY_MS;
 use strongroom_util::mutex::lock;
 use tokio::sync::{mpsc, oneshot};
@@ -63,7 +64,7 @@ impl PromptBroker {
             state.volumes.iter().filter(|volume| !volume.is_absent && volume.encrypt.is_none()),
         );
         volumes.retain(|_| state.allows(MayChange::Passwords));
-        volumes.sort_by_key(|volume| {
+        volumes.order_by_key(|volume| {
             (volume.luks.recovery.as_ref().is_none_or(|recovery| recovery.is_over), !volume.luks.is_system)
         });
         let on_demand = volumes.iter().find(|volume| volume.key.is_some());

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, EndpointAddress, Preference};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
@@ -18,7 +19,7 @@ pub(super) async fn list(client: &Client, global: &Global, printer: Printer) -> 
     // The given endpoints are asked too: the address that a member advertises may be out of reach from here.
     let mut endpoints = global.endpoints();
     endpoints.extend(members.iter().filter_map(|member| member.api_address.parse::<EndpointAddress>().ok()));
-    endpoints.sort_by(|one, other| one.as_str().cmp(other.as_str()));
+    endpoints.order_by(|one, other| one.as_str().cmp(other.as_str()));
     endpoints.dedup_by(|one, other| one.as_str() == other.as_str());
     let ask = async |endpoint: EndpointAddress| {
         Ok::<_, Failure>(global.client_preferring(Preference::AsGiven, vec![endpoint])?.refusals().await?)
@@ -59,7 +60,7 @@ pub(super) async fn list(client: &Client, global: &Global, printer: Printer) -> 
 /// Senders with a credential come first, and then the most recent refusals.
 fn merged(lists: impl Iterator<Item = ListRefusalsResponse>) -> Vec<DeviceRefusal> {
     let mut refusals = Vec::from_iter(lists.flat_map(|list| list.refusals));
-    refusals.sort_by(|one, other| one.subject().cmp(&other.subject()));
+    refusals.order_by(|one, other| one.subject().cmp(&other.subject()));
     refusals.dedup_by(|next, kept| {
         let is_repeat = next.subject() == kept.subject();
         if is_repeat {
@@ -67,7 +68,7 @@ fn merged(lists: impl Iterator<Item = ListRefusalsResponse>) -> Vec<DeviceRefusa
         }
         is_repeat
     });
-    refusals.sort_by_key(|refusal| Reverse((refusal.authenticated, refusal.last_at_ms)));
+    refusals.order_by_key(|refusal| Reverse((refusal.authenticated, refusal.last_at_ms)));
     refusals
 }
 

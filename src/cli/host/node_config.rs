@@ -8,6 +8,7 @@ use serde_json::json;
 use strongroom_client::Client;
 use strongroom_config::{Config, ConfigError, Loaded, Overrides};
 use strongroom_directory::Directory;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::values::ids::Invalid;
 use strongroom_node::seal::SealError;
 use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
@@ -155,7 +156,7 @@ impl NodeConfig {
         if problems.is_empty() {
             return Ok((loaded, findings));
         }
-        problems.sort_by(|one, other| one.field.cmp(&other.field));
+        problems.order_by(|one, other| one.field.cmp(&other.field));
         Err(refused(&self.config, ConfigError::Invalid(problems)))
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use strongroom_domain::cluster::lineage::{Fork, Lineage};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::ClusterId;
 use strongroom_node::backup::{Backup, BackupContents, BackupError, files_in, is_disk};
@@ -96,7 +97,7 @@ fn newest_of_each_cluster(
     };
     let mut newest = Vec::new();
     for mut files in clusters.into_values() {
-        files.sort_by_key(|file| (file.position, file.manifest.quorum));
+        files.order_by_key(|file| (file.position, file.manifest.quorum));
         while let Some(file) = files.pop() {
             match verify(&file.path) {
                 Ok(forks) => {

@@ -20,6 +20,7 @@ use crate::machines::MachineRecord;
 use crate::machines::reported::words::VolumeKind;
 use crate::machines::reported::{MachineReport, VolumeReport};
 use crate::mutation::Mutation;
+use crate::order::Order as _;
 use crate::policy::{self, Domains};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, UserName, VolumeId};
@@ -313,7 +314,7 @@ impl MachineAccess {
                 dated.push((&known.key, made_at(rows, &known.key)?));
             }
         }
-        dated.sort_by_key(|(_, made)| *made);
+        dated.order_by_key(|(_, made)| *made);
         let listed: BTreeSet<KeyId> =
             self.system_volume.iter().flat_map(|system| &system.keys).copied().collect();
         // For each volume, the keys that were made at a change: when, and whether the last report lists them.
@@ -362,7 +363,7 @@ impl MachineAccess {
     /// The further periods that only the statements show, because a list without dates has assigned the new user.
     pub(super) fn changes_only_in_statements(&self) -> Vec<OwnerChange> {
         let mut dated = Vec::from_iter(dated_users(&self.imports));
-        dated.sort_by_key(|(at, _)| *at);
+        dated.order_by_key(|(at, _)| *at);
         let (dates, mut changes) = (dated.chunk_by(|one, other| one.0 == other.0), Vec::new());
         for (before, after) in dates.clone().zip(dates.skip(1)) {
             let at = after[0].0;

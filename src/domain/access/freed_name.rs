@@ -23,6 +23,7 @@ use super::usage::Usage;
 use super::witnesses::has_lost_witness;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, lookup};
+use crate::order::Order as _;
 use crate::policy::Domains;
 use crate::policy::lookup::policy;
 use crate::state::growth::AddedRow as _;
@@ -153,7 +154,7 @@ impl Renames {
             Some(own) => own.at = own.at.min(new.at),
             None => self.lost.push(new),
         }
-        self.lost.sort_by_key(|own| (own.is_sorted, own.at));
+        self.lost.order_by_key(|own| (own.is_sorted, own.at));
         self.lost.truncate(FREED_NAMES_MAX);
         self.lost != before
     }

@@ -17,6 +17,7 @@ use super::rights::Rights;
 use super::witnesses::Witnesses;
 use crate::keys::KeyRecord;
 use crate::keys::sources::KeySources;
+use crate::order::Order as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 
@@ -151,7 +152,7 @@ impl Renames {
     /// Adds `new`. Beyond the bound, the oldest one goes that no undo needs. If all are needed, it counts as refuted.
     pub(crate) fn note_guess(&mut self, new: Guess) {
         self.guesses.push(new);
-        self.guesses.sort_by_key(|own| own.at);
+        self.guesses.order_by_key(|own| own.at);
         if self.guesses.len() <= GUESSES_MAX {
             return;
         }

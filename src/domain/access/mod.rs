@@ -112,6 +112,7 @@ use self::life::MachineLife;
 pub(crate) use self::marks::counts_as_clone_until;
 use crate::machines::MachineRecord;
 use crate::machines::reported::words::TpmState;
+use crate::order::Order as _;
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, MachineId, Timestamp};
@@ -223,7 +224,7 @@ impl MachineAccess {
         self.former_ids.retain(|former| *former != self.machine);
         self.former_ids.drain(..self.former_ids.len().saturating_sub(FORMER_IDS_MAX));
         self.imports.extend(other.imports);
-        self.imports.sort_by_key(|statement| statement.at);
+        self.imports.order_by_key(|statement| statement.at);
         self.bound_statements();
         other.confirmed.into_iter().for_each(|key| devices::remember_key(&mut self.confirmed, key));
         self.shared.extend(other.shared);

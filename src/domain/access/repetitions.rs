@@ -7,6 +7,7 @@ use super::imports::{ImportStatement, dated_users};
 use super::rights::Rights;
 use super::witnesses::stands;
 use crate::keys::sources::UNRECORDED;
+use crate::order::Order as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{RequestId, Timestamp, UserName};
 
@@ -31,7 +32,7 @@ pub struct Repetitions {
 impl Repetitions {
     fn add(&mut self, copy: &ImportStatement) {
         self.copies.push((copy.at, copy.import));
-        self.copies.sort_by_key(|(at, _)| *at);
+        self.copies.order_by_key(|(at, _)| *at);
         if self.copies.len() > REPETITIONS_MAX {
             self.unrecorded_at = self.unrecorded_at.max(Some(self.copies.remove(0).0));
         }

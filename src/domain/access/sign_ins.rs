@@ -6,6 +6,7 @@ use super::rights::Rights;
 use super::usage::{Account, Installation, Order};
 use crate::machines::reported::record::in_order;
 use crate::mutation::Mutation;
+use crate::order::Order as _;
 use crate::values::ids::{DeviceId, MachineId, Timestamp, UserName, VolumeId};
 use crate::values::tally::DAY_MS;
 use crate::values::typed::lower;
@@ -154,7 +155,7 @@ impl Rights {
             let former = account.names.extract_if(.., |old| !is_kept(old));
             given_up.extend(former.filter(|old| !names.contains(old)));
             account.names.extend_from_slice(names);
-            account.names.sort_by_key(|name| !name.is_sid());
+            account.names.order_by_key(|name| !name.is_sid());
             // The SID is first, and the newest names are last.
             while account.names.len() > ACCOUNT_NAMES_MAX {
                 given_up.push(account.names.remove(1));
@@ -318,7 +319,7 @@ impl Rights {
         }
         let mut selected =
             Vec::from_iter(self.assignments.iter().enumerate().filter(|(_, own)| is_selected(self, own)));
-        selected.sort_by_key(|(_, own)| {
+        selected.order_by_key(|(_, own)| {
             let is_of_officer = own.source.is_officer() || own.ended_by_officer().is_some();
             // The next run of the import would bring its user back.
             let is_repeated = own.source.is_import() && own.is_still_named;

@@ -11,6 +11,7 @@ use super::latest::AuditRecord;
 use super::query::{Filter, Window};
 use super::{AuditEvent, lookup};
 use crate::access::approval::Approval;
+use crate::order::Order as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
 use crate::values::named::named;
@@ -121,7 +122,7 @@ pub fn recent<R: Rows>(
             list.read_journal(entry.what.clone());
         }
     }
-    list.requests.sort_by_key(|request| request.at);
+    list.requests.order_by_key(|request| request.at);
     list.requests.reverse();
     Ok(list.requests)
 }

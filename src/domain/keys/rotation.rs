@@ -18,6 +18,7 @@
 use super::lookup::{self, FIND_ROWS_MAX};
 use super::{KEYS_PER_MACHINE_MAX, KeyHistory, KeyRecord, KeyState, MachineKey, OlderKey};
 use crate::machines::MachineRecord;
+use crate::order::Order as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 
@@ -161,7 +162,7 @@ pub fn recent_keys_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<Mach
 pub fn all_keys_of<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Vec<MachineKeyState>, StateError> {
     let mut keys = recent_keys_of(rows, &machine.id)?;
     keys.extend(archived_keys_of(rows, &machine.id, FIND_ROWS_MAX)?);
-    keys.sort_by_key(|known| known.key.id);
+    keys.order_by_key(|known| known.key.id);
     Ok(keys)
 }
 

@@ -22,6 +22,7 @@ use crate::audit::latest::{AddedEvent, AuditRecord, Event};
 use crate::audit::{AuditEvent, ChainHead, lookup};
 use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey};
+use crate::order::Order as _;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};
@@ -275,7 +276,7 @@ impl MachineReader {
         // The next release has freed it. If no record says when it became a former id, that may be any release.
         let mut releases = Vec::from_iter(ids().filter_map(|id| self.releases.get(id)).flatten().copied());
         releases.retain(|own| Some(order(own)) > rename.as_ref().map(order));
-        releases.sort_by_key(order);
+        releases.order_by_key(order);
         releases.truncate(if rename.is_some() { 1 } else { usize::MAX });
         // A merge may have changed the age by which the cluster would tell the record from the next holder of the id.
         let is_merged = rights.former_ids.iter().any(|id| self.merges.contains_key(id));

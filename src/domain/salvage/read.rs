@@ -30,6 +30,7 @@ use crate::audit::latest::{AddedEvent, AuditRecord};
 use crate::audit::{AuditEvent, lookup};
 use crate::cluster::recipients::OfflineRecipients;
 use crate::keys;
+use crate::order::Order as _;
 use crate::state::growth::Grown;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp, UserName, person_of};
@@ -229,7 +230,7 @@ fn of_sign_outs<R: Rows>(rows: &R, page: Vec<SessionGeneration>) -> Result<Vec<L
 /// The parts of all revocation lists. Delta lists come last, because they need their base lists.
 fn of_lists<R: Rows>(rows: &R) -> Result<Vec<LostChange>, StateError> {
     let (mut lists, mut changes) = (ListRecord::stored(rows)?, Vec::new());
-    lists.sort_by_key(|list| list.name.contains(&format!("({DELTA_MARK}")));
+    lists.order_by_key(|list| list.name.contains(&format!("({DELTA_MARK}")));
     for heading in lists {
         for (place, part) in heading.read(rows)?.chunks(RETURNED_PART_BYTES).enumerate() {
             let (offset, der) = (place * RETURNED_PART_BYTES, part.to_vec());

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use strongroom_domain::access::invitations::NodeKeyRecord;
 use strongroom_domain::cluster::lineage::{Lineage, may_represent_related_cluster};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::state::Rows as _;
 use strongroom_domain::state::rows::number_key;
 use strongroom_protocol::tls::CertificateFacts;
@@ -95,7 +96,7 @@ impl BackupContents {
             }
         }
         let mut signers = Vec::from_iter(signers.into_values());
-        signers.sort_by_key(|files| std::cmp::Reverse(files.last().map(|(_, at, _)| *at)));
+        signers.order_by_key(|files| std::cmp::Reverse(files.last().map(|(_, at, _)| *at)));
         let paths = |files: BTreeSet<_>| files.into_iter().rev().map(|(_, _, path)| path).collect();
         (signers.len() <= WITNESSES_MAX).then(|| signers.into_iter().map(paths).collect())
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use strongroom_domain::order::Order as _;
 use strongroom_protocol::proto::METHODS;
 
 use super::{Histogram, Metric, MetricValues, Sample, metric_list};
@@ -85,7 +86,7 @@ impl RequestMetrics {
 
     pub(super) fn collect(&self) -> Vec<Metric> {
         let mut methods: Vec<_> = self.0.by_path.values().chain([&self.0.unknown]).collect();
-        methods.sort_by_key(|method| (method.service, method.method));
+        methods.order_by_key(|method| (method.service, method.method));
         let requests = methods.iter().flat_map(|method| method.requests()).collect();
         let durations = methods.iter().filter_map(|method| {
             // Most calls between nodes are rare, and each histogram is some twenty series.

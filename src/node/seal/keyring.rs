@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use aws_lc_rs::rand;
+use strongroom_domain::order::Order as _;
 use strongroom_protocol::tls::ca::ClusterAuthority;
 use uuid::Uuid;
 use zeroize::Zeroizing;
@@ -214,7 +215,7 @@ pub(super) fn seal_file(
         return Err(SealError::NoRecipients);
     }
     // age gives up at the first malformed stanza of its kind. So those of plugins come last.
-    distinct.sort_by_key(|recipient| matches!(recipient, Recipient::Plugin(..)));
+    distinct.order_by_key(|recipient| matches!(recipient, Recipient::Plugin(..)));
     let encryptor =
         age::Encryptor::with_recipients(distinct.iter().map(|recipient| recipient as &dyn age::Recipient))
             .map_err(SealError::Encrypt)?;

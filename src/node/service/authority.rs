@@ -13,6 +13,7 @@ use strongroom_domain::access::invitations::{
 use strongroom_domain::cluster::NODES_MAX;
 use strongroom_domain::cluster::recipients::OfflineRecipients;
 use strongroom_domain::command::Action;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::Rows as _;
@@ -283,7 +284,7 @@ impl Service {
     pub(super) fn own_directory(&self) -> Result<Directory, ServiceError> {
         self.follow_authority()?;
         let mut members: Vec<_> = self.node.members().into_values().collect();
-        members.sort_by_key(|(_, is_voter)| !is_voter);
+        members.order_by_key(|(_, is_voter)| !is_voter);
         let trust = self.tls.trust();
         let replicated = trust.replicated();
         Ok(Directory {

@@ -9,6 +9,7 @@ use strongroom_domain::access::scope::Scope;
 use strongroom_domain::cluster::NODES_MAX;
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
@@ -171,8 +172,8 @@ impl Service {
                     list.invitations.push(facts(view, invitation)?);
                 }
             }
-            list.profiles.sort_by_key(|profile| (profile.name.to_lowercase(), profile.since_ms));
-            list.invitations.sort_by_key(|invitation| invitation.expires_at_ms);
+            list.profiles.order_by_key(|profile| (profile.name.to_lowercase(), profile.since_ms));
+            list.invitations.order_by_key(|invitation| invitation.expires_at_ms);
             Ok(list)
         });
         Ok(list.await?)
@@ -338,7 +339,7 @@ fn invitee(request: &InviteRequest) -> Result<Invitee, Invalid> {
         return Err(Invalid::new("nodes", "either a person or nodes"));
     }
     let mut roles = roles.iter().map(|role| role.parse()).collect::<Result<Vec<Role>, _>>()?;
-    roles.sort_by_key(|role| PROFILE_ROLES.iter().position(|known| known == role));
+    roles.order_by_key(|role| PROFILE_ROLES.iter().position(|known| known == role));
     roles.dedup();
     Ok(Invitee::Person { name: name.clone(), roles, groups: Scope::new(groups)? })
 }

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 use strongroom_domain::access::invitations::ProfileRecord;
 use strongroom_domain::latest::Credential;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::values::ids::{ClusterName, DeviceId, Identity, Invalid, Role, UserName};
 use strongroom_domain::values::refusal::Refusal;
@@ -162,7 +163,7 @@ impl Account {
         for identity in self.identities().filter(|own| *own == usual || own.role == Role::SelfService) {
             all.extend(http.web.service.own_requests(&http.caller(identity)).await?);
         }
-        all.sort_by_key(|listed| Reverse(listed.request.at));
+        all.order_by_key(|listed| Reverse(listed.request.at));
         Ok(all)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use strongroom_domain::order::Order as _;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;
 use tokio::time::Instant;
@@ -187,7 +188,7 @@ impl Tls {
             ));
         }
         current.trust.outdated_lists().for_each(add);
-        problems.sort_by_key(|problem| !problem.urgent);
+        problems.order_by_key(|problem| !problem.urgent);
         problems
     }
 }

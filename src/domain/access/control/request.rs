@@ -13,6 +13,7 @@ use crate::access::invitations::{Invitee, Seat};
 use crate::access::labels::NAMES_MAX;
 use crate::access::lookup;
 use crate::legacy;
+use crate::order::Order as _;
 use crate::policy;
 use crate::state::growth::AddedRow;
 use crate::state::{Rows, State, StateError};
@@ -243,7 +244,7 @@ impl Request {
                 open.push(request);
             }
         }
-        open.sort_by_key(|request| request.asked_at);
+        open.order_by_key(|request| request.asked_at);
         Ok(open)
     }
 

@@ -18,6 +18,7 @@ use crate::keys::rotation::keys_of;
 use crate::keys::{self, KeyState};
 use crate::machines::lookup;
 use crate::machines::reported::VolumeReport;
+use crate::order::Order as _;
 use crate::state::features::FeatureLevelRecord;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
@@ -198,7 +199,7 @@ impl Rights {
 /// The accounts in the assignments of one device. Each counts as signed in on every day from its first to its last.
 fn accounts_of(mut assignments: Vec<&Assignment>) -> Vec<Account> {
     assignments.retain(|own| own.end.is_none() || own.ended_by_officer().is_some());
-    assignments.sort_by_key(|own| own.last);
+    assignments.order_by_key(|own| own.last);
     let mut accounts: Vec<Account> = Vec::new();
     for report in assignments.chunk_by(|one, next| next.last.0 - one.last.0 <= SAME_REPORT_MS) {
         let users: Vec<UserName> = report.iter().map(|own| own.user.clone()).collect();

@@ -29,6 +29,7 @@ use super::lookup;
 use crate::legacy;
 use crate::machines::{self, MachineRecord};
 use crate::mutation::Mutation;
+use crate::order::Order as _;
 use crate::policy::{self, Domains, Operation, allows};
 use crate::state::features::{self, FeatureLevel};
 use crate::state::rows::row;
@@ -258,7 +259,7 @@ fn by_age<S: Rows>(rows: &S, known: &[MachineId]) -> Result<(Vec<MachineId>, boo
     for id in known {
         ranked.push((lookup::access(rows, id)?.map_or(0, |access| access.earlier_namesakes), id.clone()));
     }
-    ranked.sort_by_key(|(earlier, _)| *earlier);
+    ranked.order_by_key(|(earlier, _)| *earlier);
     let has_first = ranked[0].0 < ranked[1].0;
     Ok((ranked.into_iter().map(|(_, id)| id).collect(), has_first))
 }

@@ -18,6 +18,7 @@ use crate::audit::AuditEvent;
 use crate::cluster::{ClusterRecord, NODES_MAX};
 use crate::command::Reply;
 use crate::legacy;
+use crate::order::Order as _;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::rows::{ONLY_ROW, number_key};
@@ -151,7 +152,7 @@ fn delete_oldest_if_full<S: State>(context: &mut ApplyContext<'_, S>) -> Result<
     if all.len() < INVITATIONS_MAX {
         return Ok(());
     }
-    all.sort_by_key(|invitation| invitation.created_at);
+    all.order_by_key(|invitation| invitation.created_at);
     // Only its invitation tells the profile of `setup` from others.
     if !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
         let of_setup = second::profiles_of_setup(context.state)?;

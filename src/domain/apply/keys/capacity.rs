@@ -16,6 +16,7 @@ use crate::apply::ApplyContext;
 use crate::keys::rotation::{MachineKeyState, key_of};
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use crate::legacy;
+use crate::order::Order as _;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 use crate::values::tally::DAY_MS;
@@ -89,13 +90,13 @@ pub(crate) fn free_slot<S: State>(
     if to_archive.is_empty() && !has_free_slot(keys) {
         // A stranger's keys come first. Disclosed keys come last, because their rotation is due.
         let withheld = BTreeSet::from_iter(access.iter().flat_map(|access| &access.withheld));
-        others.sort_by_key(|known| {
+        others.order_by_key(|known| {
             (!withheld.contains(&known.key.id), known.history.disclosed_at.is_some(), known.key.position)
         });
         others.truncate(KEYS_PER_MACHINE_MAX / 4);
         to_archive = others;
     }
-    to_archive.sort_by_key(|known| known.key.position);
+    to_archive.order_by_key(|known| known.key.position);
     for MachineKeyState { key, .. } in to_archive {
         if has_archived_today(context, &id, daily_limit)? {
             break;

@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use super::ChainHead;
 use super::expiry::last_expired_in;
 use super::line::{Link, link};
+use crate::order::Order as _;
 use crate::values::ids::{Invalid, NodeId};
 use crate::values::named::named;
 
@@ -148,7 +149,7 @@ impl Checker {
     /// Begins a check.
     pub fn new(mut expected: Expectation) -> Self {
         let mut signed = std::mem::take(&mut expected.signed);
-        signed.sort_by_key(|one| one.head.sequence);
+        signed.order_by_key(|one| one.head.sequence);
         let after = expected.after;
         // A checkpoint of the record before the first one has the hash that the first one must follow.
         let at_start = signed.iter().find(|one| one.head.sequence == after).map(|one| one.head.hash);

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use strongroom_domain::order::Order as _;
 use strongroom_store::StoreError;
 use strongroom_store::remains::Remains;
 use strongroom_util::private_file::directory_of;
@@ -47,9 +48,9 @@ pub(super) fn read(path: &Path, identity: &OfflineIdentity) -> Result<Option<Rem
                 check(file, identity).map_err(|why| unread.push(format!("{}: {why}", file.display()))).is_ok()
             })
         };
-        own.sort_by_key(|(position, ..)| Reverse(*position));
+        own.order_by_key(|(position, ..)| Reverse(*position));
         let latest = own.iter().copied().find(&mut is_sound);
-        own.sort_by_key(|(position, manifest, _)| Reverse((manifest.index, *position)));
+        own.order_by_key(|(position, manifest, _)| Reverse((manifest.index, *position)));
         let longest = own.iter().copied().find(&mut is_sound);
         own.retain(|(.., file)| file.to_string_lossy().ends_with(".ahead.backup"));
         let ahead = own.into_iter().filter(is_sound).take(AHEAD_MAX);

@@ -15,6 +15,7 @@ use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyRecord, KeyState};
 use strongroom_domain::latest::{Reason, Rights};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::PatternSet;
 use strongroom_domain::reports::lookup;
@@ -43,7 +44,7 @@ pub(in crate::service) fn machine<R: Rows>(
     let Some(machine) = lookup::machine(rows, id)? else { return Ok(None) };
     let (access, policy) = (Rights::read(rows, &machine, at)?, lookup::policy(rows)?);
     let mut keys = recent_keys_of(rows, id)?;
-    keys.sort_by_key(|known| Reverse(known.key.position));
+    keys.order_by_key(|known| Reverse(known.key.position));
     let unproved = access.unproved_keys(&keys);
     let people = Assignee::all(&access);
     let mut shown_names = BTreeMap::new();

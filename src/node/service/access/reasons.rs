@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use strongroom_domain::access::people::UserNames;
 use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
 use strongroom_domain::latest::{Reason, Rights, is_data_drive};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
@@ -31,7 +32,7 @@ impl<'a> Assignee<'a> {
     /// Each person once: the current users first, and then those who were seen last.
     pub fn all(rights: &'a Rights) -> Vec<Self> {
         let mut assignments = Vec::from_iter(&rights.assignments);
-        assignments.sort_by_key(|own| (own.end.is_some(), Reverse(own.last)));
+        assignments.order_by_key(|own| (own.end.is_some(), Reverse(own.last)));
         let (mut people, mut places) = (Vec::<Self>::new(), BTreeMap::new());
         for own in assignments {
             let name = rights.shown_name(&own.user);

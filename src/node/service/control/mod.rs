@@ -12,6 +12,7 @@ use strongroom_domain::access::control::{self, Control, Request, second};
 use strongroom_domain::access::invitations::InvitationRecord;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::AddedAction;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
@@ -51,7 +52,7 @@ impl Service {
         self.fresh(request.consistency).await?;
         let mut requests = if decides(caller) { self.whole_queue(caller).await? } else { Vec::new() };
         requests.extend(self.many_in_queue(caller).await?);
-        requests.sort_by_key(|request| request.asked_at_ms);
+        requests.order_by_key(|request| request.asked_at_ms);
         Ok(ListRequestsResponse { requests, control: Some(switch(&self.node.view()?)?) })
     }
 

@@ -7,6 +7,7 @@ use strongroom_domain::command::Reply;
 use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::latest::Policy;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Identity, MachineId, RequestId, Role, Timestamp};
 use strongroom_protocol::proto::latest::{Exemption, GuardedRequest, RequestedMachine, ShowRequestResponse};
@@ -40,7 +41,7 @@ pub(super) fn all<R: Rows>(
     for exemption in exemptions {
         all.push(of_exemption(rows, caller, exemption)?);
     }
-    all.sort_by_key(|request| request.asked_at_ms);
+    all.order_by_key(|request| request.asked_at_ms);
     Ok(all)
 }
 

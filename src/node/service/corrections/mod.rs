@@ -12,6 +12,7 @@ use strongroom_domain::command::Action;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::keys::prefix::KeyIdPrefix;
 use strongroom_domain::keys::sources::ImportLog;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup::{self, Query};
 use strongroom_domain::state::{Row as _, Rows, StateError};
@@ -190,7 +191,7 @@ pub(super) fn newest_imports<R: Rows>(rows: &R) -> Result<Vec<ImportLog>, StateE
         let page: Vec<ImportLog> = rows.rows(&[], after.as_deref(), PAGE_ROWS)?;
         after = page.last().filter(|_| page.len() == PAGE_ROWS).map(ImportLog::key);
         newest.extend(page);
-        newest.sort_by_key(|log| Reverse(log.began_at));
+        newest.order_by_key(|log| Reverse(log.began_at));
         newest.truncate(IMPORTS_LISTED_MAX);
         if after.is_none() {
             return Ok(newest);

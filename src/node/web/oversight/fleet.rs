@@ -10,6 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use strongroom_domain::compliance::{self, ReasonKind};
 use strongroom_domain::latest::{Figures, FindingKind, MachineLine};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::ReportKind;
 use strongroom_domain::reports::census::{LineOrder, UNPROTECTED};
@@ -138,7 +139,7 @@ pub struct TextCount {
 impl TextCount {
     fn most_common(counts: BTreeMap<String, u64>, limit: usize) -> Vec<Self> {
         let mut all: Vec<_> = counts.into_iter().map(|(text, machines)| Self { text, machines }).collect();
-        all.sort_by_key(|count| Reverse(count.machines));
+        all.order_by_key(|count| Reverse(count.machines));
         all.truncate(limit);
         all
     }

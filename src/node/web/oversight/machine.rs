@@ -10,6 +10,7 @@ use strongroom_domain::keys::{KeyRecord, KeyState};
 use strongroom_domain::latest::{MachineLine, MachinePortrait};
 use strongroom_domain::machines::reported::VolumeState;
 use strongroom_domain::machines::reported::words::Protector;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::Bundle;
 use strongroom_domain::values::ids::{MachineId, Timestamp};
@@ -101,7 +102,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
     let request = (MachineId::called(name)?, past);
     let (MachinePortrait { line, description, state, mut keys }, bundle) =
         by.service().portrait(&caller, request).await?;
-    keys.sort_by_key(|(key, state)| (*state == KeyState::Retired, Reverse(key.escrowed_at)));
+    keys.order_by_key(|(key, state)| (*state == KeyState::Retired, Reverse(key.escrowed_at)));
     let keys = keys.iter().take(LISTED_MAX).enumerate();
     let keys: Vec<_> =
         keys.map(|(place, (key, state))| describe_key(by, &line, key, *state, place < PROVED_MAX)).collect();
@@ -227,7 +228,7 @@ fn history(
         before = now;
     }
     events.retain(|event| past.is_none_or(|past| event.at.0 <= past));
-    events.sort_by_key(|event| event.at);
+    events.order_by_key(|event| event.at);
     Ok(events.into_iter().rev().take(LISTED_MAX).collect())
 }
 

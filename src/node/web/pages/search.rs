@@ -2,6 +2,7 @@
 
 use askama::Template;
 use strongroom_domain::latest::Reason;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::search::FoundBy;
 use strongroom_domain::reports::search::summary::NoKey;
@@ -157,7 +158,7 @@ impl FoundComputer {
             key,
         });
         let (older, mut current): (_, Vec<_>) = candidates.partition(|candidate| candidate.key.is_older());
-        current.sort_by_key(|candidate| candidate.key.is_unconfirmed());
+        current.order_by_key(|candidate| candidate.key.is_unconfirmed());
         Self { about, current, older, reason: None }
     }
 

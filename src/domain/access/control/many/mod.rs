@@ -29,6 +29,7 @@ use crate::access::scope::Members;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::KeySources;
 use crate::keys::{KeyRecord, KeyState};
+use crate::order::Order as _;
 use crate::policy::document::Policy;
 use crate::policy::reason::check_reason;
 use crate::state::{Rows, StateError, features};
@@ -351,7 +352,7 @@ impl Terms<'_> {
                 current.push(known.key);
             }
         }
-        current.sort_by_key(|key| Reverse(key.escrowed_at));
+        current.order_by_key(|key| Reverse(key.escrowed_at));
         let mut lines = Vec::new();
         for key in current.iter().take(KEYS_OF_ONE_MAX) {
             lines.push(self.omission(rows, key)?.map_or(Ok(key.id), |why| Err((Some(key.id), why))));

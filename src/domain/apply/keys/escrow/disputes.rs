@@ -26,6 +26,7 @@ use crate::command::{Escrow, Reply};
 use crate::keys::rotation::{first_keys_of, recent_keys_of};
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::keys::{KeyRecord, KeyState};
+use crate::order::Order as _;
 use crate::reports::lookup;
 use crate::salvage::Subject;
 use crate::state::{Rows, State, StateError};
@@ -225,7 +226,7 @@ pub(super) fn own_copies<S: State>(
     let keys = listed.iter().map(|row| context.state.required(&row.key_id.row_key()));
     let mut copies: Vec<KeyRecord> = keys.collect::<Result<_, _>>()?;
     copies.retain(|key| key.kind == escrow.kind);
-    copies.sort_by_key(|key| {
+    copies.order_by_key(|key| {
         (key.state.is_disputed_or_withdrawn(), key.state == KeyState::Retired, key.position)
     });
     Ok(copies)

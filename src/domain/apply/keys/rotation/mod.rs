@@ -17,6 +17,7 @@ use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::VolumeReport;
 use crate::mutation::Mutation;
+use crate::order::Order as _;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
@@ -196,7 +197,7 @@ fn retire_oldest_pending<S: State>(
             pending.push(key);
         }
     }
-    pending.sort_by_key(|key| key.position);
+    pending.order_by_key(|key| key.position);
     let excess = (pending.len() + 1).saturating_sub(PENDING_PER_VOLUME_MAX);
     for key in pending.into_iter().take(excess) {
         let history = lookup::history(context.state, key.id)?;

@@ -17,6 +17,7 @@ use super::words::{
     Cipher, Conversion, DriveRule, Enforcement, MachineType, Protection, Protector, VolumeKind,
 };
 use crate::machines::USERS_PER_MACHINE_MAX;
+use crate::order::Order as _;
 use crate::values::digest::Canonical;
 use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId, is_plain};
 use crate::values::json;
@@ -229,7 +230,7 @@ impl MachineReport {
                 sort(keys);
             }
         }
-        self.volumes.sort_by(|one, other| one.volume.cmp(&other.volume));
+        self.volumes.order_by(|one, other| one.volume.cmp(&other.volume));
         Ok(self)
     }
 

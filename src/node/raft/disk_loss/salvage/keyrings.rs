@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use strongroom_domain::cluster::KeyringRecord;
 use strongroom_domain::command::deposit::OpenedKey;
 use strongroom_domain::keys::KeyRecord;
+use strongroom_domain::order::Order as _;
 
 use super::disk::open_key;
 use crate::seal::{Keyring, SealError};
@@ -32,7 +33,7 @@ impl Keyrings {
         opener: OpenKeyring,
         is_final: bool,
     ) -> Result<Option<Self>, SealError> {
-        others.sort_by_key(|record| (Reverse(record.generation), record.age_file.clone()));
+        others.order_by_key(|record| (Reverse(record.generation), record.age_file.clone()));
         others.dedup();
         others.retain(|other| Some(other) != current.as_ref());
         let (mut records, mut refusal) = (current.into_iter().chain(others), None);

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use askama::Template;
 use data_encoding::BASE64;
 use strongroom_domain::access::enrolment::{DEVICES_PER_KEY_MAX, KEY_DAYS_MAX};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_protocol::proto::{EnrolmentKeyFacts, ListRefusalsResponse};
@@ -95,7 +96,7 @@ impl<'a> EnrolmentPage<'a> {
     }
 
     fn show(mut self, problem: Option<ServiceError>) -> PageResult {
-        self.list.keys.sort_by_key(|key| (key.state != "valid", Reverse(key.expires_at_ms)));
+        self.list.keys.order_by_key(|key| (key.state != "valid", Reverse(key.expires_at_ms)));
         self.problem = problem;
         answer(&self, self.problem.as_ref())
     }

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use askama::Template;
+use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::waiting::WAITING_REPORTED_MAX;
 use strongroom_protocol::proto::{Exemption, ListExemptionsResponse};
@@ -84,7 +85,7 @@ pub(in crate::web::pages) async fn beside_approvals(
 ) -> Result<Option<(String, bool)>, ServiceError> {
     let Ok(officer) = v.identity(OFFICERS) else { return Ok(None) };
     let mut requests = v.service().exemptions_to_decide(&v.http.caller(officer)).await?;
-    requests.sort_by_key(|request| (v.is_visitor(&request.asked_by), request.asked_at_ms));
+    requests.order_by_key(|request| (v.is_visitor(&request.asked_by), request.asked_at_ms));
     if requests.is_empty() {
         return Ok(None);
     }
@@ -105,7 +106,7 @@ async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
     .await?;
     let mut decided = rules::exemptions(by, "", v.field("after"), false).await?;
     decided.exemptions.retain(|exemption| exemption.state != "requested");
-    decided.exemptions.sort_by_key(|exemption| Reverse(exemption.decided_at_ms));
+    decided.exemptions.order_by_key(|exemption| Reverse(exemption.decided_at_ms));
     let page = ExemptionsPage { v, waiting, more_waiting, decided, problem };
     answer(&page, page.problem.as_ref())
 }

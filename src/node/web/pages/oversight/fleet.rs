@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use askama::Template;
 use strongroom_domain::compliance::{FindingKind, ReasonKind, Status};
+use strongroom_domain::order::Order as _;
 use strongroom_domain::reports::census::LineOrder;
 use strongroom_protocol::proto::latest::RevealWave;
 
@@ -110,7 +111,7 @@ impl FleetPage<'_> {
         });
         let mut all: Vec<_> = findings.chain(errors).chain(unprotected).chain(statuses).collect();
         all.retain(|concern| concern.machines > 0);
-        all.sort_by_key(|concern| concern.class != "bad");
+        all.order_by_key(|concern| concern.class != "bad");
         all
     }
 
