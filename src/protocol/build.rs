@@ -226,7 +226,26 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         config.extern_path(format!("{PACKAGE}{name}"), format!("crate::proto::{name}"))
     };
     shared.iter().fold(config, share).out_dir(out.join("latest")).compile_fds(latest)?;
+
+    for file in ["strongroom.v1.rs", "latest/strongroom.v1.rs", "latest/strongroom.v1.peer.rs"] {
+        std::fs::write(out.join(file), with_erased_calls(&std::fs::read_to_string(out.join(file))?))?;
+    }
     Ok(())
+}
+
+/// Makes the unary methods of the generated code use `erased.rs`. The generator has no option for that. A method that it
+/// writes in another way stays as it is, and only takes longer to compile.
+fn with_erased_calls(generated: &str) -> String {
+    const CODEC: &str = "let codec = tonic_prost::ProstCodec::default();";
+    // Each method makes its codec, and then its call.
+    let mut parts = generated.split(CODEC);
+    let mut code = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let is_served = part.contains("grpc.unary(method, req)");
+        code += if is_served { "let (method, codec) = crate::erased::method(method);" } else { CODEC };
+        code += &part.replace("self.inner.unary(", "crate::erased::call(&mut self.inner, ");
+    }
+    code
 }
 
 /// Derives `Serialize` for [`PRINTED_MESSAGES`], and a schema for [`API_MESSAGES`].

@@ -1,6 +1,7 @@
 //! What a node and its callers must agree on: the messages, the metadata, mutual TLS, and signed statements.
 
 pub mod clock;
+mod erased;
 pub mod metadata;
 pub mod proto;
 mod released;

@@ -1,6 +1,7 @@
 //! The gRPC services for clients. Each method finds its caller and calls one operation, which checks the role.
 
 use futures_util::TryStreamExt as _;
+use futures_util::future::BoxFuture;
 use strongroom_domain::policy::Operation::{self, *};
 use strongroom_protocol::proto::latest as proto;
 use strongroom_protocol::proto::latest::access_service_server::AccessService;
@@ -27,19 +28,36 @@ use crate::service::{RequestStream, Service, ServiceError};
 type Reply<T> = Result<Response<T>, tonic::Status>;
 
 /// Implements a gRPC service. Each line in the braces is a unary method that calls the operation of the same name.
-/// After its response come the permissions by which [`split`] chooses the role. Other methods follow as plain items.
+/// After its response come the permissions by which [`split`] chooses the role. Other methods follow as for `method!`.
 ///
 /// An operation takes one more argument than its method, so the method cannot call itself by mistake.
 macro_rules! adapter {
-    ($service:ident { $($method:ident($request:ident) -> $response:ident, $($operation:ident),+;)* } $($other:tt)*) => {
-        #[tonic::async_trait]
+    (
+        $service:ident { $($method:ident($request:ident) -> $response:ident, $($operation:ident),+;)* }
+        $($(type $stream:ident = $items:ty;)? async fn $other:ident $arguments:tt -> $output:ty $body:block)*
+    ) => {
         impl $service for Service {
-            $(async fn $method(&self, request: Request<proto::$request>) -> Reply<proto::$response> {
-                let (caller, request, _turn) = admit(self, request, &[$($operation),+]).await?;
-                Ok(Response::new(Service::$method(self, &caller, request).await?))
-            })*
+            $(method!($method(service, request: proto::$request) -> proto::$response {
+                let (caller, request, _turn) = admit(service, request, &[$($operation),+]).await?;
+                Ok(Response::new(Service::$method(service, &caller, request).await?))
+            });)*
 
-            $($other)*
+            $($(type $stream = $items;)? method!($other $arguments -> $output $body);)*
+        }
+    };
+}
+
+/// A method that takes a [`Request`] of one type and gives a [`Reply`] of the other.
+///
+/// `#[async_trait]` would put the body under the method's lifetime bounds. The compiler caches nothing about `Send` there,
+/// and takes many times as long as for this inner function.
+macro_rules! method {
+    ($name:ident($service:ident, $request:ident: $input:ty) -> $output:ty $body:block) => {
+        fn $name<'service: 'call, 'call>(&'service self, request: Request<$input>) -> BoxFuture<'call, Reply<$output>> {
+            fn call($service: &Service, $request: Request<$input>) -> BoxFuture<'_, Reply<$output>> {
+                Box::pin(async move $body)
+            }
+            call(self, request)
         }
     };
 }
@@ -66,27 +84,24 @@ adapter! {
 
     type TestReceiversStream = StatusStream<proto::ReceiverTests>;
 
-    async fn test_receivers(
-        &self,
-        request: Request<proto::TestReceiversRequest>,
-    ) -> Reply<Self::TestReceiversStream> {
-        let (caller, request) = split(self, request, &[ManageReceivers])?;
-        Ok(streamed(Service::test_receivers(self, &caller, request).await?))
+    async fn test_receivers(service, request: proto::TestReceiversRequest) -> StatusStream<proto::ReceiverTests> {
+        let (caller, request) = split(service, request, &[ManageReceivers])?;
+        Ok(streamed(Service::test_receivers(service, &caller, request).await?))
     }
 
     type EvidenceStream = StatusStream<proto::EvidenceResponse>;
 
-    async fn evidence(&self, request: Request<proto::EvidenceRequest>) -> Reply<Self::EvidenceStream> {
-        let (caller, request) = split(self, request, &[ReadAudit])?;
-        Ok(streamed(Service::evidence(self, &caller, request).await?))
+    async fn evidence(service, request: proto::EvidenceRequest) -> StatusStream<proto::EvidenceResponse> {
+        let (caller, request) = split(service, request, &[ReadAudit])?;
+        Ok(streamed(Service::evidence(service, &caller, request).await?))
     }
 
     type ReadStream = StatusStream<proto::AuditPart>;
 
-    async fn read(&self, request: Request<proto::ReadAuditRequest>) -> Reply<Self::ReadStream> {
+    async fn read(service, request: proto::ReadAuditRequest) -> StatusStream<proto::AuditPart> {
         let program = reader_of(&request);
-        let (caller, request) = split(self, request, &[ReadAudit])?;
-        Ok(streamed(Service::read_audit(self, &caller, request, program).await?))
+        let (caller, request) = split(service, request, &[ReadAudit])?;
+        Ok(streamed(Service::read_audit(service, &caller, request, program).await?))
     }
 }
 
@@ -97,23 +112,23 @@ adapter! {
 
     type CreateStream = StatusStream<proto::BackupChunk>;
 
-    async fn create(&self, request: Request<proto::CreateBackupRequest>) -> Reply<Self::CreateStream> {
-        let (caller, request) = split(self, request, &[BackUp])?;
-        Ok(streamed(Service::create_backup(self, &caller, request).await?))
+    async fn create(service, request: proto::CreateBackupRequest) -> StatusStream<proto::BackupChunk> {
+        let (caller, request) = split(service, request, &[BackUp])?;
+        Ok(streamed(Service::create_backup(service, &caller, request).await?))
     }
 
     type DrillStream = StatusStream<proto::DrillResponse>;
 
-    async fn drill(&self, request: Request<proto::DrillRequest>) -> Reply<Self::DrillStream> {
-        let (caller, request) = split(self, request, &[BackUp])?;
-        Ok(streamed(Service::drill(self, &caller, request).await?))
+    async fn drill(service, request: proto::DrillRequest) -> StatusStream<proto::DrillResponse> {
+        let (caller, request) = split(service, request, &[BackUp])?;
+        Ok(streamed(Service::drill(service, &caller, request).await?))
     }
 
     type FreezeStream = StatusStream<proto::FreezeResponse>;
 
-    async fn freeze(&self, request: Request<proto::FreezeRequest>) -> Reply<Self::FreezeStream> {
-        let (caller, request) = split(self, request, &[BackUp])?;
-        Ok(streamed(Service::freeze(self, &caller, request).await?))
+    async fn freeze(service, request: proto::FreezeRequest) -> StatusStream<proto::FreezeResponse> {
+        let (caller, request) = split(service, request, &[BackUp])?;
+        Ok(streamed(Service::freeze(service, &caller, request).await?))
     }
 }
 
@@ -124,19 +139,16 @@ adapter! {
         rotate_keyring(RotateKeyringRequest) -> RotateKeyringResponse, RotateKeyring;
     }
 
-    async fn status(&self, request: Request<proto::StatusRequest>) -> Reply<proto::StatusResponse> {
-        let (caller, _) = split(self, request, &[Status])?;
-        Ok(Response::new(self.status_with_additions(&caller).await?))
+    async fn status(service, request: proto::StatusRequest) -> proto::StatusResponse {
+        let (caller, _) = split(service, request, &[Status])?;
+        Ok(Response::new(service.status_with_additions(&caller).await?))
     }
 
     type ChangeMembershipStream = StatusStream<proto::MemberProgress>;
 
-    async fn change_membership(
-        &self,
-        request: Request<proto::MembershipChange>,
-    ) -> Reply<Self::ChangeMembershipStream> {
-        let (caller, request) = split(self, request, &[ChangeMembership])?;
-        Ok(streamed(Service::change_membership(self, &caller, request).await?))
+    async fn change_membership(service, request: proto::MembershipChange) -> StatusStream<proto::MemberProgress> {
+        let (caller, request) = split(service, request, &[ChangeMembership])?;
+        Ok(streamed(Service::change_membership(service, &caller, request).await?))
     }
 }
 
@@ -151,37 +163,28 @@ adapter! {
         show_requirements(ShowRequirementsRequest) -> MachineRequirements, ReadCompliance, ReportCompliance;
     }
 
-    async fn put(
-        &self,
-        request: Request<proto::PutComplianceRequest>,
-    ) -> Reply<proto::PutComplianceResponse> {
-        let (caller, request, _turn) = admit(self, request, &[ReportCompliance]).await?;
-        Ok(Response::new(Service::put_compliance(self, &caller, request).await?))
+    async fn put(service, request: proto::PutComplianceRequest) -> proto::PutComplianceResponse {
+        let (caller, request, _turn) = admit(service, request, &[ReportCompliance]).await?;
+        Ok(Response::new(Service::put_compliance(service, &caller, request).await?))
     }
 
-    async fn get(
-        &self,
-        request: Request<proto::GetComplianceRequest>,
-    ) -> Reply<proto::GetComplianceResponse> {
-        let (caller, request) = split(self, request, &[ReadCompliance])?;
-        Ok(Response::new(Service::get_compliance(self, &caller, request).await?))
+    async fn get(service, request: proto::GetComplianceRequest) -> proto::GetComplianceResponse {
+        let (caller, request) = split(service, request, &[ReadCompliance])?;
+        Ok(Response::new(Service::get_compliance(service, &caller, request).await?))
     }
 
     type PutManyStream = StatusStream<proto::PutManyResponse>;
 
-    async fn put_many(
-        &self,
-        request: Request<Streaming<proto::PutManyRequest>>,
-    ) -> Reply<Self::PutManyStream> {
-        let (caller, request, _turn) = admit(self, request, &[ReportComplianceMany]).await?;
-        Ok(streamed(Service::put_many_compliance(self, &caller, received(request)).await?))
+    async fn put_many(service, request: Streaming<proto::PutManyRequest>) -> StatusStream<proto::PutManyResponse> {
+        let (caller, request, _turn) = admit(service, request, &[ReportComplianceMany]).await?;
+        Ok(streamed(Service::put_many_compliance(service, &caller, received(request)).await?))
     }
 
     type ReportStream = StatusStream<proto::ReportChunk>;
 
-    async fn report(&self, request: Request<proto::ReportRequest>) -> Reply<Self::ReportStream> {
-        let (caller, request) = split(self, request, &[ReadAudit, ReadAssignments, ReadCompliance])?;
-        Ok(streamed(Service::report(self, &caller, request).await?))
+    async fn report(service, request: proto::ReportRequest) -> StatusStream<proto::ReportChunk> {
+        let (caller, request) = split(service, request, &[ReadAudit, ReadAssignments, ReadCompliance])?;
+        Ok(streamed(Service::report(service, &caller, request).await?))
     }
 }
 
@@ -207,16 +210,16 @@ adapter! {
         list_refusals(ListRefusalsRequest) -> ListRefusalsResponse, ReadAssignments;
     }
 
-    async fn enrol(&self, request: Request<proto::EnrolRequest>) -> Reply<proto::DeviceCertificate> {
+    async fn enrol(service, request: proto::EnrolRequest) -> proto::DeviceCertificate {
         let CallerConnection { certificate, address } = connection(&request)?.clone();
-        let (source, request) = (self.source(address), request.into_inner());
-        let _turn = self.gate.enter().await?;
+        let (source, request) = (service.source(address), request.into_inner());
+        let _turn = service.gate.enter().await?;
         Ok(Response::new(match certificate.computer() {
             Some(computer) => {
-                check_certificate(&self.tls, &certificate)?;
-                self.enrol_computer(source, request, computer).await?
+                check_certificate(&service.tls, &certificate)?;
+                service.enrol_computer(source, request, computer).await?
             }
-            None => Service::enrol(self, source, request).await?,
+            None => Service::enrol(service, source, request).await?,
         }))
     }
 }
@@ -234,12 +237,9 @@ adapter! {
 
     type EscrowManyStream = StatusStream<proto::EscrowManyResponse>;
 
-    async fn escrow_many(
-        &self,
-        request: Request<Streaming<proto::EscrowManyRequest>>,
-    ) -> Reply<Self::EscrowManyStream> {
-        let (caller, request, _turn) = admit(self, request, &[EscrowMany]).await?;
-        Ok(streamed(Service::escrow_many(self, &caller, received(request)).await?))
+    async fn escrow_many(service, request: Streaming<proto::EscrowManyRequest>) -> StatusStream<proto::EscrowManyResponse> {
+        let (caller, request, _turn) = admit(service, request, &[EscrowMany]).await?;
+        Ok(streamed(Service::escrow_many(service, &caller, received(request)).await?))
     }
 }
 
@@ -255,22 +255,22 @@ adapter! {
         show_authority(ShowAuthorityRequest) -> AuthorityStatus, ReadCompliance;
     }
 
-    async fn invite(&self, request: Request<proto::InviteRequest>) -> Reply<proto::InviteResponse> {
+    async fn invite(service, request: proto::InviteRequest) -> proto::InviteResponse {
         let operation = if request.get_ref().name.is_empty() { ChangeMembership } else { ManageAccess };
-        let (caller, request) = split(self, request, &[operation])?;
-        Ok(Response::new(Service::invite(self, &caller, request).await?))
+        let (caller, request) = split(service, request, &[operation])?;
+        Ok(Response::new(Service::invite(service, &caller, request).await?))
     }
 
-    async fn redeem(&self, request: Request<proto::RedeemRequest>) -> Reply<proto::Credential> {
-        let source = self.source(connection(&request)?.address);
-        Ok(Response::new(Service::redeem(self, source, request.into_inner()).await?))
+    async fn redeem(service, request: proto::RedeemRequest) -> proto::Credential {
+        let source = service.source(connection(&request)?.address);
+        Ok(Response::new(Service::redeem(service, source, request.into_inner()).await?))
     }
 
     type JoinStream = StatusStream<proto::MemberProgress>;
 
-    async fn join(&self, request: Request<proto::JoinRequest>) -> Reply<Self::JoinStream> {
-        let (caller, request) = split(self, request, &[])?;
-        Ok(streamed(Service::join(self, &caller, request).await?))
+    async fn join(service, request: proto::JoinRequest) -> StatusStream<proto::MemberProgress> {
+        let (caller, request) = split(service, request, &[])?;
+        Ok(streamed(Service::join(service, &caller, request).await?))
     }
 }
 
@@ -293,12 +293,12 @@ adapter! {
         lift_block(LiftBlockRequest) -> LiftBlockResponse, ManageAccess;
     }
 
-    async fn decide_approval(&self, request: Request<proto::DecideApprovalRequest>) -> Reply<proto::DecideApprovalResponse> {
-        let (caller, request) = split(self, request, &[Approve])?;
+    async fn decide_approval(service, request: proto::DecideApprovalRequest) -> proto::DecideApprovalResponse {
+        let (caller, request) = split(service, request, &[Approve])?;
         // The policy may accept only one of the caller's roles.
-        let approvers = if caller.source.profile().is_some() { self.policy()?.approval.approvers } else { Vec::new() };
-        let caller = self.acting(caller, |role| approvers.contains(&role).then_some(0));
-        Ok(Response::new(Service::decide_approval(self, &caller, request).await?))
+        let approvers = if caller.source.profile().is_some() { service.policy()?.approval.approvers } else { Vec::new() };
+        let caller = service.acting(caller, |role| approvers.contains(&role).then_some(0));
+        Ok(Response::new(Service::decide_approval(service, &caller, request).await?))
     }
 }
 
