@@ -31,7 +31,29 @@ pub(super) fn unrendered(error: askama::Error) -> ServiceError {
     ServiceError::internal(format!("making the page: {error}"))
 }
 
+/// The top of every page. askama compiles a base template again for each page, so the large parts of the frame are
+/// templates of their own.
+#[derive(Template)]
+#[template(path = "header.html", config = "web/askama.toml")]
+pub(super) struct Header<'a> {
+    v: &'a PageRequest,
+}
+
+#[derive(Template)]
+#[template(path = "footer.html", config = "web/askama.toml")]
+pub(super) struct Footer<'a> {
+    v: &'a PageRequest,
+}
+
 impl PageRequest {
+    pub(super) fn page_header(&self) -> Header<'_> {
+        Header { v: self }
+    }
+
+    pub(super) fn page_footer(&self) -> Footer<'_> {
+        Footer { v: self }
+    }
+
     /// A text in the visitor's language.
     pub fn t(&self, key: &'static str) -> Text {
         self.language.text(key)
