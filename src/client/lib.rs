@@ -53,6 +53,7 @@ use strongroom_protocol::signed::receipt::Receipt;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use strongroom_protocol::tls::Tls;
 use strongroom_util::mutex::lock;
+use strongroom_util::opaque::OpaqueArc;
 use tonic::Status;
 use uuid::Uuid;
 
@@ -128,7 +129,7 @@ pub type Recovered = RecoveredKey;
 /// A caller's connections to one cluster. Cheap to clone: clones share connections and measurements.
 #[derive(Clone)]
 pub struct Client {
-    pool: Arc<Pool>,
+    pool: OpaqueArc<Pool>,
     accepts_proofs: bool,
     /// The import that its bulk calls belong to, if several are one.
     import: Option<TraceId>,
@@ -148,7 +149,7 @@ impl Client {
         if endpoints.is_empty() || endpoints.len() > ENDPOINTS_MAX {
             return Err(ClientError::Endpoints { given: endpoints.len() });
         }
-        let pool = Arc::new(Pool::new(endpoints, tls, options));
+        let pool = OpaqueArc::new(Pool::new(endpoints, tls, options));
         Ok(Self { pool, accepts_proofs: false, import: None, waiting_users: Arc::default() })
     }
 

@@ -16,6 +16,7 @@ use strongroom_domain::latest::{Answer, Command};
 use strongroom_domain::reports::kept::ChangedRows;
 use strongroom_domain::state::{LogPosition, Table};
 use strongroom_util::mutex::lock;
+use strongroom_util::opaque::OpaqueArc;
 use tokio::sync::oneshot;
 
 use super::applied::{Applied, Effect};
@@ -103,7 +104,7 @@ pub struct StateStoreStats {
 
 /// The state of this node. Clones share it.
 #[derive(Clone)]
-pub struct StateStore(Arc<Handle>);
+pub struct StateStore(OpaqueArc<Handle>);
 
 struct Handle {
     /// Held while an entry is applied: one at a time.
@@ -152,7 +153,7 @@ impl StateStore {
             view_patience: options.view_patience,
         };
         let flusher = flusher.start(received).map_err(StoreError::io("starting a thread for", dir))?;
-        Ok(Self(Arc::new(Handle {
+        Ok(Self(OpaqueArc::new(Handle {
             applying: Mutex::new(()),
             every_entry: options.every_entry,
             flusher: Some(flusher),

@@ -3,5 +3,7 @@
 pub mod error;
 pub mod metrics;
 pub mod mutex;
+#[doc(hidden)]
+pub mod opaque;
 pub mod private_file;
 pub mod task;

@@ -2,7 +2,6 @@
 //!
 //! The position is committed after the messages before it were delivered. A crash in between repeats them.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_config::ReceiverSettings;
@@ -13,6 +12,7 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_util::mutex::lock;
+use strongroom_util::opaque::OpaqueArc;
 use tokio::time::{Instant, sleep};
 
 use super::message::Message;
@@ -33,7 +33,7 @@ const BATCH_MAX_BYTES: usize = 1 << 20;
 
 pub(super) struct Courier {
     node: Node,
-    receiver: Arc<Receiver>,
+    receiver: OpaqueArc<Receiver>,
     /// It outlives a failure, so that a retry repeats no message that was delivered.
     queue: Queue,
     /// Whether the last step left records to read or messages to send at once.
@@ -53,7 +53,7 @@ pub(super) struct Batch {
 }
 
 impl Courier {
-    pub fn new(node: Node, receiver: Arc<Receiver>) -> Self {
+    pub fn new(node: Node, receiver: OpaqueArc<Receiver>) -> Self {
         let queue = Queue::new(receiver.settings.clone());
         Self { node, receiver, queue, has_more: false, files_checked: None }
     }

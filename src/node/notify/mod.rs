@@ -31,6 +31,7 @@ use strongroom_domain::audit::notify::ReceiverRecord;
 use strongroom_domain::values::ids::{ClusterName, Invalid};
 use strongroom_protocol::proto::ReceiverTest;
 use strongroom_util::mutex::lock;
+use strongroom_util::opaque::OpaqueArc;
 use tokio_util::sync::CancellationToken;
 
 pub use self::backlog::Backlog;
@@ -43,7 +44,7 @@ use crate::raft::{Node, NodeError};
 /// The receivers in the settings of this node. Clones share them.
 #[derive(Clone)]
 pub struct Notifier {
-    receivers: BTreeMap<String, Arc<Receiver>>,
+    receivers: BTreeMap<String, OpaqueArc<Receiver>>,
 }
 
 /// One receiver, as this node knows it.
@@ -85,14 +86,14 @@ impl Notifier {
                 fault: Mutex::default(),
                 refused_password: Arc::default(),
             };
-            (name.clone(), Arc::new(receiver))
+            (name.clone(), OpaqueArc::new(receiver))
         });
         Self { receivers: receivers.collect() }
     }
 
     /// The receivers whose files cannot be used, each with its section.
     pub fn check_files(&self) -> Vec<Invalid> {
-        let fault = |receiver: &Arc<Receiver>| {
+        let fault = |receiver: &OpaqueArc<Receiver>| {
             Output::open(receiver).err().map(|why| Invalid::new(format!("notify.{}", receiver.name), why))
         };
         self.receivers.values().filter_map(fault).collect()
@@ -109,7 +110,7 @@ impl Notifier {
 
     /// Sends a test message to every receiver at once.
     pub async fn test(&self) -> Vec<ReceiverTest> {
-        let test = |receiver: Arc<Receiver>| async move {
+        let test = |receiver: OpaqueArc<Receiver>| async move {
             let output = Output::open_in_background(receiver.clone()).await?;
             for mailbox in audience::of_test(&receiver.settings) {
                 output.send(&[Message::test(mailbox)]).await.map_err(|failure| failure.why)?;

@@ -1,11 +1,11 @@
 //! The way to one receiver, and what can come of sending.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_config::{Channel, ReceiverSettings};
 use strongroom_protocol::tls::client_connector;
 use strongroom_util::error::chain;
+use strongroom_util::opaque::OpaqueArc;
 use strongroom_util::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -79,7 +79,7 @@ impl Output {
     }
 
     /// As [`Output::open`], on a thread for blocking work.
-    pub async fn open_in_background(receiver: Arc<Receiver>) -> Result<Self, String> {
+    pub async fn open_in_background(receiver: OpaqueArc<Receiver>) -> Result<Self, String> {
         spawn_blocking(move || Self::open(&receiver)).await.map_err(|error| error.to_string())?
     }
 

@@ -11,6 +11,7 @@ use strongroom_domain::access::scope::Scope;
 use strongroom_domain::latest::{Credential, Source};
 use strongroom_domain::values::ids::{Identity, Invalid, Role};
 use strongroom_protocol::tls::{ForeignDevice, PeerCertificate};
+use strongroom_util::opaque::OpaqueArc;
 
 use super::Web;
 use crate::service::authz::{Caller, credential_of};
@@ -64,7 +65,7 @@ impl StaffMark {
 
 /// A request with its whole body.
 pub(super) struct HttpRequest {
-    pub web: Arc<Web>,
+    pub web: OpaqueArc<Web>,
     pub head: Parts,
     /// The `{id}` in the route; empty if there is none.
     pub id: String,
@@ -78,7 +79,7 @@ pub(super) struct HttpRequest {
 }
 
 impl HttpRequest {
-    pub async fn read(web: Arc<Web>, request: Request) -> Self {
+    pub async fn read(web: OpaqueArc<Web>, request: Request) -> Self {
         let (mut head, body) = request.into_parts();
         let connection = head.extensions.remove().expect("the port adds it to every request");
         let parameters = RawPathParams::from_request_parts(&mut head, &()).await.ok();

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
-use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::State;
@@ -11,6 +10,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use strongroom_protocol::tls::TlsError;
+use strongroom_util::opaque::OpaqueArc;
 
 use super::Web;
 
@@ -48,7 +48,7 @@ fn media_type(content: &[u8]) -> Option<&'static str> {
     (text.starts_with('<') && text.contains("<svg")).then_some("image/svg+xml")
 }
 
-pub(super) async fn serve(State(web): State<Arc<Web>>) -> Response {
+pub(super) async fn serve(State(web): State<OpaqueArc<Web>>) -> Response {
     let Some(logo) = &web.logo else { return StatusCode::NOT_FOUND.into_response() };
     let headers =
         [(CONTENT_TYPE, logo.media_type), (CONTENT_SECURITY_POLICY, POLICY), (CACHE_CONTROL, "max-age=600")];

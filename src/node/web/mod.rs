@@ -39,6 +39,7 @@ use axum::routing::get;
 use strongroom_config::{DirectorySettings, WebSettings};
 use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
 use strongroom_protocol::tls::{ForeignAuthority, TlsError, WebCertificate, https_connector};
+use strongroom_util::opaque::OpaqueArc;
 use tracing::Instrument as _;
 
 pub(crate) use self::http_request::StaffMark;
@@ -174,7 +175,7 @@ struct Web {
 /// The routes of the web port. Each request must carry a [`WebConnection`].
 pub fn router(service: Service, setup: WebSetup) -> Router {
     let checkins = Checkins::new(service.clone(), setup.settings.checkin.clone(), setup.envelope_keys);
-    let web = Arc::new(Web {
+    let web = OpaqueArc::new(Web {
         service,
         checkins,
         logo: setup.logo,
@@ -194,7 +195,7 @@ pub fn router(service: Service, setup: WebSetup) -> Router {
 
 /// Gives a request its id, counts it, and adds the common headers. The URL stays out of the log: it may hold a
 /// sign-in code, or a key that somebody typed into the search field.
-async fn observe(State(web): State<Arc<Web>>, request: Request, next: Next) -> Response {
+async fn observe(State(web): State<OpaqueArc<Web>>, request: Request, next: Next) -> Response {
     let (began, id) = (Instant::now(), TraceId::draw());
     let is_api = matches!(request.uri().path().split('/').nth(1), Some("api" | "checkin" | "verify"));
     let method = if is_api { "api" } else { "page" };

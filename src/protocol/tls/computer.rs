@@ -10,6 +10,7 @@ use rustls::pki_types::CertificateDer;
 use strongroom_domain::access::enrolment::ComputerCertificate;
 use strongroom_domain::apply::CERTIFICATE_NAME_MAX_BYTES;
 use strongroom_domain::values::ids::{ClusterName, DeviceId, Identity, MachineId, Role, Timestamp};
+use strongroom_util::opaque::OpaqueArc;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::ca::devices::public_key_hash;
@@ -77,7 +78,7 @@ impl Tls {
         };
         let (current, reloading, failure) =
             (ArcSwap::from_pointee(credentials), Mutex::default(), Mutex::default());
-        let shared = Arc::new(SharedCredentials { paths, current, reloading, failure });
+        let shared = OpaqueArc::new(SharedCredentials { paths, current, reloading, failure });
         Ok(Self { shared, handshake_timeout: HANDSHAKE_TIMEOUT, reaches_related: false })
     }
 }

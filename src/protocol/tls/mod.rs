@@ -71,6 +71,7 @@ use rustls::client::{ClientConfig, Resumption};
 use rustls::pki_types::ServerName;
 use strongroom_domain::values::ids::{Identity, NodeId, Role};
 use strongroom_util::mutex::lock;
+use strongroom_util::opaque::OpaqueArc;
 pub use token::Token;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -174,7 +175,7 @@ pub enum ExpectedPeer {
 /// The credentials of this process, reloaded while in use. Clones share them.
 #[derive(Clone)]
 pub struct Tls {
-    shared: Arc<SharedCredentials>,
+    shared: OpaqueArc<SharedCredentials>,
     handshake_timeout: Duration,
     /// Whether a connection to any node may lead to one of a related cluster.
     reaches_related: bool,
@@ -213,7 +214,7 @@ impl Tls {
         let credentials = Credentials::build(&paths, files, Arc::new(replicated), Related::default(), None)?;
         let current = ArcSwap::from_pointee(credentials);
         let (reloading, failure) = (Mutex::default(), Mutex::default());
-        let shared = Arc::new(SharedCredentials { paths, current, reloading, failure });
+        let shared = OpaqueArc::new(SharedCredentials { paths, current, reloading, failure });
         Ok(Self { shared, handshake_timeout: HANDSHAKE_TIMEOUT, reaches_related: false })
     }
 

@@ -27,7 +27,7 @@ mod read_index;
 mod replica;
 
 use std::future::Future;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -42,6 +42,7 @@ use strongroom_domain::values::ids::{ClusterId, NodeId, RequestId};
 use strongroom_protocol::tls::{RevocationList, Tls};
 use strongroom_store::directory::DataDir;
 use strongroom_store::quarantine::Quarantine;
+use strongroom_util::opaque::{OpaqueArc, OpaqueWeak};
 use strongroom_util::task::spawn;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep;
@@ -88,7 +89,7 @@ const RELEASE_POLL: Duration = Duration::from_millis(5);
 /// The consensus core of this node. Clones share it.
 #[derive(Clone)]
 pub struct Consensus {
-    core: Arc<Core>,
+    core: OpaqueArc<Core>,
 }
 
 struct Core {
@@ -190,7 +191,7 @@ impl Consensus {
         // The duties of the core outlast `stop`, so that requests in flight still get their answers.
         let duties = Duties::default();
         let consensus = Self {
-            core: Arc::new(Core {
+            core: OpaqueArc::new(Core {
                 log_writer: log_writer(&duties, raft.clone()),
                 forwarding: Forwarding::new(duties.clone(), raft.clone(), peers.clone()),
                 leader: members::watch_leader(&duties, &raft, &options),
@@ -412,8 +413,8 @@ impl Consensus {
     }
 
     /// A weak reference, for tasks that must not keep alive the node that owns them.
-    fn downgrade(&self) -> Weak<Core> {
-        Arc::downgrade(&self.core)
+    fn downgrade(&self) -> OpaqueWeak<Core> {
+        OpaqueArc::downgrade(&self.core)
     }
 }
 

@@ -19,6 +19,7 @@ use hyper_util::rt::TokioIo;
 use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
 use strongroom_util::error::root;
 use strongroom_util::mutex::lock;
+use strongroom_util::opaque::OpaqueArc;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tonic::body::Body;
@@ -42,7 +43,7 @@ const FAILURES_MAX: usize = 64;
 
 /// A connection to one node. Clones share it.
 pub struct Link {
-    shared: Arc<LinkState>,
+    shared: OpaqueArc<LinkState>,
     /// The channel for the next call, once `poll_ready` has been called.
     ready: Option<Channel>,
 }
@@ -87,7 +88,7 @@ impl Link {
     ) -> Self {
         let current = Mutex::new(VerifiedChannel::new(&tls, address, expected));
         let shared = LinkState { tls, address: address.to_owned(), routes, expected, failures, current };
-        Self { shared: Arc::new(shared), ready: None }
+        Self { shared: OpaqueArc::new(shared), ready: None }
     }
 
     /// Logs a refusal by the node, unless the same one was logged recently. Connection failures

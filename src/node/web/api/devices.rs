@@ -1,7 +1,5 @@
 //! The operations of devices: enrol, escrow a key, rotate it, and report compliance.
 
-use std::sync::Arc;
-
 use axum::extract::{Request, State};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
@@ -14,6 +12,7 @@ use strongroom_protocol::proto::latest::{
     ShowRequirementsRequest, WaitingUsers,
 };
 use strongroom_protocol::signed::receipt::{EscrowStatement, Receipt};
+use strongroom_util::opaque::OpaqueArc;
 use utoipa::ToSchema;
 
 use super::{ApiCall, ApiResult, HttpRequest, Web, json_response, number};
@@ -46,7 +45,7 @@ struct EnrolAnswer {
 /// Needs neither a certificate nor a token. Repeating it with the same key pair is safe.
 #[utoipa::path(post, path = "/api/v1/enrolments", request_body = EnrolBody, security(()),
     responses((status = OK, description = "The device is enrolled.", body = EnrolAnswer)))]
-pub(super) async fn enrol(State(web): State<Arc<Web>>, request: Request) -> ApiResult {
+pub(super) async fn enrol(State(web): State<OpaqueArc<Web>>, request: Request) -> ApiResult {
     let http = HttpRequest::read(web, request).await;
     let _turn = http.web.service.gate.enter().await?;
     let (service, source) = (&http.web.service, http.source());

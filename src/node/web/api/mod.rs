@@ -17,8 +17,6 @@ mod openapi;
 mod oversight;
 mod receivers;
 
-use std::sync::Arc;
-
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request};
@@ -33,6 +31,7 @@ use strongroom_domain::values::ids::{Invalid, RequestId};
 use strongroom_domain::values::json;
 use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::metadata::TraceId;
+use strongroom_util::opaque::OpaqueArc;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -52,7 +51,7 @@ const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 type ApiResult = Result<Response, ApiError>;
 
-pub(super) fn router() -> Router<Arc<Web>> {
+pub(super) fn router() -> Router<OpaqueArc<Web>> {
     let (router, document) = OpenApiRouter::new()
         .routes(routes!(desk::me))
         .routes(routes!(desk::find, devices::escrow))
@@ -128,10 +127,13 @@ struct ApiCall {
     _turn: Option<Turn>,
 }
 
-impl FromRequest<Arc<Web>> for ApiCall {
+impl FromRequest<OpaqueArc<Web>> for ApiCall {
     type Rejection = ApiError;
 
-    fn from_request(request: Request, web: &Arc<Web>) -> impl Future<Output = Result<Self, ApiError>> + Send {
+    fn from_request(
+        request: Request,
+        web: &OpaqueArc<Web>,
+    ) -> impl Future<Output = Result<Self, ApiError>> + Send {
         futures_util::FutureExt::boxed(async {
             let http = HttpRequest::read(web.clone(), request).await;
             let account = authenticate(&http).await?;

@@ -23,7 +23,7 @@ mod shown_key;
 mod sign_in;
 mod texts;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -32,6 +32,7 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{MethodFilter, get, on};
 use futures_util::future::BoxFuture;
 use strongroom_domain::values::ids::Role;
+use strongroom_util::opaque::OpaqueArc;
 
 use self::oversight::{
     access, audit, cluster, enrolment, evidence, exemptions, fleet, guarded, lists, machine, many_keys,
@@ -131,11 +132,11 @@ const ASSETS: [(&str, &str, &str); 3] = [
     ("/strongroom.svg", "image/svg+xml", include_str!("../assets/strongroom.svg")),
 ];
 
-pub(super) fn router() -> Router<Arc<Web>> {
+pub(super) fn router() -> Router<OpaqueArc<Web>> {
     // Now, so that the first visitor does not wait for it.
     LazyLock::force(&texts::TEXTS);
     let page = |roles, handler: PageHandler| {
-        move |State(web): State<Arc<Web>>, request: Request| async move {
+        move |State(web): State<OpaqueArc<Web>>, request: Request| async move {
             PageRequest::serve(HttpRequest::read(web, request).await, roles, handler).await
         }
     };

@@ -5,8 +5,6 @@
 mod secret;
 mod sender;
 
-use std::sync::Arc;
-
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::rejection::PathRejection;
@@ -16,6 +14,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use strongroom_domain::values::ids::{Invalid, LOCAL_DOMAIN, UserName};
 use strongroom_domain::values::secret::Secret;
+use strongroom_util::opaque::OpaqueArc;
 use utoipa::openapi::OpenApi;
 use utoipa::{PartialSchema as _, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -32,7 +31,7 @@ use crate::service::{ErrorKind, ServiceError};
 use crate::web::Web;
 use crate::web::http_request::HttpRequest;
 
-pub(in crate::web) fn router() -> Router<Arc<Web>> {
+pub(in crate::web) fn router() -> Router<OpaqueArc<Web>> {
     let (router, document) = OpenApiRouter::new()
         .routes(routes!(check_in))
         .routes(routes!(verify))
@@ -88,7 +87,7 @@ struct CheckinAnswer {
 #[utoipa::path(post, path = "/checkin/",
     request_body(content = CheckinForm, content_type = "application/x-www-form-urlencoded"),
     responses((status = OK, description = "A quorum has the key on disk.", body = CheckinAnswer)))]
-async fn check_in(State(web): State<Arc<Web>>, request: Request) -> ApiResult {
+async fn check_in(State(web): State<OpaqueArc<Web>>, request: Request) -> ApiResult {
     let http = HttpRequest::read(web, request).await;
     let _turn = http.web.service.gate.enter().await?;
     let serial = http.body.as_ref().ok().and_then(|body| field(body, "serial").ok()).unwrap_or_default();
@@ -128,7 +127,7 @@ async fn store_form(http: &HttpRequest) -> ApiResult {
     ),
     request_body(content(("application/pkcs7-mime"))),
     responses((status = OK, description = "A quorum has the key on disk.", body = CheckinAnswer)))]
-async fn upload_envelope(State(web): State<Arc<Web>>, request: Request) -> ApiResult {
+async fn upload_envelope(State(web): State<OpaqueArc<Web>>, request: Request) -> ApiResult {
     let http = HttpRequest::read(web, request).await;
     let _turn = http.web.service.gate.enter().await?;
     recorded(&http, DeviceRequest::Envelope, &http.id, store_envelope(&http).await)
@@ -162,7 +161,7 @@ struct EscrowedAnswer {
     ),
     responses((status = OK, description = "The computer is known.", body = EscrowedAnswer)))]
 async fn verify(
-    State(web): State<Arc<Web>>,
+    State(web): State<OpaqueArc<Web>>,
     path: Result<Path<(String, String)>, PathRejection>,
     request: Request,
 ) -> ApiResult {
