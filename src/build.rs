@@ -11,7 +11,7 @@ const RESOURCES: &str = "cluster/windows/resources";
 /// The stack of the main thread, as on Linux. The parser of the command line needs more than the default of Windows.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 /// GNU ld imports every function that winsafe declares, even if nothing calls it. Windows does not start a program
-/// with an import that it lacks; Wine does. So these lead to `abort`. `tests/wine/imports` looks for more.
+/// with an import that it lacks; Wine does. So these lead to `abort`. `tests/systems/windows/imports` looks for more.
 const UNUSED_IMPORTS: [&str; 11] = [
     // winsafe looks for these in the wrong library.
     "CheckTokenCapability",

@@ -28,8 +28,12 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -q
-          apt-get install -qy --no-install-recommends nodejs npm
+          apt-get install -qy --no-install-recommends nodejs npm bzip2
           rustup component add clippy rustfmt
+      # For PowerShell and actionlint, which Debian does not have. A missing tool fails the run.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: .ci/run
 
   msi:
@@ -49,7 +53,7 @@ jobs:
           if-no-files-found: error
       - name: Build a newer MSI and a node, for the jobs on Windows
         run: |
-          cargo build --locked --profile test --bin strongroom
+          cargo build --locked --bin strongroom
           mkdir for-tests
           strip -o for-tests/strongroom-linux target/debug/strongroom
           cluster/windows/installer/build built/strongroom.exe 100.0.0 for-tests/newer.msi

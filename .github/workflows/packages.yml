@@ -43,7 +43,7 @@ jobs:
         env:
           ADD: ${{ inputs.add }}
         run: |
-          cargo build --locked --profile dist --bin strongroom
+          cargo build --locked --profile dist --no-default-features --bin strongroom
           [[ $ADD == true ]] || cluster/windows/build "$RUNNER_TEMP/windows"
       - name: Pack and sign
         shell: bash

@@ -4,7 +4,7 @@ FROM rust:1.90-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends cmake g++ make
 WORKDIR /source
 COPY . .
-RUN cargo build --locked --profile dist
+RUN cargo build --locked --profile dist --no-default-features
 
 FROM debian:bookworm-slim
 COPY --from=build /source/target/dist/strongroom /usr/bin/strongroom

@@ -5,7 +5,7 @@
 //! There the environment variable [`VARIABLE`] selects one for a process and its children. In any other build
 //! the compiler removes them, and nothing reads the variable.
 //!
-//! `tests/mutations` runs the tests that should catch each mutation; the table in `tests/proofs.md` lists
+//! `.ci/mutations` runs the tests that should catch each mutation; the table in `tests/proofs.md` lists
 //! them.
 
 #[cfg(feature = "mutations")]

@@ -148,7 +148,9 @@ mod tests {
     #[test]
     fn the_owner_gets_every_file_but_none_behind_a_link() {
         if !rustix::process::geteuid().is_root() {
-            return eprintln!("SKIPPED: only root can hand files over");
+            // The test harness would hide what `eprintln!` prints.
+            let line = b"SKIPPED: staging::tests: only root can hand files over\n";
+            return std::io::Write::write_all(&mut std::io::stderr(), line).unwrap();
         }
         let (data, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (own, foreign) = (data.path().join("log/file"), elsewhere.path().join("file"));

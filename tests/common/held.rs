@@ -12,10 +12,10 @@ use super::TestCluster;
 /// A key that was acknowledged, and its receipt.
 pub type Kept = (Deposit, Receipt);
 
-/// `tests/run` fails if a test printed this, even if the test passed at its second attempt.
+/// `tests/nodes/run` fails if a test printed this, even if the test passed at its second attempt.
 pub const BROKEN: &str = "A PROMISE WAS BROKEN";
 
-/// If a test fails while this value lives, it reports a broken guarantee. `tests/run` then fails even if a second
+/// If a test fails while this value lives, it reports a broken guarantee. `tests/nodes/run` then fails even if a second
 /// attempt passes, because a key that is lost once is lost.
 pub struct Judging;
 

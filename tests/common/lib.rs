@@ -8,15 +8,19 @@ mod disk;
 mod held;
 mod load;
 mod logs;
+mod search;
+mod skip;
 mod terminal;
 
 pub mod database;
 pub mod loop_disk;
 pub mod network;
 pub mod peers;
+pub mod repository;
 pub mod rows;
 pub mod sample;
 pub mod seeded;
+pub mod steps;
 pub mod support;
 pub mod trail;
 
@@ -24,14 +28,16 @@ use std::ffi::OsStr;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use strongroom::client::{Client, Deposit};
 use strongroom::domain::state::features::FeatureLevel;
-use strongroom::domain::values::ids::{KeyId, NodeId};
+use strongroom::domain::values::ids::{KeyId, NodeId, Role};
 use strongroom::domain::values::secrets::{SecretKind, bitlocker};
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
-use strongroom::proto::StatusResponse;
+use strongroom::proto::{Consistency, FindRequest, StatusResponse};
+use strongroom::tls::ca::{Authority, IssueRequest};
 use strongroom::tls::{ExpectedPeer, Tls, TlsPaths};
 use tonic::transport::{Channel, Endpoint, Uri};
 use uuid::Uuid;
@@ -42,7 +48,9 @@ pub use self::database::*;
 pub use self::disk::*;
 pub use self::held::*;
 pub use self::load::*;
+pub use self::search::*;
 pub use self::seeded::*;
+pub use self::skip::*;
 pub use self::terminal::*;
 
 /// The three voters of a test cluster.
@@ -152,6 +160,20 @@ impl TestCluster {
         self.cluster.client(profile, nodes).expect("a client")
     }
 
+    /// A client with a certificate of `role` and `name`, which asks only `node`.
+    pub fn client_as(&self, role: Role, name: &str, node: NodeId) -> Client {
+        // The CA takes one writer at a time, and tests may share this cluster.
+        static ISSUING: Mutex<()> = Mutex::new(());
+        let _turn = ISSUING.lock();
+        let (layout, profile) = (self.cluster.layout(), format!("as-{role}-{}", name.replace('/', "-")));
+        if !layout.profile(&profile).exists() {
+            let authority = Authority::open(&layout.authority()).expect("the cluster's CA");
+            let issued = authority.issue(IssueRequest::new(role, name)).expect("issued");
+            authority.write_profile(&layout.profile(&profile), &issued).expect("written");
+        }
+        self.client(&profile, &[node])
+    }
+
     pub async fn leader(&self) -> NodeId {
         let status = self.cluster.wait_for("a leader", SOON, &ALL, |status| status.leader.is_some()).await;
         status.expect("a leader").leader.expect("just seen")
@@ -244,4 +266,9 @@ pub fn deposit(n: u64) -> Deposit {
         user: Some(format!(r"CORP\user{n}").parse().expect("a user")),
         pending: false,
     }
+}
+
+/// A search for the keys of `machine`.
+pub fn find_machine(machine: &str, consistency: Consistency) -> FindRequest {
+    FindRequest { machine: machine.to_owned(), consistency: consistency.into(), ..FindRequest::default() }
 }

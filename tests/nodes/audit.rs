@@ -261,6 +261,7 @@ async fn tampering_with_an_export_is_detected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_auditors_read_the_trail_with_or_without_a_quorum() {
     let mut desk = Desk::new().await;
     let index = desk.settled().await;

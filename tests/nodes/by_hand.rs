@@ -13,7 +13,7 @@ use std::fmt::Write;
 use std::fs;
 use std::process::Stdio;
 
-use crate::common::{program, without_settings};
+use crate::common::{needs, program, without_settings};
 
 /// Each step is a script in `manual/`, a page in any folder of `docs/`, or both; then the script prepares the page. Later
 /// steps use the nodes and files of earlier ones.
@@ -96,7 +96,7 @@ fn commands(step: &str) -> String {
     let mut add = |line: &str| writeln!(script, "{line}").expect("a text takes everything");
     let (own, page) = (format!("tests/nodes/manual/{step}.sh"), format!("{step}.md"));
     let own_text = fs::read_to_string(format!("{REPOSITORY}/{own}")).ok();
-    let mut paths = crate::pages::pages().into_iter().filter(|path| path.ends_with(&page));
+    let mut paths = crate::common::repository::pages().into_iter().filter(|path| path.ends_with(&page));
     let page_text = paths.next().map(|path| fs::read_to_string(path).expect("a page"));
     assert_eq!(paths.next(), None, "two pages are called {page}");
     assert!(own_text.is_some() || page_text.is_some(), "there is neither {own} nor {page}");
@@ -126,7 +126,7 @@ fn commands(step: &str) -> String {
 
 #[test]
 fn every_command_of_the_pages_is_run_or_says_why_not() {
-    for path in crate::pages::pages() {
+    for path in crate::common::repository::pages() {
         let name = path.file_stem().and_then(|stem| stem.to_str()).expect("a name");
         let page = fs::read_to_string(&path).expect("a page");
         let blocks = blocks(&page);
@@ -153,6 +153,7 @@ fn every_command_of_the_pages_is_run_or_says_why_not() {
 
 #[test]
 fn the_commands_of_the_pages_run_unchanged() {
+    needs!("curl", "python3");
     let script = STEPS.map(commands).concat();
     let dir = tempfile::tempdir().expect("a directory");
     let program = program();

@@ -8,8 +8,8 @@ use strongroom::client::ClientError;
 use strongroom::domain::values::ids::NodeId;
 use strongroom::local_cluster::NodePlan;
 
+use crate::common::steps::escrow;
 use crate::common::*;
-use crate::membership::steps::escrow;
 use crate::succession::warned;
 
 pub const CLONE: &str = "two processes claim node";

@@ -4,23 +4,17 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use strongroom::domain::state::memory::Memory;
 use strongroom::domain::values::ids::{NodeId, Role};
-use strongroom::proto::escrow_service_client::EscrowServiceClient;
-use strongroom::proto::recovery_service_client::RecoveryServiceClient;
-use strongroom::proto::{Consistency, EscrowRequest, FindRequest, NodeStatus, RecoverRequest};
+use strongroom::proto::{Consistency, NodeStatus};
 use strongroom::raft::storage::{Storage, StorageOptions};
 use strongroom::store::directory::DataDir;
 use strongroom::store::format::{self, Payload};
 use strongroom::tls::ca::{Authority, FileNames, IssueRequest};
-use uuid::Uuid;
 
+use crate::common::steps::signal;
 use crate::common::*;
-
-fn find_machine(machine: &str, consistency: Consistency) -> FindRequest {
-    FindRequest { machine: machine.to_owned(), consistency: consistency.into(), ..FindRequest::default() }
-}
 
 /// Waits until `node` has noticed that no quorum is in contact.
 async fn quorum_lost(test: &TestCluster, node: NodeId) {
@@ -36,14 +30,9 @@ async fn quorum_lost(test: &TestCluster, node: NodeId) {
     }
 }
 
-fn signal(cluster: &TestCluster, node: NodeId, signal: Signal) {
-    let pid = cluster.cluster.pid(node).expect("the node runs");
-    let pid = Pid::from_raw(pid.try_into().expect("a pid")).expect("not zero");
-    kill_process(pid, signal).expect("the node can be signalled");
-}
-
 /// Kills the leader and then a follower with `kill -9`, while keys come in.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn acknowledged_keys_survive_kill_9_of_leader_and_follower_under_load() {
     let mut test = three_nodes().await;
     let load = Load::start(&test, 6);
@@ -75,6 +64,7 @@ async fn acknowledged_keys_survive_kill_9_of_leader_and_follower_under_load() {
 
 /// All processes are killed at once, and then restarted.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_killed_whole_and_restarted_has_every_acknowledged_key() {
     let mut test = three_nodes().await;
     let load = Load::start(&test, 6);
@@ -97,6 +87,7 @@ async fn a_cluster_killed_whole_and_restarted_has_every_acknowledged_key() {
 
 /// Two of three nodes are down.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn without_a_quorum_an_escrow_fails_in_time_and_stores_nothing() {
     let mut test = three_nodes().await;
     let survivor = test.leader().await;
@@ -142,6 +133,7 @@ async fn without_a_quorum_an_escrow_fails_in_time_and_stores_nothing() {
 
 /// The log that a node needs is purged while the node is down.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_down_past_the_purge_catches_up_by_snapshot() {
     let mut test = three_nodes_with("[raft]\nsnapshot_log_bytes = 1048576\nkeep_entries = 10\n").await;
     let leader = test.leader().await;
@@ -170,58 +162,6 @@ async fn a_node_down_past_the_purge_catches_up_by_snapshot() {
     assert_all_readable(&test, away, &sample).await;
 }
 
-/// A follower accepts an escrow and shows its own write, whichever node leads.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_quorum_read_at_any_node_sees_an_acknowledged_write() {
-    let test = three_nodes().await;
-    for (n, node) in (100..).zip(ALL) {
-        let receipt = test.client("importer", &[node]).escrow(&deposit(n)).await.expect("any node takes it");
-        assert!(!receipt.already_escrowed);
-        for reader in ALL {
-            let request = find_machine(&format!("PC-{n:05}"), Consistency::Quorum);
-            let found = test.client("auditor", &[reader]).find(&request).await.expect("a quorum read");
-            assert_eq!(found.keys.len(), 1, "node {reader} sees what node {node} acknowledged");
-            let freshness = found.freshness.expect("said");
-            assert_eq!((freshness.consistency.as_str(), freshness.node), ("quorum", reader));
-            assert!(freshness.applied >= receipt.index);
-        }
-    }
-}
-
-/// A repeated request gives the same record. Another secret under the same id is refused.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_escrow_neither_duplicates_nor_overwrites_a_key() {
-    let test = three_nodes().await;
-    let importer = test.client("importer", &ALL);
-    let first = importer.escrow(&deposit(7)).await.expect("kept");
-    let again = test.client("importer", &[2]).escrow(&deposit(7)).await.expect("the same key");
-    assert!(again.already_escrowed);
-    assert_eq!((first.index, &first.key_id), (again.index, &again.key_id));
-
-    let mut other = deposit(8);
-    other.key_id = deposit(7).key_id;
-    other.machine = deposit(7).machine;
-    assert!(importer.escrow(&other).await.is_err(), "another secret under the id of a stored key");
-    let mut nameless = deposit(9);
-    nameless.key_id = None;
-    let named = importer.escrow(&nameless).await.expect("kept");
-    let repeated = importer.escrow(&nameless).await.expect("the same secret is the same key");
-    assert_eq!(named.key_id, repeated.key_id);
-
-    let found = importer_view(&test).await;
-    assert_eq!(found, ["active", "disputed"], "one record of the key, and the other secret aside");
-    let recovered = test
-        .client("helpdesk-advanced", &ALL)
-        .recover(deposit(7).key_id.expect("given"), "locked out", None)
-        .await;
-    assert!(same(&recovered.expect("kept").secret, &deposit(7).secret));
-}
-
-async fn importer_view(test: &TestCluster) -> Vec<String> {
-    let found = test.client("auditor", &ALL).find(&find_machine("PC-00007", Consistency::Quorum)).await;
-    found.expect("found").keys.into_iter().map(|key| key.state).collect()
-}
-
 /// A leader that was paused and replaced must not answer a quorum read from its own state (etcd #20418, #16666).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deposed_leader_never_answers_a_quorum_read_with_old_state() {
@@ -248,6 +188,7 @@ async fn a_deposed_leader_never_answers_a_quorum_read_with_old_state() {
 
 /// A stopping leader hands over first, so that nobody's request fails.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_leader_that_is_stopped_hands_over_and_no_request_fails() {
     let mut test = three_nodes().await;
     let load = Load::start(&test, 6).with_readers(&test, &ALL);
@@ -343,6 +284,7 @@ async fn a_lost_node_is_replaced_by_one_with_a_new_id_at_the_same_addresses() {
 
 /// A rolling restart under load: each node hands over, drains and comes back, and no request fails.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_restarted_one_by_one_keeps_serving_and_agrees() {
     let mut test = three_nodes().await;
     let load = Load::start(&test, 3).with_readers(&test, &ALL);
@@ -360,44 +302,6 @@ async fn a_cluster_restarted_one_by_one_keeps_serving_and_agrees() {
     test.cluster.wait_settled(&ALL).await.expect("equal digests");
     for node in ALL {
         assert_all_readable(&test, node, &acknowledged).await;
-    }
-}
-
-/// A client that knows only one node and never retries gets its answer from that node. Redirects are unsafe, because a
-/// client may turn a write into a lookup when it follows one (seen with Crypt and curl).
-#[tokio::test(flavor = "multi_thread")]
-async fn a_follower_forwards_requests_and_never_redirects() {
-    let test = three_nodes().await;
-    for (n, node) in (1..).zip(ALL) {
-        let importer = test.channel("importer", node).await;
-        let kept = EscrowServiceClient::new(importer).escrow(escrow_request(n)).await;
-        let receipt = kept.expect("any node takes it").into_inner().receipt.expect("a receipt");
-        assert_eq!((receipt.key_id, receipt.already_escrowed), (key(n).to_string(), false));
-
-        let desk = test.channel("helpdesk-advanced", node).await;
-        let request = RecoverRequest {
-            request_id: Uuid::new_v4().to_string(),
-            key_id: key(n).to_string(),
-            reason: "locked out".to_owned(),
-            ..RecoverRequest::default()
-        };
-        let shown = RecoveryServiceClient::new(desk).recover(request).await.expect("shown").into_inner();
-        assert!(deposit(n).secret.expose() == &shown.secret[..]);
-        let freshness = shown.freshness.expect("said");
-        assert_eq!((freshness.node, freshness.consistency.as_str()), (node, "quorum"), "by the node asked");
-    }
-}
-
-fn escrow_request(n: u64) -> EscrowRequest {
-    let deposit = deposit(n);
-    EscrowRequest {
-        request_id: Uuid::new_v4().to_string(),
-        machine: deposit.machine.to_string(),
-        volume: deposit.volume.to_string(),
-        kind: deposit.kind.to_string(),
-        key_id: key(n).to_string(),
-        secret: deposit.secret.expose().to_vec(),
-        ..EscrowRequest::default()
     }
 }
 

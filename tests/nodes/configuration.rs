@@ -12,7 +12,7 @@ use serde_json::Value;
 use strongroom::config::AgentSettings;
 use tempfile::TempDir;
 
-use crate::common::{program, without_settings};
+use crate::common::{needs, program, without_settings};
 use crate::released::released;
 
 /// A node that has what it needs to start, but never has.
@@ -162,6 +162,7 @@ fn flattened(prefix: &str, table: &toml::Table) -> Vec<(String, toml::Value)> {
 
 #[test]
 fn every_setting_of_a_released_node_is_taken() {
+    needs!("xz");
     let world = World::new();
     world.succeed(&["cert", "ca", "--dir", "devices", "--cluster", "devices"]);
     fs::write(world.path("oidc.secret"), "made up").unwrap();

@@ -13,8 +13,8 @@ use strongroom::proto::StatusResponse;
 use strongroom::seal::NodeKey;
 use uuid::Uuid;
 
+use crate::common::steps::{done, escrow, peer, refused};
 use crate::common::*;
-use crate::membership::steps::{done, escrow, peer, refused};
 use crate::setup::host::{Host, text};
 
 /// The folder of the profile that `setup` leaves.

@@ -15,7 +15,7 @@ use strongroom::config::{Config, Loaded, Overrides};
 use strongroom::local_cluster::{ClusterPlan, LocalCluster};
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::common::{SOON, plan, program};
+use crate::common::{SOON, plan, program, skip};
 
 /// What a stop may take beside `limits.drain_timeout_ms`, as the server tells its service manager.
 const BESIDE_DRAIN: Duration = Duration::from_secs(60);
@@ -311,7 +311,7 @@ fn systemd_is_here() -> bool {
     let version = version.and_then(|text| text.split_whitespace().nth(1)?.parse::<u32>().ok());
     let here = version.is_some_and(|version| version >= 252);
     if !here {
-        eprintln!("SKIPPED: systemd-analyze 252 or newer is not installed, found {version:?}");
+        skip(&format!("systemd-analyze 252 or newer is not installed, found {version:?}"));
     }
     here
 }

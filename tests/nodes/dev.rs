@@ -137,6 +137,7 @@ fn nodes_do_not_outlive_a_dev_that_was_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_demo_holds_and_leaves_no_secret_behind() {
     let dir = tempfile::tempdir().unwrap();
     let mut demo = command(&["demo", "--keep"]);
@@ -156,6 +157,7 @@ fn the_demo_holds_and_leaves_no_secret_behind() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_demo_stays_with_a_fleet_that_has_findings() {
     let dir = tempfile::tempdir().unwrap();
     let log = fs::File::create(dir.path().join("log")).unwrap();

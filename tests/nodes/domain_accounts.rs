@@ -69,6 +69,7 @@ fn sign_in(test: &TestCluster, who: &str, user: &str, password: &str) -> String 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_signs_in_without_a_quorum_and_gets_her_key_while_the_directory_is_frozen() {
+    needs!("curl");
     let (controller, section) = domain().await;
     let mut test = cluster(&section).await;
     for node in [2, 3] {
@@ -104,6 +105,7 @@ async fn a_user_signs_in_without_a_quorum_and_gets_her_key_while_the_directory_i
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_account_with_a_known_name_is_refused() {
+    needs!("curl");
     let (controller, section) = domain().await;
     let test = cluster(&section).await;
     assert!(sign_in(&test, "old", "user1@corp.example", PASSWORD).contains("PC-00001"));
@@ -161,6 +163,7 @@ fn import_ldap(test: &TestCluster, options: &[&str]) -> Command {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_again() {
+    needs!("curl");
     let (controller, section) = domain().await;
     controller.state().objects.extend((2..=4).flat_map(computer));
     let test = cluster(&section).await;
@@ -245,6 +248,7 @@ async fn a_certificate_of_another_ca_stays_ended_after_the_release_of_its_leaver
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "100,000 computers take minutes"]
 async fn a_large_domain_needs_no_more_memory_than_a_file_of_it() {
+    needs!("/usr/bin/time");
     let (controller, section) = domain().await;
     let objects = Vec::from_iter((2..100_002).flat_map(computer));
     let ldif = objects.iter().map(|object| {

@@ -205,6 +205,7 @@ async fn a_damaged_lone_survivor_serves_until_it_can_be_repaired() {
 
 /// Kill -9 when the quarantine is noted, when the snapshot is there, and when the state was replaced.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_repair_that_is_killed_is_finished_after_the_restart() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(true).await;
     let data = data(&test, damaged);
@@ -235,6 +236,7 @@ async fn a_repair_that_is_killed_is_finished_after_the_restart() {
 
 /// With one of three voters down, no majority of other nodes can supply the state, but writes continue.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_quarantine_that_cannot_end_stops_the_node_before_its_log_fills_the_disk() {
     let mut test = three_nodes_with("[raft]\nsnapshot_log_bytes = 1048576\n").await;
     test.client("importer", &ALL).escrow(&deposit(900_003)).await.expect("kept");
@@ -287,6 +289,7 @@ async fn a_quarantine_that_cannot_end_stops_the_node_before_its_log_fills_the_di
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_leader_that_differs_hands_over_and_no_acknowledged_key_is_lost() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(true).await;
     // Only the damaged one and another are up: no majority says which is wrong.
@@ -325,6 +328,7 @@ async fn a_leader_that_differs_hands_over_and_no_acknowledged_key_is_lost() {
 
 /// A divergence that stops the node at an entry, at this start and at every other.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_cannot_apply_an_entry_replaces_its_state_after_a_restart() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(true).await;
     let others: Vec<_> = ALL.into_iter().filter(|id| *id != damaged).collect();
@@ -395,6 +399,7 @@ async fn a_node_whose_database_cannot_be_opened_rebuilds_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_lost_database_and_snapshots_fetches_its_state() {
     let mut test = three_nodes_with("[raft]\nsnapshot_log_bytes = 1048576\nkeep_entries = 10\n").await;
     let lost = a_follower(&test).await;

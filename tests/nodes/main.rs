@@ -1,6 +1,7 @@
 //! Process tests: real nodes over mutual TLS, and the command line.
 //!
-//! They share one test binary, because linking a binary takes as long as running most of these tests.
+//! They share one test binary, because linking a binary takes as long as running most of these tests. `cargo test`
+//! leaves it out; `tests/nodes/run` runs it.
 
 mod access;
 mod agent;
@@ -17,30 +18,27 @@ mod configuration;
 mod control;
 mod control_imports;
 mod custody;
-mod demo;
 mod deployment;
 mod desk;
 mod dev;
 mod disks;
 mod distance;
-mod documented;
 mod domain_accounts;
 mod drain;
-mod duties;
+mod fleet;
 mod gate;
 mod healing;
 mod identity;
 mod import;
 mod input;
+mod install;
 mod keyring;
-mod layers;
 mod many_keys;
 mod membership;
 mod moves;
 mod names;
 mod nemesis;
 mod observability;
-mod pages;
 mod partition;
 mod pilot;
 mod readme;

@@ -11,9 +11,9 @@ use strongroom::domain::state::features::FeatureLevel;
 use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::StatusResponse;
 
+use crate::common::steps::{done, escrow, refused};
 use crate::common::trail::all_on_record;
 use crate::common::*;
-use crate::membership::steps::{done, escrow, refused};
 
 const DESK: &str = "helpdesk-advanced";
 /// More than one page.

@@ -6,9 +6,9 @@ use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::StatusResponse;
 
 use crate::clones::{CLONE, clone_into};
+use crate::common::steps::{escrow, repeat};
 use crate::common::trail::of;
 use crate::common::*;
-use crate::membership::steps::{escrow, repeat};
 use crate::succession::warned;
 
 /// Changes one setting of a node, for its next start.

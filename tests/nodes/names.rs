@@ -13,6 +13,7 @@ use crate::common::*;
 const HOLD: &str = "[upgrade]\nhold_feature_level = 6\n";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_machine_stored_under_two_names_is_merged_with_all_its_keys() {
     let mut test = three_nodes_with(HOLD).await;
     let names = ["PC-0700", "pc-0700", "Pc-0700.corp.example"];

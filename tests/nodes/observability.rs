@@ -332,7 +332,7 @@ fn promtool(arguments: &[&str], input: &str) {
     let mut child = match started {
         Ok(child) => child,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return eprintln!("SKIPPED: promtool {} (promtool is not installed)", arguments.join(" "));
+            return skip("promtool is not installed");
         }
         Err(error) => panic!("promtool: {error}"),
     };

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
-use crate::common::{program, without_settings};
+use crate::common::{needs, program, without_settings};
 
 /// More than the tour takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -112,6 +112,7 @@ fn succeeds(terminal: &mut Terminal, dir: &TempDir, deadline: Instant) -> bool {
 
 #[test]
 fn the_tour_runs_unchanged() {
+    needs!("curl", "python3");
     let tour = Tour::run(&["docs/start/tour.md", "docs/reference/api.md"], "tour");
     let text = shown(&tour.dir, "second.txt");
     for expected in ["the receipt holds", "exit code 4", "1 of 3 voters away", "tolerates 1 failure"] {

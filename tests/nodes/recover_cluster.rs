@@ -154,6 +154,7 @@ async fn audit_of(test: &TestCluster, node: NodeId) -> (ClusterId, Vec<AuditEven
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
     let mut test = cluster_of(&[1, 2, 3], 5).await;
     let acknowledged = escrow(&test, &ALL, 1, 20).await;

@@ -9,8 +9,8 @@ use strongroom::domain::audit::{AuditEvent, ChainHead};
 use strongroom::domain::values::ids::{KeyId, NodeId};
 use strongroom::proto::{FindRequest, StatusResponse};
 
+use crate::common::steps::escrow;
 use crate::common::*;
-use crate::membership::steps::escrow;
 
 /// Long enough for several elections. On a slow machine the test sees fewer of them, but does not fail for that.
 const SOME_ELECTIONS: Duration = Duration::from_secs(4);
@@ -144,7 +144,7 @@ pub fn salvage(test: &TestCluster, disk: &Path) {
     let paths = [disk.to_owned(), test.cluster.layout().offline_identity()];
     let [disk, identity] = paths.each_ref().map(|path| path.to_str().expect("text"));
     let words = ["salvage", disk, "--identity", identity, "--apply", "--timeout", "60"];
-    crate::membership::steps::done(&test.strongroom("officer", &[1], &words));
+    crate::common::steps::done(&test.strongroom("officer", &[1], &words));
 }
 
 pub async fn restart_with(test: &mut TestCluster, node: NodeId, image: &Path) {
@@ -155,6 +155,7 @@ pub async fn restart_with(test: &mut TestCluster, node: NodeId, image: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn keys_lost_by_a_rolled_back_majority_return_with_the_node_that_has_them() {
     let mut test = three_nodes().await;
     let mut kept = escrow(&test, &ALL, 1, 5).await;
@@ -223,7 +224,7 @@ async fn a_removed_user_stays_removed_although_a_majority_is_rolled_back() {
     }
     let (machine, user) = (deposit.machine.to_string(), deposit.user.expect("a user"));
     let words = ["machine", "user", "remove", &machine, &user.to_string()];
-    crate::membership::steps::done(&test.strongroom("officer", &ALL, &words));
+    crate::common::steps::done(&test.strongroom("officer", &ALL, &words));
     test.cluster.wait_settled(&ALL).await.expect("all have the removal");
     test.cluster.stop_all().await.expect("stopped");
 

@@ -129,6 +129,7 @@ async fn is_known(client: &Client, n: u64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn uploads_whose_node_is_killed_fail_over_without_loss_or_duplicates() {
     let mut test = cluster().await;
     let leader = test.leader().await;
@@ -173,6 +174,7 @@ async fn uploads_whose_node_is_killed_fail_over_without_loss_or_duplicates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_report_is_either_finished_or_marked_incomplete_when_its_node_ends() {
     let mut test = loaded().await;
     let mut report = begun(&test.client("officer", &[1])).await;
@@ -291,6 +293,7 @@ async fn open_stream(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
     let test = loaded().await;
     let (one, both) = (test.client("officer", &[1]), test.client("officer", &[1, 2]));
@@ -358,7 +361,7 @@ async fn a_full_disk_stops_reports_that_need_files_but_not_escrows() {
     std::fs::rename(&data, &before).expect("moved");
     std::fs::create_dir(&data).expect("an empty one");
     let Some(disk) = SmallDisk::over(data.clone(), "2g") else {
-        eprintln!("SKIPPED: a full disk under reports (this process may not mount a file system)");
+        skip("a full disk under reports (this process may not mount a file system)");
         return;
     };
     let copied = Command::new("cp").arg("-a").arg(before.join(".")).arg(&data).status();

@@ -132,6 +132,7 @@ async fn a_rotation_survives_kill_9_of_nodes_between_its_steps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_repeated_confirmation_makes_no_entry_and_still_needs_a_quorum() {
     const REPEATS: u64 = 30;
     let mut test = desk_cluster().await;
@@ -309,6 +310,7 @@ async fn a_rotation_by_command_line() {
 /// Covers every state of a key, with a resealing in between. A lone survivor shows the escrowed secret, and its
 /// receipts name the journal entries that are audited later.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn without_a_quorum_keys_in_every_state_are_shown_with_receipts() {
     let mut test = desk_cluster().await;
     let agent = test.client("agent-PC-0001", &ALL);

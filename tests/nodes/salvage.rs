@@ -15,9 +15,9 @@ use strongroom::secret::Secret;
 use strongroom::server::offline::OfflineDisk;
 use tonic::Code;
 
+use crate::common::steps::{done, escrow, refused};
 use crate::common::trail::{audit_after, data};
 use crate::common::*;
-use crate::membership::steps::{done, escrow, refused};
 
 fn salvage(test: &TestCluster, profile: &str, disk: &Path, identity: &Path, more: &[&str]) -> Output {
     let path = |path: &Path| path.to_str().expect("text").to_owned();

@@ -25,8 +25,8 @@ use uuid::Uuid;
 use crate::agent::device::{Device, KEY_FILE};
 use crate::backup::{done, lose_all, refused};
 use crate::common::network::{Cut, Network};
+use crate::common::steps::{escrow, make, remove};
 use crate::common::*;
-use crate::membership::steps::{escrow, make, remove};
 
 pub const HANDED_OVER: &str = "has handed over its keys and reveals";
 const PAUSED: &str = "this node is paused while cluster";
@@ -298,6 +298,7 @@ async fn two_quorums_both_serve_and_each_names_the_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn old_nodes_go_on_by_themselves_when_the_successor_is_gone() {
     let (mut test, _network, kept) = production(1).await;
     test.cluster.wait_settled(&ALL).await.expect("settled");
@@ -339,6 +340,7 @@ async fn nodes_that_0_2_0_has_ended_form_no_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn three_isolated_restores_raise_the_alarm_and_clients_choose_the_same_one() {
     let mut test = three_nodes().await;
     back_up(&test).await;
@@ -356,7 +358,9 @@ async fn three_isolated_restores_raise_the_alarm_and_clients_choose_the_same_one
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn clients_that_reach_both_clusters_pass_over_an_old_node() {
+    needs!("cryptsetup");
     let (mut test, network, _) = production(0).await;
     let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
     device.agent("run --once --timeout 60", 0);

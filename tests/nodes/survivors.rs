@@ -45,6 +45,7 @@ fn field<'a>(page: &'a str, name: &str) -> &'a str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_the_survivor_with_the_newer_state_decides() {
+    needs!("curl");
     let (five, fresh, stale) = ([1, 2, 3, 4, 5], 4, 5);
     let mut test = laid_out(&ClusterPlan { nodes: 5, members: 5, ..plan("") });
     test.cluster.form().await.expect("formed");

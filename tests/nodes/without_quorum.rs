@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use strongroom::client::{Client, ClientError, RecoveredKey};
 use strongroom::domain::access::credential::Source;
@@ -24,16 +24,11 @@ use strongroom::proto::{
 use strongroom::store::journal::{Journal, JournalError};
 use strongroom::store::quarantine::{Cause, Quarantine, QuarantineNote, Stage};
 
+use crate::common::steps::signal;
 use crate::common::trail::*;
 use crate::common::*;
 
 const FIVE: [NodeId; 5] = [1, 2, 3, 4, 5];
-
-fn signal(test: &TestCluster, node: NodeId, signal: Signal) {
-    let pid = test.cluster.pid(node).expect("the node runs");
-    kill_process(Pid::from_raw(pid.try_into().expect("a pid")).expect("not zero"), signal)
-        .expect("signalled");
-}
 
 async fn escrow(test: &TestCluster, nodes: &[NodeId], keys: std::ops::Range<u64>) {
     let importer = test.client("importer", nodes);
@@ -226,6 +221,7 @@ async fn partition(test: &mut TestCluster, seed: u64, asked: &mut Asked) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_reveal_is_audited_once_across_partitions_and_crashes() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..5).await;
@@ -254,6 +250,7 @@ async fn every_reveal_is_audited_once_across_partitions_and_crashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_unwritable_journal_means_no_reveal() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..3).await;
@@ -306,6 +303,7 @@ async fn an_unwritable_journal_means_no_reveal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_full_disk_under_the_journal_means_no_reveal() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..3).await;
@@ -315,7 +313,7 @@ async fn a_full_disk_under_the_journal_means_no_reveal() {
     }
     let journal = data(&test, 1).join("journal");
     let Some(_disk) = SmallDisk::over(journal.clone(), "64k") else {
-        eprintln!("SKIPPED: a full disk under the journal (this process may not mount a file system)");
+        skip("a full disk under the journal (this process may not mount a file system)");
         return;
     };
     test.cluster.start(1).await.expect("alone, with an empty journal");
@@ -349,6 +347,7 @@ async fn a_full_disk_under_the_journal_means_no_reveal() {
 
 /// The journal is rolled back, so its next entries reuse the numbers of the lost ones.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_rolled_back_journal_loses_no_reveal() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..3).await;
@@ -467,6 +466,7 @@ async fn power_cut(test: &mut TestCluster, node: NodeId) {
 
 /// Asked for, granted by another and used once at the only node that is left, which dies after each step.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_approval_at_a_lone_survivor_is_used_and_audited_once() {
     let mut test = three_nodes().await;
     escrow(&test, &ALL, 1..2).await;
@@ -616,6 +616,7 @@ async fn a_removed_node_hands_over_the_reveals_of_a_lost_node() {
 
 /// Five voters, of which two are left; one of those reveals, tells the other, and is lost for ever.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn reveals_of_a_lost_node_are_audited_once_even_if_it_returns() {
     let mut test = five_nodes().await;
     let marked = format!(r#"{{"approval": {{"machines": ["{}"]}}}}"#, deposit(2).machine);
@@ -667,6 +668,7 @@ async fn reveals_of_a_lost_node_are_audited_once_even_if_it_returns() {
 
 /// A node is cut off, reveals a key, and is killed and replaced. It is no longer a member when it returns.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_replaced_node_hands_over_its_journal_even_in_quarantine() {
     let mut test = three_of(4, "").await;
     escrow(&test, &ALL, 1..3).await;

@@ -312,7 +312,9 @@ test("the OpenAPI document is valid", async () => {
   await run("openapi-spec-validator", [await saveOpenApi()]);
 });
 
-test("a schema-driven tester finds nothing", { skip: !process.env.STRONGROOM_LONG && "tests/long api" }, async () => {
+test("a schema-driven tester finds nothing", {
+  skip: !process.env.STRONGROOM_LONG && "tests/long portal",
+}, async () => {
   const file = await saveOpenApi();
   // Left out: a schema cannot say which secrets and names are valid, and the tester cannot drop its certificate.
   const words =

@@ -9,7 +9,7 @@ import { BROKEN, run, SOON_MS } from "./cluster.js";
 /** @typedef {import("playwright-core").Page} Page */
 /** @typedef {import("playwright-core").BrowserContextOptions} Options */
 
-/** The accessibility checker is slow. The long run uses it on every page, and the gate on the way to a key. */
+/** The accessibility checker is slow. The long run uses it on every page, and CI on the way to a key. */
 const CHECKED_IN_GATE = ["start-1280-light", "reason-360-dark", "key-1280-light", "self-360-dark"];
 
 const browser = await chromium.launch({

@@ -1,4 +1,5 @@
 // The portal as a company's own: name, logo, languages, local times, tickets, and end users in an outage.
+// Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
 import fs from "node:fs";

@@ -1,4 +1,5 @@
 // Corrections, and machines that leave: in the JSON API, and on the page of a computer.
+// Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";

@@ -1,4 +1,5 @@
 // The auditor's evidence and filters, exemptions under "Approvals", and the page of enrolment keys.
+// Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";

@@ -68,7 +68,9 @@ test("the limit of an address counts the client that a trusted proxy names, and 
   assert.ok(await isLimited("192.0.2.6", await proxied()));
 });
 
-test("the shipped configuration of HAProxy names the client", { skip: !fs.existsSync(HAPROXY) }, async () => {
+test("the shipped configuration of HAProxy names the client", {
+  skip: !fs.existsSync(HAPROXY) && "SKIPPED: haproxy is not installed",
+}, async () => {
   let config = fs.readFileSync(new URL("../../cluster/haproxy/haproxy.cfg", import.meta.url), "utf8");
   /** @type {number[]} */
   const ports = [];

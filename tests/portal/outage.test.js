@@ -1,4 +1,5 @@
 // Sessions across nodes, and the pages while nodes are down.
+// Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";

@@ -1,4 +1,5 @@
 // The pages of auditors, officers and operators, and the same in the API.
+// Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";

@@ -1,4 +1,5 @@
 // A pilot of the agents in the portal: what an agent reports, an unusual recovery, and the setting that stops a group.
+// Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";

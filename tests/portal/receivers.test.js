@@ -1,4 +1,5 @@
 // rsyslog, an SMTP server and a webhook: frozen, killed, and with the leader killed meanwhile.
+// Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
 import fs from "node:fs";

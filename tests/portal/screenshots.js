@@ -130,7 +130,7 @@ async function ofDemo(page) {
     ["audit", "/audit", 785],
     ["cluster", "/cluster", 800],
     ["policy", "/rules", 720],
-    ["approvals", "/approvals?still=1", 530],
+    ["approvals", "/approvals?still=1", 590],
     ["evidence", "/evidence", 700],
     ["many-keys", "/many", 640],
     ["search", "/?q=jane", 795],

@@ -1,4 +1,5 @@
 // The forgiving search: the page, the JSON API and the command line.
+// Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
 import fs from "node:fs";

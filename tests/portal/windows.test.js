@@ -1,4 +1,5 @@
 // The PowerShell module for BitLocker against real nodes, and its requests made with curl.
+// Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
 import { randomUUID, sign, X509Certificate } from "node:crypto";

@@ -14,3 +14,5 @@ mod properties;
 mod recipients;
 mod retention;
 mod revocation;
+#[path = "../../../tests/common/search.rs"]
+mod search;

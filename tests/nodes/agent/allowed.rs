@@ -27,6 +27,7 @@ async fn allow(test: &TestCluster, may_change: &str, version: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_nothing_allowed_no_disk_changes_whoever_asks() {
+    needs!("cryptsetup");
     let mut test = one_node().await;
     let (new, known) = (laptop(&test, "LNX-1", "luks2", KEY_FILE), taken_over(&test, "LNX-2", "luks2"));
     let key = known.recover(&test).await;
@@ -70,6 +71,7 @@ async fn with_nothing_allowed_no_disk_changes_whoever_asks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_nothing_allowed_an_encryption_that_has_begun_is_finished() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", "");
     device.sh("rm listed; cp plain disk");
@@ -84,6 +86,7 @@ async fn with_nothing_allowed_an_encryption_that_has_begun_is_finished() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_exemption_stops_an_encryption_that_has_not_begun() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", "");
     device.agent("run --once", 0);
@@ -104,6 +107,7 @@ async fn an_exemption_stops_an_encryption_that_has_not_begun() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_that_has_never_heard_the_cluster_changes_nothing_unasked() {
+    needs!("cryptsetup");
     let mut test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", KEY_FILE);
     test.cluster.kill(1).await.expect("killed");
@@ -113,6 +117,7 @@ async fn an_agent_that_has_never_heard_the_cluster_changes_nothing_unasked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_agent_adds_no_key_until_it_has_read_the_requirements() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", KEY_FILE);
     let config = test.cluster.layout().node(1).expect("a node").config_path();

@@ -65,6 +65,7 @@ pub async fn wait_until_all_are_present(test: &TestCluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_round_connects_to_one_node_and_a_quiet_one_only_reports() {
+    needs!("cryptsetup");
     let test = three_nodes().await;
     let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
     wait_until_all_are_present(&test).await;
@@ -84,6 +85,7 @@ async fn a_first_round_connects_to_one_node_and_a_quiet_one_only_reports() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_comparison_goes_on_to_every_endpoint_for_which_the_first_node_cannot_vouch() {
+    needs!("cryptsetup");
     let mut test = three_nodes().await;
     wait_until_all_are_present(&test).await;
     test.cluster.kill(3).await.expect("killed");

@@ -15,6 +15,7 @@ const LIST: &str =
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_computer_certificate_enrols_its_machine_also_after_a_reinstall() {
+    needs!("cryptsetup");
     let mut test = laid_out(&ClusterPlan { nodes: 1, members: 1, ..plan("") });
     let [ca, first, second] = ["ca", "ignored", "ignored"].map(|name| Device::new(&test, name, ""));
     let node = test.cluster.layout().nodes[0].clone();

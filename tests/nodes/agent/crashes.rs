@@ -1,7 +1,7 @@
 //! Kills the agent before and after it stores each step, and kills `cryptsetup` in the middle of its work.
 
 use super::device::*;
-use crate::common::{cases, one_node};
+use crate::common::{cases, needs, one_node};
 
 /// The moments around each of `steps`.
 fn moments(steps: &'static str) -> impl Iterator<Item = String> {
@@ -14,7 +14,9 @@ pub fn kill(device: &Device, words: &str, moment: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_encryption_goes_on_with_the_same_key_from_every_step() {
+    needs!("cryptsetup");
     let test = one_node().await;
     for moment in cases(moments("escrowed started cleared made prepared added tested confirmed"), 6) {
         let device = Device::certified(&test, &moment, "");
@@ -28,7 +30,9 @@ async fn an_encryption_goes_on_with_the_same_key_from_every_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn takeover_and_rotation_resume_from_every_step() {
+    needs!("cryptsetup");
     let test = one_node().await;
     for moment in cases(moments("added cleared made escrowed tested confirmed"), 4) {
         let device = Device::certified(&test, &moment, KEY_FILE).encrypted();
@@ -49,7 +53,9 @@ async fn takeover_and_rotation_resume_from_every_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_restart_during_encryption_needs_the_key_from_the_help_desk() {
+    needs!("cryptsetup");
     let test = one_node().await;
     for moment in moments("started") {
         let device = Device::certified(&test, &moment, "");
@@ -68,6 +74,7 @@ async fn a_restart_during_encryption_needs_the_key_from_the_help_desk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partial_header_or_encryption_loses_no_data() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", "");
     device.sh("seq -f 'plaintext %.0f' 2200000 >plain; cp plain disk");
@@ -86,6 +93,7 @@ async fn a_partial_header_or_encryption_loses_no_data() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_header_that_a_power_cut_left_without_its_first_sector_is_completed() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", "");
     kill(&device, "encrypt disk", "before-started");
@@ -98,6 +106,7 @@ async fn a_header_that_a_power_cut_left_without_its_first_sector_is_completed() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_got_data_at_its_end_meanwhile_is_left_alone() {
+    needs!("cryptsetup");
     let test = one_node().await;
     for moment in ["after-escrowed", "after-prepared"] {
         let device = Device::certified(&test, moment, "");

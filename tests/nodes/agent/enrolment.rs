@@ -19,6 +19,7 @@ fn officer(test: &TestCluster, words: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_enrolment_key_only_enrols_devices_until_it_is_revoked() {
+    needs!("cryptsetup");
     let mut test = three_nodes().await;
     let file = test.dir.path().join("fleet.key");
     let created = officer(&test, &format!("create --devices 9 --out {}", file.display()));
@@ -69,6 +70,7 @@ async fn an_enrolment_key_only_enrols_devices_until_it_is_revoked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_renews_itself_before_and_after_its_end() {
+    needs!("cryptsetup");
     let mut test = laid_out_for(&ClusterPlan { nodes: 1, members: 1, ..plan("") }, program_with_faults());
     let clock = Shim::of(&test.cluster.layout().nodes[0]);
     test.cluster.form().await.expect("it starts");

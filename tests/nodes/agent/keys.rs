@@ -11,6 +11,7 @@ fn findings(test: &TestCluster) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_person_is_asked_once_and_a_key_that_stops_opening_is_a_finding() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", "").encrypted();
     device.sh("echo 'my own' >answer");
@@ -39,6 +40,7 @@ async fn a_person_is_asked_once_and_a_key_that_stops_opening_is_a_finding() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotation_removes_old_keys_but_not_a_slot_that_a_user_changed() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
     device.agent("run --once", 0);
@@ -53,6 +55,7 @@ async fn a_rotation_removes_old_keys_but_not_a_slot_that_a_user_changed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_key_of_another_machine_is_removed_only_on_command() {
+    needs!("cryptsetup");
     let mut test = one_node().await;
     let [first, second] = ["LNX-1", "LNX-2"].map(|name| Device::certified(&test, name, KEY_FILE).encrypted());
     let copy = |from: &Device, name: &str, to: &Device| to.sh(&format!("cp {} .", from.path(name).display()));
@@ -100,11 +103,12 @@ os.execvp("cryptsetup", ["cryptsetup"] + sys.argv[1:])' "$@""#;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_key_does_not_pass_because_the_kernels_keyring_has_the_right_one() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", "").encrypted();
     device.program("cryptsetup", WITH_KEYRING);
     if device.sh("PATH=bin:$PATH cryptsetup --version || true").is_empty() {
-        return println!("SKIPPED: this process cannot make a keyring");
+        return skip("this process cannot make a keyring");
     }
     device.sh("cryptsetup token add --key-description disk --key-slot 0 disk
         PATH=bin:$PATH cryptsetup open --test-passphrase --disable-external-tokens -d listed disk");
@@ -116,6 +120,7 @@ async fn a_wrong_key_does_not_pass_because_the_kernels_keyring_has_the_right_one
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_volumes_keep_their_keys_until_the_schedule_replaces_them() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(
         &test,
@@ -134,7 +139,9 @@ async fn two_volumes_keep_their_keys_until_the_schedule_replaces_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_block_device_is_encrypted_only_with_space_behind_its_file_system() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", "");
     device.agent("encrypt nothing", 2);
@@ -144,7 +151,7 @@ async fn a_block_device_is_encrypted_only_with_space_behind_its_file_system() {
     drop(open);
     let block = device.sh("truncate -s 48M disk; mkfs.ext4 -qF disk; losetup --find --show disk || true");
     let Some(block) = block.lines().find(|line| line.starts_with("/dev/loop")) else {
-        return println!("SKIPPED: this process may not make loop devices");
+        return skip("this process may not make loop devices");
     };
     // The loop device ends with this file, also if the test fails.
     let _open = std::fs::File::open(block).expect("the loop device");
@@ -161,6 +168,7 @@ async fn a_block_device_is_encrypted_only_with_space_behind_its_file_system() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_vouches_for_no_key_from_a_refusal_until_a_round_goes_through() {
+    needs!("cryptsetup");
     let mut test = one_node().await;
     let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
     let vouches = || device.agent("status", 0).contains("the key in escrow opens the disk");
@@ -187,6 +195,7 @@ const OF_2_4: &str = r#"PATH=${PATH#*:}; case $* in
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cryptsetup_2_4_is_enough_for_escrow_and_rotation() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = super::laptop::laptop(&test, "LNX-1", "luks2", "");
     // That system cannot try the slot of a TPM, which is no reason for a finding.

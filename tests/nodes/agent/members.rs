@@ -7,8 +7,8 @@ use strongroom::local_cluster::NodePlan;
 use strongroom::tls::ca::Authority;
 
 use super::device::Device;
+use crate::common::steps::{done, repeat, wait_for_feature_level};
 use crate::common::*;
-use crate::membership::steps::{done, removal_allowed, repeat};
 
 /// A device that will enrol, and whose configuration names node 1 alone.
 fn device_of_node_1(test: &TestCluster) -> Device {
@@ -32,8 +32,9 @@ fn status(device: &Device) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_agent_outlives_the_nodes_of_its_configuration() {
+    needs!("cryptsetup");
     let mut test = three_nodes().await;
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     let device = device_of_node_1(&test);
     device.agent("run --once", 0);
     assert!(!test.log(3).contains("cannot open any stored key"), "a node that joins raises no alarm");
@@ -55,6 +56,7 @@ async fn the_agent_outlives_the_nodes_of_its_configuration() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_renews_at_once_if_the_cluster_has_other_cas() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = device_of_node_1(&test);
     device.agent("run --once", 0);
@@ -69,6 +71,7 @@ async fn a_device_renews_at_once_if_the_cluster_has_other_cas() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_device_with_a_new_enrolment_key_is_told_to_delete_its_key_pair() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = device_of_node_1(&test);
     device.agent("run --once", 0);

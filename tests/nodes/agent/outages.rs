@@ -16,6 +16,7 @@ pub async fn until(holds: impl Fn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_the_agent_waits_and_prompts_nobody() {
+    needs!("cryptsetup");
     let mut test = three_nodes().await;
     let [device, swapped, laptop] =
         ["LNX-1", "LNX-2", "LNX-3"].map(|name| Device::certified(&test, name, ""));
@@ -48,6 +49,7 @@ async fn without_a_quorum_the_agent_waits_and_prompts_nobody() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_clock_or_a_full_disk_leaves_the_device_as_it_is() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", "");
     for days in [-400, 400] {
@@ -57,7 +59,7 @@ async fn a_wrong_clock_or_a_full_disk_leaves_the_device_as_it_is() {
     }
     device.clock.set_clock(0);
     let Some(small) = SmallDisk::over(device.path("state"), "4m") else {
-        return println!("SKIPPED: full disks, since this process may not mount");
+        return skip("full disks, since this process may not mount");
     };
     // No disk space for the file to grow, then none for the state, then none for the draft of the header.
     device.sh("cp plain state/disk");
@@ -75,6 +77,7 @@ async fn a_wrong_clock_or_a_full_disk_leaves_the_device_as_it_is() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_restore_the_agent_replaces_the_key_that_the_cluster_lost() {
+    needs!("cryptsetup");
     let mut test = backup::cluster_of(1, "").await;
     backup::done(&test, "backup create saved");
     let device = Device::certified(&test, "LNX-1", "");

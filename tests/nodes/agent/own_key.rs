@@ -11,6 +11,7 @@ use crate::common::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_user_is_asked_once_and_only_while_a_node_answers() {
+    needs!("cryptsetup");
     let mut test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", "");
     let service = device.serve().await;
@@ -47,6 +48,7 @@ async fn the_user_is_asked_once_and_only_while_a_node_answers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_own_key_is_kept_and_replaced_from_every_step() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let moments = [
         "own-key-added",
@@ -84,7 +86,9 @@ async fn the_own_key_is_kept_and_replaced_from_every_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_installer_needs_no_node_and_the_own_key_stays_inside_the_volume() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", "");
     device.sh("mv profile later; mv bin/findmnt .; mkdir -m 777 inside");
@@ -115,6 +119,7 @@ async fn an_installer_needs_no_node_and_the_own_key_stays_inside_the_volume() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slot_that_grub_cannot_open_is_replaced() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
     // As the agent of 5651a1f made its slots.
@@ -131,6 +136,7 @@ async fn a_slot_that_grub_cannot_open_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failure_of_cryptsetup_leaves_no_slot_without_its_file() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", "");
     let fail_after = |action: &str| {
@@ -150,6 +156,7 @@ async fn a_failure_of_cryptsetup_leaves_no_slot_without_its_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_key_of_a_swap_volume_is_stored_on_the_system_volume() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", "");
     device.sh("cp disk swap; cryptsetup luksUUID -q --uuid 00000000-0000-4000-8000-000000000001 swap");
@@ -167,6 +174,7 @@ async fn no_key_of_a_swap_volume_is_stored_on_the_system_volume() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn machines_that_share_a_disk_keep_their_own_keys() {
+    needs!("cryptsetup");
     let test = one_node().await;
     for (one, two, shares_folder) in [("LNX-1", "LNX-2", false), ("LNX-3", "LNX-4", true)] {
         let (first, second) = (taken_over(&test, one, "luks2"), laptop(&test, two, "luks2", ""));
@@ -192,10 +200,9 @@ async fn machines_that_share_a_disk_keep_their_own_keys() {
 
 /// The commands are those of "Lock the former user out" in `docs/daily/problems.md`.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_hand_over_removes_every_passphrase_and_spares_the_agents_keys() {
-    if std::process::Command::new("systemd-cryptenroll").arg("--version").output().is_err() {
-        return eprintln!("SKIPPED: systemd-cryptenroll is not installed");
-    }
+    needs!("cryptsetup", "systemd-cryptenroll");
     let test = one_node().await;
     let device = taken_over(&test, "LNX-1", "luks2");
     fs::write(device.path("second"), NEW_PASSPHRASE).expect("written");
@@ -219,11 +226,12 @@ async fn a_hand_over_removes_every_passphrase_and_spares_the_agents_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_own_key_of_a_built_in_disk_is_sealed_and_a_new_tpm_costs_one_question() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", "");
     let block = device.sh("losetup --find --show disk || true");
     let Some(block) = block.lines().find(|line| line.starts_with("/dev/loop")) else {
-        return println!("SKIPPED: this process may not make loop devices");
+        return skip("this process may not make loop devices");
     };
     // The loop device ends with this file, also if the test fails.
     let _open = fs::File::open(block).expect("the loop device");

@@ -7,6 +7,7 @@ use crate::common::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revealed_key_stays_until_its_user_has_a_new_passphrase() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = taken_over(&test, "LNX-1", "luks2");
     let key = device.recover(&test).await;
@@ -36,7 +37,9 @@ async fn a_revealed_key_stays_until_its_user_has_a_new_passphrase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_passphrase_can_be_set_while_every_node_is_down() {
+    needs!("cryptsetup");
     let mut test = one_node().await;
     let device = taken_over(&test, "LNX-1", "luks1");
     let key = device.recover(&test).await;
@@ -54,6 +57,7 @@ async fn a_passphrase_can_be_set_while_every_node_is_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_ends_by_a_known_passphrase_by_its_limit_or_by_order() {
+    needs!("cryptsetup");
     let test = one_node().await;
     // A key file inside the volume does not start the machine.
     let device = laptop(&test, "LNX-1", "luks2", "unlock_key_files = ['inside/key']");
@@ -86,7 +90,9 @@ async fn a_recovery_ends_by_a_known_passphrase_by_its_limit_or_by_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_key_that_is_revealed_in_the_middle_of_a_rotation_waits_too() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = taken_over(&test, "LNX-1", "luks2");
     kill(&device, "rotate", "after-tested");
@@ -112,6 +118,7 @@ async fn a_key_that_is_revealed_in_the_middle_of_a_rotation_waits_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_who_answers_can_boot_whenever_the_agent_is_killed() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let moments = "passphrase-added answer-applied answer-stored after-made after-escrowed before-added after-tested \
                    before-cleared before-confirmed after-confirmed own-key-added";
@@ -130,6 +137,7 @@ async fn a_user_who_answers_can_boot_whenever_the_agent_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tpm_that_refuses_is_a_finding_and_is_enrolled_again() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let is_found = || audited(&test, &["report", "findings"]).contains("tpm-does-not-open");
     for moment in cases(["tpm-enrolled", "tpm-cleared", "answer-applied"], 1) {
@@ -153,7 +161,9 @@ async fn a_tpm_that_refuses_is_a_finding_and_is_enrolled_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_forgotten_pin_is_replaced_and_without_a_tpm_a_passphrase_is_offered() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = taken_over(&test, "LNX-1", "luks2");
     device.enrol_tpm("NEWPIN=forgotten");
@@ -174,7 +184,9 @@ async fn a_forgotten_pin_is_replaced_and_without_a_tpm_a_passphrase_is_offered()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_user_who_forgets_again_and_again_never_runs_out_of_slots() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = taken_over(&test, "LNX-1", "luks1");
     // With the passphrase of a second person, no slot is known to be the forgotten one.
@@ -188,7 +200,9 @@ async fn a_user_who_forgets_again_and_again_never_runs_out_of_slots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn no_key_file_counts_for_the_volume_that_grub_opens_or_while_the_mounts_are_unknown() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks1", KEY_FILE);
     device.agent("run --once", 0);
@@ -205,7 +219,9 @@ async fn no_key_file_counts_for_the_volume_that_grub_opens_or_while_the_mounts_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_lost_state_does_not_end_a_recovery_and_an_outage_does_not_end_an_order() {
+    needs!("cryptsetup");
     let mut test = one_node().await;
     let device = taken_over(&test, "LNX-1", "luks2");
     device.recover(&test).await;
@@ -222,7 +238,9 @@ async fn a_lost_state_does_not_end_a_recovery_and_an_outage_does_not_end_an_orde
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_user_who_authorises_with_an_old_recovery_key_is_offered_a_passphrase() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = taken_over(&test, "LNX-1", "luks2");
     let key = device.recover(&test).await;

@@ -18,11 +18,13 @@ const BEN: &str = r"CORP\ben";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reinstalled_computer_stores_its_key_for_its_new_user() {
+    needs!("cryptsetup");
     reinstall(program_with_faults()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_with_a_new_key_pair_replaces_the_key_that_it_cannot_prove() {
+    needs!("cryptsetup");
     replace_key_pair(program_with_faults()).await;
 }
 

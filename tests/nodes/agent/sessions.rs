@@ -9,6 +9,7 @@ use crate::common::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_people_who_are_signed_in_at_a_seat_are_reported_as_users() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = Device::certified(&test, "LNX-1", KEY_FILE).encrypted();
     let sessions = [
@@ -38,6 +39,7 @@ async fn only_people_who_are_signed_in_at_a_seat_are_reported_as_users() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dialog_logs_why_it_cannot_show_a_question() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", "");
     device.program("zenity", "exit 7");

@@ -6,6 +6,7 @@ use crate::common::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tpm_or_key_file_that_the_initramfs_ignores_does_not_end_a_recovery() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", KEY_FILE);
     device.enrol_tpm("");
@@ -33,6 +34,7 @@ async fn a_tpm_or_key_file_that_the_initramfs_ignores_does_not_end_a_recovery() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_revealed_key_of_a_data_volume_stays_unless_a_key_file_is_its_usual_way_in() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", &format!("{KEY_FILE}\ndevices = ['disk']"));
     device.sh("rm listed; printf typed >passphrase");
@@ -55,6 +57,7 @@ async fn the_revealed_key_of_a_data_volume_stays_unless_a_key_file_is_its_usual_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_passphrase_takes_no_slot_beside_one_that_the_agent_has_as_a_file() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", KEY_FILE);
     device.sh(&format!(
@@ -68,6 +71,7 @@ async fn a_new_passphrase_takes_no_slot_beside_one_that_the_agent_has_as_a_file(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_encryption_begins_only_while_the_agent_has_the_users_key() {
+    needs!("cryptsetup");
     let mut test = one_node().await;
     let device = laptop(&test, "LNX-1", "luks2", "");
     device.sh("rm listed; cp plain disk");
@@ -97,6 +101,7 @@ async fn an_encryption_begins_only_while_the_agent_has_the_users_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kill_in_an_enrolment_leaves_no_old_slot_and_no_missing_one_unreported() {
+    needs!("cryptsetup");
     let test = one_node().await;
     let device = taken_over(&test, "LNX-1", "luks2");
     device.enrol_tpm("");

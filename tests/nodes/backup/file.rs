@@ -8,7 +8,7 @@ use strongroom::server::load_tls;
 use strongroom::signed::{Manifest, Signed};
 
 use super::*;
-use crate::membership::steps::escrow;
+use crate::common::steps::escrow;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_shows_a_key_only_with_an_audit_record() {
@@ -111,6 +111,7 @@ async fn each_verification_depth_finds_its_kind_of_damage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_is_cut_off_and_behind_never_replaces_a_better_backup() {
     let mut test = cluster_of(3, "").await;
     test.cluster.stop(3).await.expect("stopped");

@@ -1,17 +1,18 @@
-//! Freezes and thaws real nodes. `tests/install` covers the contracts of the programs that call the hook.
+//! Freezes and thaws real nodes. `tests/nodes/install` covers the contracts of the programs that call the hook.
 
 use rustix::process::{Pid, Signal, kill_process};
 use strongroom::client::ClientError;
 use strongroom::config::Config;
 
 use super::*;
-use crate::membership::steps::escrow;
+use crate::common::steps::escrow;
 
 fn hook(step: &str, node: NodeId) -> String {
     format!("backup hook {step} --config node-{node}/node.toml --timeout 120")
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_freeze_makes_a_backup_and_moves_the_leadership_if_it_can() {
     let test = cluster_of(3, "").await;
     let (load, leader) = (Load::start(&test, 2), test.leader().await);

@@ -7,7 +7,7 @@ use strongroom::signed::Signed;
 use strongroom::tls::{Tls, fingerprint};
 
 use super::*;
-use crate::membership::steps::escrow;
+use crate::common::steps::escrow;
 
 fn tls_of(test: &TestCluster) -> Tls {
     load_tls(&Config::load(&test.dir.path().join("node-1/node.toml")).expect("valid")).expect("loaded")
@@ -15,6 +15,7 @@ fn tls_of(test: &TestCluster) -> Tls {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_under_a_new_ca_needs_the_confirmed_fingerprint() {
+    needs!("python3");
     let mut old = cluster_of(1, "").await;
     let kept = escrow(&old, &[1], 1, 2).await;
     let ours = fingerprint(tls_of(&old).trust().certificates().next().expect("a CA"));

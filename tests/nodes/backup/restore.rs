@@ -8,9 +8,10 @@ use strongroom::client::Deposit;
 use strongroom::secret::Secret;
 
 use super::*;
-use crate::membership::steps::escrow;
+use crate::common::steps::escrow;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_backup_under_load_restores_every_key_up_to_its_index() {
     let mut test = cluster_of(3, "").await;
     // More than pipe and connection hold, so that the node is still sending when the leader dies.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::membership::steps::escrow;
+use crate::common::steps::escrow;
 
 fn warns(status: &StatusResponse, what: &str) -> bool {
     status.warnings.iter().any(|warning| warning.contains(what))
@@ -25,7 +25,7 @@ async fn a_backup_follows_each_ending_and_a_run_of_them_spares_the_older_ones() 
     for (deposit, _) in &kept {
         let before = until(&test, "the status", |_| true).await.nodes[0].applied;
         let lost = test.strongroom("officer", &[1], &["machine", "lost", deposit.machine.as_str()]);
-        crate::membership::steps::done(&lost);
+        crate::common::steps::done(&lost);
         backup_after(&test, before).await;
     }
     let files = backups_in(&folder);
@@ -56,7 +56,7 @@ async fn a_schedule_keeps_the_configured_number_of_backups() {
     assert_eq!(done(&test, &format!("backup verify {}", files[1].display()))["keys"], 3);
 
     let Some(small) = SmallDisk::over(folder.clone(), "256m") else {
-        return println!("SKIPPED: a full disk, since this process may not mount");
+        return skip("a full disk, since this process may not mount");
     };
     test.cluster.start(1).await.expect("started");
     let index = escrow(&test, &[1], 10, 1).await[0].1.index;

@@ -201,6 +201,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_rolling_change_of_ca_under_load_fails_no_request() {
     let mut test = layout();
     test.cluster.form().await.expect("a cluster forms");
@@ -277,6 +278,7 @@ fn receipts_of_both(
 
 /// Connections live longer than certificates: what was renewed in time goes on when the first certificates end.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_that_is_renewed_in_time_outlives_its_first_certificates() {
     let mut test = layout();
     let authority = Authority::open(&test.path("ca")).expect("the CA");
@@ -436,6 +438,7 @@ async fn a_large_list_that_the_cluster_has_lost_comes_back_from_a_disk() {
 
 /// What is done to a node's files while it runs, and what it says of it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_reports_files_it_cannot_use_and_goes_on_with_the_old_ones() {
     let mut test = layout();
     test.cluster.form().await.expect("a cluster forms");

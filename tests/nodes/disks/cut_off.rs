@@ -5,9 +5,9 @@ use std::fs;
 use strongroom::proto::StatusResponse;
 
 use super::{copy, export, files, log_file};
+use crate::common::steps::{done, escrow};
 use crate::common::trail::data;
 use crate::common::*;
-use crate::membership::steps::{done, escrow};
 
 /// A record of the log with a commit index: its type, the position and the checksum.
 const COMMIT_BYTES: usize = 28;

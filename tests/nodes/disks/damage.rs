@@ -11,9 +11,9 @@ use strongroom::proto::{FindRequest, StatusResponse};
 use strongroom::tls::ca::{Authority, IssueRequest};
 
 use super::{Exported, copy, export, files, log_file};
+use crate::common::steps::{done, escrow, refused};
 use crate::common::trail::data;
 use crate::common::*;
-use crate::membership::steps::{done, escrow, refused};
 
 /// Keys with a history. The refused one comes with the id of the contested one.
 const CONTESTED: u64 = 299;
@@ -121,7 +121,8 @@ async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
     assert_eq!(expected[&key(MOVED).to_string()]["machine"], "PC-RIGHT");
     assert!(!expected.contains_key(&key(PURGED).to_string()));
 
-    for seed in cases(1..=40, 1) {
+    for seed in seeds("damage", [1]) {
+        let seed = seed.number;
         let mut seeded = Seeded::of(seed);
         for (file, content) in files(&whole) {
             let file = file.strip_prefix(&whole).expect("in it");

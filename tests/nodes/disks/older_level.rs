@@ -18,9 +18,9 @@ use strongroom::store::format;
 use uuid::Uuid;
 
 use super::copy;
+use crate::common::steps::escrow;
 use crate::common::trail::data;
 use crate::common::*;
-use crate::membership::steps::escrow;
 
 const HOLD: &str = "[upgrade]\nhold_feature_level = 11\n";
 

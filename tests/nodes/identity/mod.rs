@@ -41,6 +41,7 @@ async fn assert_reveals(test: &mut TestCluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_identity_comes_from_either_file_or_from_a_command() {
+    needs!("curl");
     let mut test = cluster_of(1, "").await;
     test.client("importer", &[1]).escrow(&deposit(1)).await.expect("kept");
     let data = trail::data(&test, 1);

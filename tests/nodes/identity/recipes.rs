@@ -46,13 +46,7 @@ pub fn install(path: &Path, script: &str) {
 }
 
 pub fn has_software_tpm() -> bool {
-    let has_all = ["swtpm", "tpm2", "systemd-creds"]
-        .iter()
-        .all(|tool| Command::new(tool).arg("--version").output().is_ok());
-    if !has_all {
-        eprintln!("SKIPPED: swtpm, tpm2-tools or systemd-creds is not installed");
-    }
-    has_all
+    has_programs(&["swtpm", "tpm2", "systemd-creds"])
 }
 
 /// A shell in `dir`, which looks there first for tools. `$0` is the program.

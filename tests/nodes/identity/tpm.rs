@@ -1,4 +1,4 @@
-//! `keyring reseal-identity`, with the real `systemd-creds` and a software TPM. `tests/hosts` runs it in an upgrade.
+//! `keyring reseal-identity`, with the real `systemd-creds` and a software TPM. `tests/systems/hosts` runs it in an upgrade.
 
 use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::PathBuf;

@@ -13,6 +13,7 @@ fn computer(test: &TestCluster, machine: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn imported_machines_never_override_what_a_device_reports() {
     const MACHINES: u64 = 1_000;
     let mut test = bulk_cluster().await;

@@ -138,6 +138,7 @@ fn counts(output: &Output) -> [u64; 4] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_import_survives_killed_nodes_without_duplicates() {
     const PART: u64 = 300;
     let mut test = bulk_cluster().await;

@@ -111,7 +111,8 @@ fn owner(installation: u64) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_order_of_files_gives_a_key_to_the_owner_of_another_installation() {
-    for seed in cases(0..10, 1) {
+    for seed in seeds("import-orders", [0]) {
+        let seed = seed.number;
         let (test, mut random) = (one_node().await, Xoshiro256PlusPlus::seed_from_u64(seed));
         let (desk, path) = (test.client("helpdesk-advanced", &[1]), test.dir.path().join("export.json"));
         let mut stories =

@@ -7,9 +7,9 @@ use strongroom::client::{Client, Deposit};
 use strongroom::domain::values::ids::NodeId;
 use strongroom::seal::{Part, SealError};
 
+use crate::common::steps::*;
 use crate::common::*;
 use crate::keyring::stored::{open, stored};
-use crate::membership::steps::*;
 
 /// Enough at once for some of them to be sealed before the member that wakes up has caught up.
 const AT_ONCE: u64 = 32;
@@ -54,7 +54,7 @@ async fn remove_while_paused(test: &TestCluster, lagging: NodeId, leaver: NodeId
 async fn a_removed_node_cannot_open_keys_that_a_lagging_member_seals() {
     let leavers: [NodeId; 3] = [4, 5, 6];
     let mut test = three_of(6, "").await;
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     for leaver in leavers {
         test.cluster.start(leaver).await.expect("starts");
         make(&test, &ALL, add(&test, leaver, true)).await;

@@ -13,8 +13,8 @@ use strongroom::proto::StatusResponse;
 use strongroom::seal::NodeKey;
 use strongroom::server::offline::OfflineDisk;
 
+use crate::common::steps::{done, escrow, peer, refused};
 use crate::common::*;
-use crate::membership::steps::{done, escrow, peer, refused};
 use crate::recovering::{copy_dir, image_of_first, restart_with, salvage};
 
 const TOY: &str = "age1toy1w3hhjuj5ahe";
@@ -196,7 +196,9 @@ async fn a_replaced_offline_identity_opens_no_later_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_recovery() {
+    needs!("python3");
     let mut site = Site::new().await;
     escrow(&site.test, &[1], 1, 2).await;
     let (paper, recipient) = Site::identity();

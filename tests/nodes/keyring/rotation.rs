@@ -7,9 +7,9 @@ use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::{KeyringStatus, StatusResponse};
 use strongroom::seal::{Part, SealError};
 
+use crate::common::steps::*;
 use crate::common::*;
 use crate::keyring::stored::{Stored, open, stored};
-use crate::membership::steps::*;
 
 /// Time to reseal some thousand keys on a busy machine.
 const SEALED: Duration = Duration::from_secs(120);
@@ -75,6 +75,7 @@ async fn assert_sealed_under(test: &mut TestCluster, node: NodeId, version: u32,
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn keys_stay_readable_while_they_are_resealed() {
     let mut test = three_of(4, "").await;
     test.cluster.start(4).await.expect("starts");

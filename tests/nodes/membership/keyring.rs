@@ -10,8 +10,8 @@ use strongroom::seal::{Keyring, NodeKey, Part, SealContext, SealError};
 use strongroom::secret::Secret;
 use strongroom::store::directory::DataDir;
 
+use crate::common::steps::*;
 use crate::common::*;
-use crate::membership::steps::*;
 
 /// The disk of a stopped node, as one who took it out of the machine reads it.
 struct Disk {
@@ -57,7 +57,7 @@ fn open(keyring: &Keyring, record: &KeyRecord) -> Result<Secret, SealError> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_cannot_open_keys_escrowed_after_its_removal() {
     let mut test = three_of(4, "").await;
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     test.cluster.start(4).await.expect("starts");
     make(&test, &ALL, add(&test, 4, false)).await;
     let (deposited, before) = escrow(&test, &ALL, 1, 1).await.remove(0);

@@ -5,8 +5,8 @@ use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::StatusResponse;
 use strongroom::proto::membership_change::Change;
 
+use crate::common::steps::*;
 use crate::common::*;
-use crate::membership::steps::*;
 
 const CLIENTS: u64 = 4;
 
@@ -44,10 +44,11 @@ async fn assert_nothing_lost(test: &TestCluster, load: Load, members: &[NodeId])
 
 /// From three voters to five, and back to three.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn growing_to_five_and_shrinking_to_three_with_leaders_killed_loses_nothing() {
     let mut test = three_of(5, "").await;
     let all = [1, 2, 3, 4, 5];
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     let load = load_at(&test, &all).await;
 
     for (node, step) in [(4, "catching-up"), (5, "changing")] {
@@ -90,10 +91,11 @@ async fn growing_to_five_and_shrinking_to_three_with_leaders_killed_loses_nothin
 
 /// One member replaces another. The leader is killed before and after the point of no return.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_replacement_whose_leader_dies_is_finished_or_undone_without_help() {
     let mut test = three_of(7, "").await;
     let all = [1, 2, 3, 4, 5, 6, 7];
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     let load = load_at(&test, &all).await;
 
     let mut voters = ALL.to_vec();
@@ -135,10 +137,11 @@ async fn a_replacement_whose_leader_dies_is_finished_or_undone_without_help() {
 
 /// The next leader is busy when the command is repeated, but one repetition is still enough.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_interrupted_add_has_to_be_repeated_only_once() {
     let mut test = three_of(5, "").await;
     let all = [1, 2, 3, 4, 5];
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     let load = load_at(&test, &all).await;
     for (node, step) in [(4, "admitted"), (5, "changing")] {
         test.cluster.start(node).await.expect("starts");
@@ -156,10 +159,11 @@ async fn an_interrupted_add_has_to_be_repeated_only_once() {
 /// Covers the steps of the smaller changes. The result is the same whether the dead leader, the next leader or the
 /// operator's second attempt completed it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_change_whose_leader_dies_at_any_step_succeeds_when_repeated() {
     let mut test = three_of(5, "").await;
     let all = [1, 2, 3, 4, 5];
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     for node in [4, 5] {
         test.cluster.start(node).await.expect("starts");
     }
@@ -199,10 +203,11 @@ async fn a_change_whose_leader_dies_at_any_step_succeeds_when_repeated() {
 
 /// From three voters to five and back, without any fault. No request stalls or fails.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn changes_without_a_failure_fail_no_request() {
     let mut test = three_of(6, "").await;
     let all = [1, 2, 3, 4, 5, 6];
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     let load = load_at(&test, &all).await;
     for node in [4, 5, 6] {
         test.cluster.start(node).await.expect("starts");

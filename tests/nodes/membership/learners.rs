@@ -4,8 +4,8 @@ use serde_json::Value;
 use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::{Consistency, FindRequest};
 
+use crate::common::steps::*;
 use crate::common::*;
-use crate::membership::steps::*;
 
 const WITH_LEARNER: [NodeId; 4] = [1, 2, 3, 4];
 
@@ -72,6 +72,7 @@ async fn a_learner_in_another_zone_serves_its_zone_and_changes_no_quorum() {
 
 /// Promotion is refused as long as the learner would hold the quorum up.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_learner_that_lags_is_not_promoted_until_it_has_caught_up() {
     use rustix::process::Signal;
 

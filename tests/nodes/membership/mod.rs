@@ -10,4 +10,3 @@ mod printed;
 mod proxied;
 mod removed;
 mod replaced;
-pub mod steps;

@@ -2,11 +2,12 @@
 
 use strongroom::proto::{Consistency, FindRequest};
 
+use crate::common::steps::*;
 use crate::common::*;
-use crate::membership::steps::*;
 
 /// It knows no leader and hears of none: a client must not wait there for one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_waits_to_be_added_sends_callers_on_at_once() {
     let mut test = three_of(4, "").await;
     test.cluster.start(4).await.expect("starts");

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 use strongroom::domain::values::ids::NodeId;
 
+use crate::common::steps::*;
 use crate::common::*;
-use crate::membership::steps::*;
 
 /// What JSON says of members. Who leads is checked apart: that may change at any time.
 fn members(voters: &[NodeId], quorum: u32, failure_tolerance: u32, leader: &Value) -> Value {
@@ -16,9 +16,10 @@ fn members(voters: &[NodeId], quorum: u32, failure_tolerance: u32, leader: &Valu
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_real_change_prints_voters_quorum_and_failure_tolerance_before_and_after() {
     let mut test = three_of(5, "").await;
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     for node in [4, 5] {
         test.cluster.start(node).await.expect("starts");
     }

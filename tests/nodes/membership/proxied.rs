@@ -4,8 +4,8 @@ use rustix::process::Signal;
 use strongroom::client::ClientError;
 use strongroom::proto::MembershipChange;
 
+use crate::common::steps::*;
 use crate::common::*;
-use crate::membership::steps::*;
 
 /// Nobody is elected while the leader is silent for a moment.
 const PATIENT: &str = "[raft]\nelection_min_ms = 60000\nelection_max_ms = 61000\n";

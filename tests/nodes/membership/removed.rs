@@ -8,8 +8,8 @@ use strongroom::proto::{Consistency, FindRequest};
 use tonic::Code;
 
 use crate::common::peers::caller_as;
+use crate::common::steps::*;
 use crate::common::*;
-use crate::membership::steps::*;
 
 fn first_machine(consistency: Consistency) -> FindRequest {
     FindRequest { machine: "PC-00001".to_owned(), consistency: consistency.into(), ..FindRequest::default() }
@@ -75,6 +75,7 @@ async fn a_node_removed_while_it_runs_notices_and_its_clients_go_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_removed_while_it_was_down_never_serves_again() {
     let mut test = three_of(4, "").await;
     escrow(&test, &ALL, 1, 5).await;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::StatusResponse;
 
+use crate::common::steps::*;
 use crate::common::*;
-use crate::membership::steps::*;
 
 /// Every member proves that it holds and can open each of these keys.
 fn assert_custody(test: &TestCluster, members: &[NodeId], keys: &[Kept]) {
@@ -26,9 +26,10 @@ fn assert_custody(test: &TestCluster, members: &[NodeId], keys: &[Kept]) {
 
 /// The log that the newcomer would need is purged: it comes by snapshot. Then the member whose disk burnt is replaced.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_dead_node_is_replaced_by_one_that_catches_up_by_snapshot() {
     let mut test = three_of(4, "[raft]\nsnapshot_log_bytes = 1048576\nkeep_entries = 10\n").await;
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     let load = Load::start(&test, 16);
     let purged = |status: &StatusResponse| status.nodes.iter().all(|node| node.purged > 100);
     let purged = test.cluster.wait_for("the purge", Duration::from_secs(90), &ALL, purged).await;
@@ -73,7 +74,7 @@ async fn a_dead_node_is_replaced_by_one_that_catches_up_by_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_is_moved_and_removed_and_the_others_go_on() {
     let mut test = three_of(5, "").await;
-    removal_allowed(&test, &ALL).await;
+    wait_for_feature_level(&test, &ALL).await;
     let before = escrow(&test, &ALL, 1, 5).await;
     let leader = test.leader().await;
 

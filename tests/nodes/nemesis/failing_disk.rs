@@ -43,6 +43,7 @@ const ALONE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A log whose fsync failed, of the leader or of another, or that could not be written: the node ends and says why, though the
 /// next call would succeed. The others go on; started again it has everything.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_cannot_sync_its_log_ends_and_catches_up_when_it_is_started_again() {
     let mut trial = Trial::without_disks("").await;
     let load = Load::start(&trial.test, 4).with_readers(&trial.test, &ALL);
@@ -107,6 +108,7 @@ async fn nothing_acknowledged_rests_on_a_log_that_could_not_be_synced() {
 
 /// The node exits, and does not mark its database as cleanly closed. So the next start reads all of it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_database_that_cannot_be_synced_is_checked_at_the_next_start() {
     let mut trial = Trial::without_disks("").await;
     let kept = escrow_some(&trial, 1..20).await;
@@ -136,6 +138,7 @@ async fn a_database_that_cannot_be_synced_is_checked_at_the_next_start() {
 /// A snapshot that cannot be synced does not count. The log is not purged for it, and the node exits until a sync
 /// succeeds.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_log_is_not_purged_for_a_snapshot_that_cannot_be_synced() {
     let mut trial = Trial::without_disks("keep_entries = 16\n").await;
     let node = others(trial.test.leader().await)[0];
@@ -195,6 +198,7 @@ async fn a_journal_that_cannot_be_synced_means_no_reveal() {
 
 /// The caller gets an error, and a client that knows other nodes gets the answer from them.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn unreadable_data_is_an_error_and_never_reported_as_absent() {
     let mut trial = Trial::without_disks("").await;
     escrow_many(&trial, (1..=MANY).map(deposit)).await;

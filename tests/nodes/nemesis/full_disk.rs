@@ -24,6 +24,7 @@ const LITTLE_BYTES: u64 = 40 * 1024 * 1024;
 const NOTICED: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
     let mut trial = Trial::begin(3).await;
     if trial.disks.is_empty() {
@@ -159,6 +160,7 @@ async fn low_disk_space_blocks_machines_but_not_people() {
 /// and again. No client is told of a success. Once there is disk space, the service manager alone brings the cluster
 /// back.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn with_all_disks_full_the_service_manager_tries_until_space_is_freed() {
     let unit = Unit::shipped();
     let mut trial = Trial::begin(3).await;

@@ -45,8 +45,7 @@
 //! The seed determines the plan, but not the timing on the machine. A failure prints its seed, and the place where the
 //! directories of its nodes are left.
 //!
-//! - `STRONGROOM_NEMESIS_SEEDS=100` runs the seeds from 1 to 100, instead of [`SEEDS`] seeds.
-//! - `STRONGROOM_NEMESIS_SEED=17` runs only that seed, in its own cluster.
+//! `tests/common/search.rs` says how to repeat one seed, and how to try new ones.
 
 mod changes;
 mod clients;
@@ -69,6 +68,7 @@ use std::cell::RefCell;
 use futures_util::future::join_all;
 
 use self::trial::{Tally, Trial};
+use crate::common::{chosen_seed, seeds};
 
 /// The seeds of a normal run: few, and each of [`HAPPENS`] is in the plan of one.
 const SEEDS: [u64; 6] = [2, 3, 4, 5, 6, 8];
@@ -76,8 +76,6 @@ const SEEDS: [u64; 6] = [2, 3, 4, 5, 6, 8];
 const FIVE_EVERY: u64 = 5;
 /// How many plans one cluster goes through: new nodes are used up.
 const SEEDS_PER_CLUSTER: usize = 7;
-/// How many clusters run side by side: most of the time is waiting.
-const CLUSTERS: usize = 2;
 /// What must have happened in a normal run: a nemesis that does nothing finds nothing.
 const HAPPENS: [&str; 14] = [
     "clock jumps",
@@ -97,28 +95,18 @@ const HAPPENS: [&str; 14] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn answers_to_clients_stay_consistent_under_concurrent_faults() {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
-    let seeds: Vec<u64> = match (number("STRONGROOM_NEMESIS_SEED"), number("STRONGROOM_NEMESIS_SEEDS")) {
-        (Some(seed), _) => vec![seed],
-        (None, Some(last)) => (1..=last).collect(),
-        (None, None) => SEEDS.to_vec(),
-    };
-    let count = seeds.len();
-    let must_happen = seeds == SEEDS || count >= 2 * SEEDS.len();
-    let (fives, threes): (Vec<u64>, Vec<u64>) = seeds.into_iter().partition(|seed| seed % FIVE_EVERY == 0);
-    let batches = |voters: u64, seeds: Vec<u64>| {
-        let batches: Vec<Vec<u64>> = seeds.chunks(SEEDS_PER_CLUSTER).map(<[u64]>::to_vec).collect();
-        batches.into_iter().map(move |seeds| (voters, seeds))
-    };
-    let batches = RefCell::new(batches(5, fives).chain(batches(3, threes)));
-    let total = RefCell::new(Tally::new());
-    let clusters = (0..CLUSTERS).map(|_| async {
-        let next = || batches.borrow_mut().next();
-        while let Some((voters, seeds)) = next() {
+    let total = &RefCell::new(Tally::new());
+    // Two clusters run side by side, because most of the time is spent waiting.
+    let clusters = [3, 5].map(|voters| async move {
+        let mut seeds =
+            seeds("nemesis", SEEDS).filter(|seed| (seed.number % FIVE_EVERY == 0) == (voters == 5));
+        while let Some(first) = seeds.next() {
             let mut trial = Trial::begin(voters).await;
-            for seed in seeds {
-                trial.run_or_tell(seed).await;
+            for seed in [first].into_iter().chain(&mut seeds).take(SEEDS_PER_CLUSTER) {
+                trial.run_or_tell(seed.number).await;
+                *trial.tally.entry("seeds").or_default() += 1;
             }
             for (what, count) in trial.tally {
                 *total.borrow_mut().entry(what).or_default() += count;
@@ -126,9 +114,9 @@ async fn answers_to_clients_stay_consistent_under_concurrent_faults() {
         }
     });
     join_all(clusters).await;
-    let total = total.into_inner();
-    eprintln!("{count} seeds: {total:?}");
-    if must_happen {
+    let total = total.take();
+    eprintln!("{total:?}");
+    if chosen_seed().is_none() {
         let missing: Vec<_> = HAPPENS.iter().filter(|what| !total.contains_key(**what)).collect();
         assert!(missing.is_empty(), "nothing was seen of {missing:?}: {total:?}");
     }

@@ -22,6 +22,7 @@ use strongroom::local_cluster::{Layout, NodePlan};
 use tokio::time::timeout;
 
 use crate::common::network::Cut;
+use crate::common::{has_programs, skip};
 use crate::nemesis::plan::{Event, Link, Plan};
 use crate::nemesis::shim::NAMESPACE_FILE;
 use crate::nemesis::trial::Trial;
@@ -220,13 +221,13 @@ async fn is_inside(test: &str) -> bool {
         command.args(UNSHARE).stdin(Stdio::null()).kill_on_drop(true);
         command
     };
+    if !has_programs(&["ip", "nft", "nsenter", "unshare"]) {
+        return false;
+    }
     let probe =
         unshare().args(["sh", "-c", PROBE]).stdout(Stdio::null()).stderr(Stdio::null()).status().await;
     if !probe.is_ok_and(|status| status.success()) {
-        eprintln!(
-            "SKIPPED: lost packets between network namespaces (this process may not make them, or ip, nft, unshare or \
-             nsenter are not installed)"
-        );
+        skip("this process may not make network namespaces");
         return false;
     }
     let own = std::env::current_exe().expect("this test");
@@ -244,6 +245,7 @@ async fn is_inside(test: &str) -> bool {
 /// The leader cut off; then nothing of what it says is heard; then it hears nothing; then it and one other do not hear each
 /// other: packets are lost while keys are escrowed, looked up and revealed at every node.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn answers_to_clients_stay_consistent_under_packet_loss() {
     if !is_inside("answers_to_clients_stay_consistent_under_packet_loss").await {
         return;

@@ -22,7 +22,7 @@ const KEYS: usize = 150;
 fn a_power_cut_loses_only_unsynced_data() {
     let dir = tempfile::tempdir().expect("a directory for the test");
     let Some(disk) = Disk::in_dir(dir.path()) else {
-        eprintln!("SKIPPED: what a power cut takes (this process may not mount a file system)");
+        skip("what a power cut takes (this process may not mount a file system)");
         return;
     };
     let file = |name: &str| disk.root().join(name);
@@ -43,6 +43,7 @@ fn a_power_cut_loses_only_unsynced_data() {
 /// The power of all nodes fails at once, over and over. What was acknowledged is on the disks of a majority, so any two of
 /// them have all of it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_acknowledged_key_survives_a_power_cut_of_all_nodes() {
     let mut trial = Trial::begin(3).await;
     let mut kept: Vec<Kept> = Vec::new();

@@ -123,9 +123,7 @@ impl Trial {
         if let Err(failed) = AssertUnwindSafe(self.run(Plan::of(seed, &self.members))).catch_unwind().await {
             self.test.dir.disable_cleanup(true);
             let left = self.test.dir.path().display();
-            eprintln!(
-                "seed {seed} failed: STRONGROOM_NEMESIS_SEED={seed} repeats it; its nodes are in {left}"
-            );
+            eprintln!("the nodes of seed {seed} are in {left}");
             resume_unwind(failed)
         }
     }
@@ -303,7 +301,7 @@ fn disks(layout: &Layout) -> BTreeMap<NodeId, Disk> {
     let mut disks = BTreeMap::new();
     for node in &layout.nodes {
         let Some(disk) = Disk::in_dir(&node.dir) else {
-            eprintln!("SKIPPED: full disks and power cuts (this process may not mount a file system)");
+            skip("full disks and power cuts (this process may not mount a file system)");
             break;
         };
         keep_data_in(node, &disk.root().join(DATA_DIR));

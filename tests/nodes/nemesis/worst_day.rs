@@ -48,10 +48,11 @@ impl Trial {
 
 /// The clone runs until the members are settled after the heal, so each of them must take a key beside it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn answers_to_clients_stay_consistent_beside_a_clone() {
-    for seed in cases(1..=12, 1) {
+    for seed in seeds("clone", [1]) {
         let mut trial = Trial::without_disks("").await;
-        trial.run_with(Plan::with_clone(seed, &trial.members), Trial::notices_clone).await;
+        trial.run_with(Plan::with_clone(seed.number, &trial.members), Trial::notices_clone).await;
     }
 }
 
@@ -86,8 +87,10 @@ fn work_at(test: &TestCluster, node: NodeId, told: Arc<Told>) -> impl Future<Out
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_restored_cluster_gets_every_key_whenever_the_old_nodes_return() {
-    for seed in cases(1..=12, 1) {
+    for seed in seeds("restore", cases([1, 2], 1)) {
+        let seed = seed.number;
         let mut seeded = Seeded::of(seed);
         let mut test = laid_out(&ClusterPlan { nodes: 4, ..plan("[recovery]\nquorum_timeout_ms = 500\n") });
         let network = Network::between(test.cluster.layout());

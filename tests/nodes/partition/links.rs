@@ -33,6 +33,7 @@ async fn reaches(test: &TestCluster, node: NodeId, expected: &[NodeId]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cut_blocks_only_its_own_link_until_the_heal() {
     let (test, network) = three_nodes_on_a_network("").await;
     for how in [Cut::Silent, Cut::Reset] {
@@ -54,6 +55,7 @@ async fn a_cut_blocks_only_its_own_link_until_the_heal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_link_delay_slows_down_quorum_requests() {
     let (test, network) = three_nodes_on_a_network(PATIENT).await;
     let leader = test.leader().await;

@@ -5,8 +5,7 @@
 //! The seed determines the plan of a run, but not the timing on the machine. A failure prints its seed, and the place
 //! where the directories of its nodes are left.
 //!
-//! - `STRONGROOM_PARTITION_SEEDS=100` runs the seeds from 1 to 100, instead of [`SEEDS`] seeds.
-//! - `STRONGROOM_PARTITION_SEED=17` runs only that seed.
+//! `tests/common/search.rs` says how to repeat one seed, and how to try new ones.
 
 mod asked;
 mod clients;
@@ -14,7 +13,7 @@ mod links;
 mod on_record;
 mod plan;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::Duration;
 
@@ -49,18 +48,16 @@ struct Trial {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_reveal_on_either_side_of_a_partition_is_audited_once() {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
-    let (from, to) = match number("STRONGROOM_PARTITION_SEED") {
-        Some(seed) => (seed, seed),
-        None => (1, number("STRONGROOM_PARTITION_SEEDS").unwrap_or(SEEDS)),
-    };
-    let (next, total) = (Cell::new(from), RefCell::new(Tally::default()));
-    let trials = (0..CLUSTERS.min(to + 1 - from)).map(|_| async {
+    let seeds = RefCell::new(seeds("partition", 1..=SEEDS));
+    let next = || seeds.borrow_mut().next();
+    let total = RefCell::new(Tally::default());
+    let trials = (0..if chosen_seed().is_some() { 1 } else { CLUSTERS }).map(|_| async {
         let mut trial = Trial::begin().await;
         let mut all = Asked::default();
-        while next.get() <= to {
-            let asked = trial.run_or_tell(next.replace(next.get() + 1)).await;
+        while let Some(seed) = next() {
+            let asked = trial.run_or_tell(seed.number).await;
             total.borrow_mut().count(&asked);
             all.extend(asked);
         }
@@ -68,8 +65,8 @@ async fn every_reveal_on_either_side_of_a_partition_is_audited_once() {
     });
     join_all(trials).await;
     let total = total.into_inner();
-    eprintln!("{} seeds: {total:?}", to + 1 - from);
-    if from < to {
+    eprintln!("{total:?}");
+    if chosen_seed().is_none() {
         assert!(total.is_a_partition(), "both sides must have shown keys, and denied them: {total:?}");
     }
 }
@@ -87,9 +84,7 @@ impl Trial {
             Err(failed) => {
                 self.test.dir.disable_cleanup(true);
                 let left = self.test.dir.path().display();
-                eprintln!(
-                    "seed {seed} failed: STRONGROOM_PARTITION_SEED={seed} repeats it; its nodes are in {left}"
-                );
+                eprintln!("the nodes of seed {seed} are in {left}");
                 resume_unwind(failed)
             }
         }

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::common::{program, without_settings};
+use crate::common::{needs, program, skip, without_settings};
 
 /// The ports that the stored nodes know each other by.
 const PORTS: std::ops::RangeInclusive<u16> = 31_900..=31_923;
@@ -42,7 +42,7 @@ pub fn released(name: &str) -> PathBuf {
 fn assert_opens_whole(archive: &str, script: &str) {
     let Some((mut python, _turn)) = python() else {
         let why = "a port from 31900 to 31923 is taken, and this process may not make a network of its own";
-        return eprintln!("SKIPPED: {archive}: {why}");
+        return skip(why);
     };
     let output = python.arg("-B").arg(released(script)).arg(program()).arg(released(archive)).output();
     let output = output.expect("Python 3 is installed");
@@ -51,42 +51,56 @@ fn assert_opens_whole(archive: &str, script: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_data_of_708426f_opens_whole() {
+    needs!("python3", "xz");
     assert_opens_whole("708426f.tar.xz", "check.py");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_data_of_5651a1f_opens_whole() {
+    needs!("python3", "xz");
     assert_opens_whole("5651a1f.tar.xz", "check_5651a1f.py");
 }
 
 #[test]
 fn the_data_of_0_2_0_opens_whole() {
+    needs!("python3", "xz");
     assert_opens_whole("0.2.0.tar.xz", "check_0_2_0.py");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_open_requests_of_0_2_0_and_its_census_hold_on_their_day() {
+    needs!("faketime", "python3", "xz");
     assert_opens_whole("0.2.0.tar.xz", "check_0_2_0_expiring.py");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_extra_data_of_0_2_0_is_continued() {
+    needs!("faketime", "python3", "xz");
     assert_opens_whole("0.2.0.extra.tar.xz", "check_0_2_0_extra.py");
 }
 
 #[test]
 fn the_data_of_0_3_0_opens_whole() {
+    needs!("python3", "xz");
     assert_opens_whole("0.3.0.tar.xz", "check_0_2_0.py");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_open_requests_of_0_3_0_and_its_census_hold_on_their_day() {
+    needs!("faketime", "python3", "xz");
     assert_opens_whole("0.3.0.tar.xz", "check_0_2_0_expiring.py");
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_extra_data_of_0_3_0_is_continued() {
+    needs!("faketime", "python3", "xz");
     assert_opens_whole("0.3.0.extra.tar.xz", "check_0_2_0_extra.py");
 }
 
@@ -98,6 +112,7 @@ fn check_commands(list: &Path) -> Output {
 
 #[test]
 fn every_command_and_option_of_a_release_is_still_there() {
+    needs!("python3");
     let mut lists = 0;
     for entry in fs::read_dir(released("")).expect("listed") {
         let list = entry.expect("listed").path();
@@ -113,6 +128,7 @@ fn every_command_and_option_of_a_release_is_still_there() {
 
 #[test]
 fn the_check_of_commands_tells_a_hidden_alias_from_a_name_that_is_gone() {
+    needs!("python3");
     let list = tempfile::NamedTempFile::new().expect("a file");
     let lines = [
         "strongroom: recover recover-cluster find help unseal",

@@ -304,12 +304,14 @@ async fn upgrade_from(release: Release) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "tests/long upgrade"]
 async fn after_a_reinstallation_the_agent_of_9ad9564_stores_its_key_for_its_new_user() {
+    needs!("cryptsetup");
     reinstall::reinstall(program_of("9ad9564")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "tests/long upgrade"]
 async fn with_a_new_key_pair_the_agent_of_9ad9564_replaces_the_key_that_it_cannot_prove() {
+    needs!("cryptsetup");
     reinstall::replace_key_pair(program_of("9ad9564")).await;
 }
 

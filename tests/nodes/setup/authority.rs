@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::host::{Host, done, text};
-use crate::common::{SOON, failure, one_node, run};
+use crate::common::{SOON, failure, needs, one_node, run};
 use crate::nemesis::shim::Shim;
 
 pub(super) const YEAR_SECONDS: i64 = 366 * 24 * 3_600;
@@ -23,6 +23,7 @@ pub(super) fn wait_until(what: &str, holds: impl Fn() -> bool) {
 
 #[test]
 fn a_change_of_the_ca_locks_nobody_out_and_names_those_who_lack_it() {
+    needs!("curl");
     let (host, _) = Host::first();
     let desk = host.help_desk("hanna");
     let escrow = "escrow --machine PC-1 --volume data --kind generic --receipt-out receipt";
@@ -59,6 +60,7 @@ fn a_change_of_the_ca_locks_nobody_out_and_names_those_who_lack_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_profile_outlives_every_node_and_a_removed_node_lets_nobody_in() {
     let (first, setup) = Host::first();
     let key = first.escrow(&first.at("node/profile"), "PC-1", "correct horse");

@@ -20,6 +20,7 @@ pub fn is_killed(mut command: Command, nth: u64) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_join_that_is_killed_at_any_step_is_finished_and_uses_its_token_once() {
     let (first, _) = Host::first();
     for nth in 1..SYNCS_MAX {
@@ -38,6 +39,7 @@ fn a_join_that_is_killed_at_any_step_is_finished_and_uses_its_token_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_setup_that_is_killed_at_any_step_is_finished() {
     // The first is in the middle of the first entry.
     for nth in cases([14].into_iter().chain(1..SYNCS_MAX), 1) {

@@ -20,7 +20,7 @@ use std::fs;
 use std::net::TcpListener;
 
 use self::host::{Host, done, printed, text};
-use crate::common::{at_terminal, run};
+use crate::common::{at_terminal, needs, run};
 
 #[test]
 fn three_hosts_become_a_cluster_that_outlives_the_first() {
@@ -109,6 +109,7 @@ fn a_setup_that_cannot_work_changes_nothing() {
 
 #[test]
 fn an_offline_identity_that_is_not_confirmed_makes_no_cluster() {
+    needs!("python3");
     let host = Host::new();
     let answers = [("of your copy: ", "yes\nyes\nyes\n")];
     let (code, shown) = at_terminal(&host.install("setup --cluster acme"), &answers);

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::host::{Host, done, printed, text};
-use crate::common::{failure, run};
+use crate::common::{failure, needs, run};
 
 /// The page at `url` and its status, in a browser that trusts the cluster's CA and has no certificate.
 fn browse(host: &Host, url: &str) -> String {
@@ -26,6 +26,7 @@ pub fn assert_fails(command: Command, code: i32, part: &str) {
 
 #[test]
 fn a_person_acts_in_each_role_without_a_flag_until_revoked() {
+    needs!("curl");
     let (host, _) = Host::first();
     let key = host.escrow(&host.at("node/profile"), "PC-1", "correct horse");
     assert_fails(host.command(&format!("recover {key} --reason test")), 4, "may not recover");

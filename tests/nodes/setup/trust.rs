@@ -16,7 +16,7 @@ use strongroom::tls::{CertificateFacts, ExpectedPeer};
 
 use super::authority::{YEAR_SECONDS, wait_until};
 use super::host::{Host, done, printed, text};
-use crate::common::{failure, run};
+use crate::common::{failure, needs, run};
 use crate::nemesis::shim::Shim;
 
 /// The first host of a cluster. Its folder also has the safe, the backups, and the clients: `hanna` and a laptop.
@@ -136,6 +136,7 @@ pub(super) fn sh(host: &Host, script: &str) {
 
 #[test]
 fn clients_trust_the_restore_of_a_backup_from_before_a_replacement_and_then_that_of_a_newer_one() {
+    needs!("curl");
     let mut site = Site::new();
     let older = site.backup("older");
     let new = site.replace();
@@ -256,6 +257,7 @@ fn a_client_that_has_called_a_drill_keeps_the_original_and_the_other_way_round()
 
 #[test]
 fn clients_refuse_a_copy_and_the_node_that_has_left_a_restored_cluster() {
+    needs!("curl");
     let mut site = Site::new();
     let backup = site.backup("night");
     let mut copy = Host::new();
@@ -288,6 +290,7 @@ fn clients_refuse_a_copy_and_the_node_that_has_left_a_restored_cluster() {
 
 #[test]
 fn each_offline_identity_restores_its_backups_until_the_roots_are_replaced() {
+    needs!("curl");
     let mut site = Site::new();
     let older = site.backup("older");
     let (second, recipients) = (NodeKey::generate(), site.run("keyring recipient list"));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::host::{Host, done, text};
 use super::interrupted::is_killed;
-use crate::common::{at_terminal, cases, failure, run};
+use crate::common::{at_terminal, cases, failure, needs, run};
 
 /// More syncs than a restore makes before its node starts.
 const SYNCS_MAX: u64 = 60;
@@ -96,6 +96,7 @@ fn a_folder_yields_the_newest_backup_that_verifies_also_after_an_earlier_restore
 
 #[test]
 fn the_disk_of_another_node_is_restored_and_not_changed() {
+    needs!("python3");
     let (mut old, setup) = Host::first();
     old.store("PC-1");
     old.back_up();

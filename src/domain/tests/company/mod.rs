@@ -39,28 +39,15 @@ use self::world::Event;
 use crate::command::Action;
 use crate::keys::KeyRecord;
 use crate::state::features::FeatureLevel;
+use crate::tests::search::{chosen_seed, seeds, setting};
 use crate::values::ids::Role;
 use crate::values::tally::HOUR_MS;
 
 const OLD: FeatureLevel = FeatureLevel::VERSION_0_2;
 const NEW: FeatureLevel = FeatureLevel::VERSION_0_3;
 
-#[allow(clippy::disallowed_methods, reason = "it only chooses what a test runs")]
-fn setting<T: std::str::FromStr>(name: &str) -> Option<T> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
-}
-
 fn run(seeds: impl IntoIterator<Item = u64>, level: FeatureLevel) -> Tally {
     seeds.into_iter().map(|seed| play(seed, level, false)).fold(Tally::default(), Tally::join)
-}
-
-/// The first `seeds` seeds at the old level and at the new one, side by side.
-fn run_both(seeds: u64) -> (Tally, Tally) {
-    std::thread::scope(|scope| {
-        let old = scope.spawn(|| run(0..seeds, OLD));
-        let new = run(0..seeds, NEW);
-        (old.join().unwrap(), new)
-    })
 }
 
 #[test]
@@ -119,12 +106,18 @@ fn the_faults_of_level_12_are_found() {
     }
 }
 
-fn check_both(seeds: u64) {
-    let (old, new) = run_both(seeds);
+fn check_both(usual: u64) {
+    let (mut old, mut new) = (Tally::default(), Tally::default());
+    for seed in seeds("company", 0..usual) {
+        let tally = play(seed.number, NEW, false);
+        let faults = Measure::ALL.map(|measure| tally.sum(measure, |cause| cause.kind == Kind::Fault));
+        assert_eq!(faults, [0; 3], "{}", table(&[(NEW.0, &tally)]));
+        (old, new) = (old.join(play(seed.number, OLD, false)), new.join(tally));
+    }
     println!("{}\n{:?}", table(&[(OLD.0, &old), (NEW.0, &new)]), old.events);
     assert_eq!(old.events, new.events);
-    for measure in Measure::ALL {
-        assert_eq!(new.sum(measure, |cause| cause.kind == Kind::Fault), 0, "{measure:?}");
+    // The figures of a single seed can be equal.
+    for measure in Measure::ALL.into_iter().filter(|_| chosen_seed().is_none()) {
         assert!(new.sum(measure, |_| true) < old.sum(measure, |_| true), "{measure:?}");
     }
 }
@@ -135,16 +128,15 @@ fn level_13_has_no_fault_and_lower_figures() {
 }
 
 #[test]
-#[ignore = "2,000 seeds take minutes"]
+#[ignore = "a measurement"]
 fn the_table_of_both_levels() {
     check_both(setting("STRONGROOM_SEEDS").unwrap_or(2_000));
 }
 
 #[test]
 fn the_upgrade_gives_nobody_a_key_that_level_12_refused_and_takes_none_from_its_user() {
-    // A locked data drive, a namesake, a merge, and imported users whom level 13 would have ended earlier.
-    let rare = [207, 379, 409, 469, 530, 623, 998];
-    for seed in (0..setting("STRONGROOM_SEEDS").unwrap_or(100)).chain(rare) {
+    for seed in seeds("company-upgrade", 0..100) {
+        let seed = seed.number;
         let (mut company, world) = play_until(20 + seed % 60, seed, OLD, false);
         let given = |company: &play::Company| {
             let keys = company.node.state.all::<KeyRecord>().into_iter().map(|key| key.id.0.as_u128());
@@ -177,6 +169,6 @@ fn the_upgrade_gives_nobody_a_key_that_level_12_refused_and_takes_none_from_its_
 #[ignore = "prints one seed, for debugging"]
 fn the_story_of_one_seed() {
     let level = setting("STRONGROOM_LEVEL").map_or(NEW, FeatureLevel);
-    let seed = setting("STRONGROOM_SEED").unwrap_or(0);
+    let seed = chosen_seed().unwrap_or(0);
     assert_eq!(play(seed, level, true), play(seed, level, false));
 }

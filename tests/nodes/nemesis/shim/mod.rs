@@ -2,6 +2,7 @@
 //! the C library. It reads the current faults from the node's page, a small file that the test writes.
 
 use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -111,21 +112,28 @@ impl Shim {
     }
 }
 
-/// The binary under test behind the library, each node in its namespace if it has one. Made once in a process.
+/// The binary under test behind the library, each node in its namespace if it has one.
 pub fn program_with_faults() -> PathBuf {
     static MADE: OnceLock<PathBuf> = OnceLock::new();
     MADE.get_or_init(make).clone()
 }
 
 fn make() -> PathBuf {
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    // Each test is a process of its own, so the name of the folder says whether an earlier test has done the work.
+    let mut inputs = DefaultHasher::new();
+    (include_str!("shim.c"), include_str!("mod.rs"), program()).hash(&mut inputs);
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("shim-{:x}", inputs.finish()));
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/nodes/nemesis/shim/shim.c");
     let (library, script) = (dir.join(LIBRARY_FILE), dir.join("nemesis-node"));
+    if script.exists() {
+        return script;
+    }
+    fs::create_dir_all(&dir).expect("a folder");
     // Other runs may use the same files: each is replaced in one step.
     let new = |path: &Path| path.with_extension(std::process::id().to_string());
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror", "-o"]).arg(new(&library));
-    let compiled = compiler.arg(&source).status().expect("a C compiler: tests/run installs one");
+    let compiled = compiler.arg(&source).status().expect("a C compiler");
     assert!(compiled.success(), "{} compiles", source.display());
     // A node is told by its configuration, and so is its page.
     let (of_library, of_program) = (library.display(), program());

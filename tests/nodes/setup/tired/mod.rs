@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::host::{Host, done, text};
 use super::trust::{Site, api};
-use crate::common::{Judging, Seeded, cases, run};
+use crate::common::{Judging, Seeded, run, seeds};
 
 const STEPS: usize = 6;
 /// People who can be revoked. One more is never revoked.
@@ -60,10 +60,8 @@ struct World {
 
 #[test]
 fn one_cluster_serves_everybody_after_a_tired_operator_has_followed_status() {
-    let chosen = std::env::var("STRONGROOM_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
-    for seed in cases(chosen.map_or(1..=12, |seed| seed..=seed), 1) {
-        eprintln!("seed {seed}");
-        let mut world = World::new(seed);
+    for seed in seeds("tired-operator", [1]) {
+        let mut world = World::new(seed.number);
         for _ in 0..STEPS {
             if !world.has_quorum() || world.seeded.draw(4) == 0 {
                 world.settle();

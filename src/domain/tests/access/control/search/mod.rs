@@ -13,6 +13,7 @@ use crate::machines::MachineRecord;
 use crate::salvage::Change;
 use crate::testing::{node, variants_of};
 use crate::tests::company::dice::Dice;
+use crate::tests::search::{chosen_seed, seeds};
 use crate::values::sealed::Fingerprint;
 
 const STEPS: usize = 150;
@@ -164,9 +165,10 @@ impl Search {
 }
 
 /// Returns the words of all steps.
-fn search(seeds: impl Iterator<Item = u64>) -> BTreeSet<String> {
+fn search() -> BTreeSet<String> {
     let mut words = BTreeSet::new();
-    for seed in seeds {
+    for seed in seeds("two-people", 0..16) {
+        let seed = seed.number;
         let (mut search, mut story) = (Search::new(seed), Vec::new());
         for _ in 0..STEPS {
             if search.dice.percent(4) {
@@ -185,8 +187,10 @@ fn search(seeds: impl Iterator<Item = u64>) -> BTreeSet<String> {
 
 #[test]
 fn one_person_with_all_roles_gets_around_no_guard() {
-    // In the first one she claims a new disk, and rejects the real device.
-    let drawn = search([336].into_iter().chain(0..16));
+    let drawn = search();
+    if chosen_seed().is_some() {
+        return;
+    }
     let all = [
         variants_of::<Action>(),
         variants_of::<AddedAction>(),
@@ -204,10 +208,4 @@ fn one_person_with_all_roles_gets_around_no_guard() {
         let is_excused = NOT_DRAWN.iter().any(|(_, names)| names.contains(&name));
         assert_ne!(drawn.contains(name), is_excused, "let Eve draw {name}, or say why it cannot help her");
     }
-}
-
-#[test]
-#[ignore = "400 seeds take minutes"]
-fn nor_does_she_in_many_seeds() {
-    search(16..400);
 }

@@ -1,0 +1,63 @@
+//! Chooses the seeds of a seeded test. The domain's tests include this file too, so it uses only the standard library.
+//!
+//! | variable | seeds |
+//! |---|---|
+//! | none | the test's usual seeds, and those in `failed-seeds.txt` |
+//! | `STRONGROOM_SEARCH_SECONDS` | those, and then new ones for so long, from `STRONGROOM_SEARCH_FROM` on |
+//! | `STRONGROOM_SEED` | only this one |
+#![allow(clippy::disallowed_methods, reason = "the clock and the environment only choose what a test runs")]
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+const FAILED: &str = include_str!("failed-seeds.txt");
+/// Where a search begins by default, which is above the usual seeds of every test.
+const SEARCH_FROM: u64 = 10_000;
+
+/// A seed that is being tried. If the test panics while this value lives, the seed is reported as failed.
+pub struct Seed {
+    test: &'static str,
+    pub number: u64,
+}
+
+impl Seed {
+    /// `tests/long` copies these lines into `failed-seeds.txt`.
+    pub fn report_failure(&self) {
+        eprintln!("FAILED SEED: {} {1} (STRONGROOM_SEED={1} repeats it)", self.test, self.number);
+    }
+}
+
+impl Drop for Seed {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.report_failure();
+        }
+    }
+}
+
+/// The seeds of the test that `failed-seeds.txt` calls `test`. Take each only when it is needed, because the iterator
+/// ends when the time of the search is up.
+pub fn seeds(test: &'static str, usual: impl IntoIterator<Item = u64>) -> impl Iterator<Item = Seed> {
+    let failed = FAILED.lines().filter_map(|line| line.strip_prefix(test)?.strip_prefix(' '));
+    let failed = failed.map(|number| number.parse().expect("a seed in failed-seeds.txt"));
+    let (fixed, seconds) = match chosen_seed() {
+        Some(seed) => (BTreeSet::from([seed]), 0),
+        None => {
+            (usual.into_iter().chain(failed).collect(), setting("STRONGROOM_SEARCH_SECONDS").unwrap_or(0))
+        }
+    };
+    let mut began = None;
+    let new = (setting("STRONGROOM_SEARCH_FROM").unwrap_or(SEARCH_FROM)..)
+        .take_while(move |_| began.get_or_insert_with(Instant::now).elapsed().as_secs() < seconds);
+    fixed.into_iter().chain(new).map(move |number| Seed { test, number })
+}
+
+/// The one seed that somebody has asked for.
+pub fn chosen_seed() -> Option<u64> {
+    setting("STRONGROOM_SEED")
+}
+
+/// The number in an environment variable.
+pub fn setting<T: std::str::FromStr>(name: &str) -> Option<T> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
+}

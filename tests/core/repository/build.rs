@@ -1,0 +1,50 @@
+//! Checks what Cargo builds, and how often.
+
+use std::process::Command;
+
+#[test]
+fn the_client_and_the_agent_build_without_the_server() {
+    let server = ["age", "askama", "axum", "openraft", "sled"].map(str::to_owned);
+    let node = libraries("strongroom-node");
+    assert!(server.iter().all(|library| node.contains(library)), "{node:?}");
+    for package in ["strongroom-client", "strongroom-agent"] {
+        let used: Vec<_> = libraries(package).into_iter().filter(|name| server.contains(name)).collect();
+        assert!(used.is_empty(), "{package} needs {used:?}");
+    }
+}
+
+#[test]
+fn the_tests_build_no_library_of_the_program_with_other_features() {
+    let of_tests = tree(&["--edges", "normal,build,dev"]);
+    let mut rebuilt = tree(&["--edges", "normal,build", "--package", "strongroom"]);
+    rebuilt.retain(|library| !of_tests.contains(library));
+    assert!(rebuilt.is_empty(), "add the features that the tests need to `shared-with-tests`: {rebuilt:#?}");
+}
+
+#[test]
+fn the_dist_profile_optimises_every_library() {
+    let manifest: toml::Table = include_str!("../../../Cargo.toml").parse().expect("TOML");
+    let level = |profile: &str, package: &str| {
+        manifest["profile"][profile]["package"].get(package)?.get("opt-level")?.as_integer()
+    };
+    let inherited = manifest["profile"]["release"]["package"].as_table().expect("a table").keys();
+    for package in inherited.filter(|package| level("release", package).is_some()) {
+        assert_eq!(level("dist", package), Some(3), "{package} inherits its level from `release`");
+    }
+}
+
+/// The names of the libraries that `package` is built from.
+fn libraries(package: &str) -> Vec<String> {
+    let lines = tree(&["--edges", "normal,build", "--package", package]);
+    lines.iter().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
+}
+
+/// The name, version and features of each package that `cargo tree` lists.
+fn tree(arguments: &[&str]) -> Vec<String> {
+    let mut tree = Command::new(env!("CARGO"));
+    tree.args(["tree", "--frozen", "--prefix", "none", "--format", "{p} {f}"]).args(arguments);
+    let output = tree.current_dir(env!("CARGO_MANIFEST_DIR")).output().expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let lines = String::from_utf8(output.stdout).expect("text");
+    lines.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}

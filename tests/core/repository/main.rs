@@ -1,0 +1,7 @@
+//! Checks of the repository itself: the layers of the source, the build, and the pages of the manual.
+
+mod build;
+mod documented;
+mod duties;
+mod layers;
+mod pages;
