@@ -1,5 +1,6 @@
 //! Checks what Cargo builds, and how often.
 
+use std::path::Path;
 use std::process::Command;
 
 #[test]
@@ -31,6 +32,22 @@ fn the_dist_profile_optimises_every_library() {
     for package in inherited.filter(|package| level("release", package).is_some()) {
         assert_eq!(level("dist", package), Some(3), "{package} inherits its level from `release`");
     }
+}
+
+#[test]
+fn cargo_can_read_the_workspace_from_the_files_that_the_container_build_gets() {
+    let (repository, context) =
+        (Path::new(env!("CARGO_MANIFEST_DIR")), tempfile::tempdir().expect("a directory"));
+    let rules = include_str!("../../../cluster/compose/Dockerfile.dockerignore");
+    for included in rules.lines().filter_map(|line| line.strip_prefix('!')) {
+        let link = context.path().join(included);
+        std::fs::create_dir_all(link.parent().expect("a parent")).expect("a directory");
+        std::os::unix::fs::symlink(repository.join(included), link).expect("a link");
+    }
+    let mut metadata = Command::new(env!("CARGO"));
+    metadata.args(["metadata", "--frozen", "--no-deps", "--format-version", "1"]);
+    let output = metadata.current_dir(&context).output().expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// The names of the libraries that `package` is built from.
