@@ -14,6 +14,7 @@ mod connection;
 mod entry;
 mod member;
 #[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
 pub mod mock;
 #[cfg(test)]
 mod tests;

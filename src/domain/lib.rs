@@ -53,6 +53,7 @@ pub mod reports;
 pub mod salvage;
 pub mod state;
 #[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
 pub mod testing;
 pub mod values;
 

@@ -29,6 +29,7 @@ mod replicated;
 mod revocation;
 mod signature;
 #[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
 pub mod testing;
 mod tickets;
 mod token;
