@@ -19,7 +19,7 @@ use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use zeroize::Zeroizing;
 
 use super::output::{OutputFormat, facts, freshness, line, wrapped};
-use super::reveal_caution::{LOST_WARNING, caution_text, refusal};
+use super::reveal_caution::{LOST_WARNING, caution_text, is_about_user, refusal, with_lost_warning};
 use super::reveal_many::ManyMachines;
 use super::whole_file::{IfExists, WholeFile};
 use super::{Exit, Failure, Global, Printer, find, receipt};
@@ -99,7 +99,14 @@ impl RevealCommand {
         } else {
             client.recover_with_warning(key_id, &reason, user, with_package).await
         };
-        let (recovered, caution) = answer.map_err(|error| refusal(error, user.is_some(), self.escalate))?;
+        let (recovered, caution) = match answer {
+            Ok(answer) => answer,
+            Err(error) => {
+                let is_lost = is_about_user(&error) && Box::pin(unlocks_lost_machine(&client, key_id)).await;
+                let failure = refusal(error, user.is_some(), self.escalate);
+                return Err(if is_lost { with_lost_warning(failure) } else { failure });
+            }
+        };
         let warn = |warning: &str| {
             if printer.is_watched() {
                 printer.note(warning);
@@ -150,6 +157,12 @@ impl RevealCommand {
         Ok(Failure::new(Exit::Invalid, message)
             .with_hint("compare machine, volume and user, and repeat the command with the whole id"))
     }
+}
+
+/// Whether the computer of a key is reported lost, as far as a search by this caller shows.
+async fn unlocks_lost_machine(client: &Client, key_id: KeyId) -> bool {
+    let request = proto::FindRequest { key_id_prefix: key_id.to_string(), ..Default::default() };
+    client.find_with_losses(&request).await.is_ok_and(|found| !found.lost_machines.is_empty())
 }
 
 /// Prepares the file of a key package. An existing file is never overwritten.

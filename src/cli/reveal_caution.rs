@@ -47,6 +47,17 @@ pub(super) fn refusal(error: ClientError, names_user: bool, is_escalated: bool) 
     }
 }
 
+/// Whether a reveal was denied because of the user. Its hint then advises adding that user, or escalating.
+pub(super) fn is_about_user(error: &ClientError) -> bool {
+    matches!(cause_of(error), Some(DenialCause::User | DenialCause::NoUsers))
+}
+
+/// Puts the warning about a lost computer before any other advice.
+pub(super) fn with_lost_warning(failure: Failure) -> Failure {
+    let rest = failure.hint.as_ref().map(|hint| format!("; {hint}")).unwrap_or_default();
+    failure.with_hint(LOST_WARNING.replace('\n', " ") + &rest)
+}
+
 fn cause_of(error: &ClientError) -> Option<DenialCause> {
     let ClientError::Denied(answer) = error else { return None };
     let code = answer.status.metadata().get(DENIAL_KEY).and_then(|code| code.to_str().ok());

@@ -147,6 +147,8 @@ test("every page, command and message on the way to a key says that its computer
   const command = (/** @type {string[]} */ ...words) =>
     cluster.cli("helpdesk-advanced", "reveal", "--reason", "Forgotten PIN", ...words);
   assert.match(await cluster.cli("helpdesk", "find", "--key-id", laptop.key_id), CAUSE);
+  const forThief = ["reveal", laptop.key_id, "--reason", "Forgotten PIN", "--user", "CORP\\thief"];
+  await assert.rejects(cluster.cli("helpdesk", ...forThief), /LOST\s+OR\s+STOLEN/);
   await assert.rejects(command(laptop.key_id), CAUSE);
   assert.match(await cluster.cli("officer", "approval", "list"), WARNING);
   assert.match(await cluster.cli("officer", "approval", "grant", (await newest()).approval.id), WARNING);

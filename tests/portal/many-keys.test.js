@@ -47,7 +47,7 @@ test("a pasted list is approved once, and a decoder reads each key from the prin
   await press(page, "Ask for approval");
   await says(page, "Computers in it: 4", "or several: NOWHERE-1");
   await press(page, "Show the request");
-  await says(page, "A second person must approve");
+  await says(page, "A second person must approve", "many computers always needs approval");
   const request = new URL(page.url()).pathname;
   await page.goto(`${request}?still=1`);
   await hides(page, key(1));

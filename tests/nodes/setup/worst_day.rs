@@ -212,6 +212,25 @@ fn a_key_of_a_disk_is_shown_only_with_a_record() {
 }
 
 #[test]
+fn a_backup_and_a_disk_warn_that_a_computer_is_lost() {
+    let (mut host, _) = Host::first();
+    host.store("PC-1");
+    host.store("PC-2");
+    done(host.command("machine lost PC-2 --timeout 60"));
+    let backup = host.back_up();
+    host.kill();
+    for source in [backup, host.at("node/data")] {
+        let warns = |machine: &str| {
+            let show = format!("key show {} --identity offline --machine {machine}", source.display());
+            let output = run(host.command(&show), "");
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8_lossy(&output.stderr).contains("LOST OR STOLEN")
+        };
+        assert!(!warns("PC-1") && warns("PC-2"), "{}", source.display());
+    }
+}
+
+#[test]
 fn a_restore_ends_well_if_its_node_refuses_clients_from_the_start() {
     let (mut old, setup) = Host::first();
     let backup = old.back_up();

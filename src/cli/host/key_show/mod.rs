@@ -22,6 +22,8 @@ use self::keys::{Export, Keys, show_keys};
 pub(super) use self::older::{OpenCommand, ShowBackupCommand};
 use super::identity::load_identity;
 use super::source::Source;
+use crate::cli::output::wrapped;
+use crate::cli::reveal_caution::LOST_WARNING;
 use crate::cli::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -123,6 +125,9 @@ impl ShowCommand {
         let shown =
             found.keys.iter().map(|found| json!({ "key_id": found.key.id, "machine": found.key.machine }));
         record(shown.collect())?;
+        if found.keys.iter().any(|found| keys.is_lost(&found.key)) {
+            printer.note(&wrapped("warning: ", LOST_WARNING));
+        }
         show_keys(&keys, &found, printer.format())
     }
 
