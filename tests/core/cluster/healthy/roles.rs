@@ -83,12 +83,12 @@ async fn each_role_has_exactly_its_rights_to_compliance_records() {
     for (node, (role, name, expected)) in ALL.iter().cycle().zip(table) {
         let client = test.client_as(role, name, *node);
         let allowed = [
-            let_in(client.put_compliance(&documents[0]).await),
-            let_in(client.put_compliance_many(&documents).await),
-            let_in(client.compliance(&get).await),
-            let_in(client.report(&report("enterprise")).await),
-            let_in(client.report(&report("recovery-audit")).await),
-            let_in(client.request_exemption(&machine, "the table of roles", None).await),
+            succeeds(client.put_compliance(&documents[0]).await),
+            succeeds(client.put_compliance_many(&documents).await),
+            succeeds(client.compliance(&get).await),
+            succeeds(client.report(&report("enterprise")).await),
+            succeeds(client.report(&report("recovery-audit")).await),
+            succeeds(client.request_exemption(&machine, "the table of roles", None).await),
             let_in(client.decide_exemption(&machine, Uuid::new_v4(), ExemptionDecision::Reject).await),
             let_in(client.set_compliance_policy("{}", u64::MAX).await),
         ];
@@ -133,6 +133,15 @@ async fn an_end_user_sees_only_keys_of_machines_that_know_that_user() {
     let refused = user.recover(foreign.key_id, "locked out", None).await.expect_err("somebody else's");
     let unknown = user.recover(KeyId(Uuid::new_v4()), "locked out", None).await.expect_err("nobody's");
     assert_eq!(refused.to_string(), unknown.to_string(), "one cannot tell one from the other");
+}
+
+/// As [`let_in`], for a valid request, which must succeed unless it is denied.
+fn succeeds<T>(answer: Result<T, ClientError>) -> char {
+    match answer {
+        Ok(_) => 'x',
+        Err(ClientError::Denied(_)) => '.',
+        Err(other) => panic!("neither done nor denied: {other}"),
+    }
 }
 
 /// The mark in a table: `x` if the request was authorised, whatever its result, and `.` if it was denied.
