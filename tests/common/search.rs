@@ -14,7 +14,8 @@ const FAILED: &str = include_str!("failed-seeds.txt");
 /// Where a search begins by default, which is above the usual seeds of every test.
 const SEARCH_FROM: u64 = 10_000;
 
-/// A seed that is being tried. If the test panics while this value lives, the seed is reported as failed.
+/// A seed that is being tried. If the test panics while this value lives, the seed is reported as failed. A thread that
+/// tries several at once wraps each in `ManuallyDrop`, and reports the one that has failed.
 pub struct Seed {
     test: &'static str,
     pub number: u64,
@@ -47,8 +48,14 @@ pub fn seeds(test: &'static str, usual: impl IntoIterator<Item = u64>) -> impl I
         }
     };
     let mut began = None;
-    let new = (setting("STRONGROOM_SEARCH_FROM").unwrap_or(SEARCH_FROM)..)
-        .take_while(move |_| began.get_or_insert_with(Instant::now).elapsed().as_secs() < seconds);
+    let first = setting("STRONGROOM_SEARCH_FROM").unwrap_or(SEARCH_FROM);
+    let new = (first..).take_while(move |seed| {
+        let has_time = began.get_or_insert_with(Instant::now).elapsed().as_secs() < seconds;
+        if !has_time && seconds > 0 {
+            eprintln!("NEW SEEDS: {test} {}", seed - first);
+        }
+        has_time
+    });
     fixed.into_iter().chain(new).map(move |number| Seed { test, number })
 }
 

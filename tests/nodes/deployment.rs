@@ -290,7 +290,7 @@ fn units(dir: &Path) -> [PathBuf; 4] {
         let unit = read(&format!("systemd/{name}"));
         let path = dir.join(placed);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(&path, unit.replace("/usr/bin/strongroom", env!("CARGO_BIN_EXE_strongroom"))).unwrap();
+        fs::write(&path, unit.replace("/usr/bin/strongroom", &program().to_string_lossy())).unwrap();
         path
     };
     for drop_in in ["strongroom.service.d/cluster-ca.conf", "strongroom.service.d/sealed-identity.conf"] {

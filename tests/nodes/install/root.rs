@@ -10,7 +10,7 @@ use std::process::{Command, Output};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::common::skip;
+use crate::common::{program, skip};
 
 /// Larger files are compared by their length and their beginning.
 const COMPARED_BYTES: u64 = 4096;
@@ -70,7 +70,7 @@ impl Root {
     pub fn run_after(&self, setup: &str, arguments: &str) -> Output {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("{setup}\nexec \"$0\" {arguments} --root \"$1\"")]);
-        command.arg(env!("CARGO_BIN_EXE_strongroom")).arg(self.0.path());
+        command.arg(program()).arg(self.0.path());
         command.env_remove("STRONGROOM_OUTPUT").output().unwrap()
     }
 

@@ -64,6 +64,7 @@ mod wires;
 mod worst_day;
 
 use std::cell::RefCell;
+use std::mem::ManuallyDrop;
 
 use futures_util::future::join_all;
 
@@ -100,12 +101,13 @@ async fn answers_to_clients_stay_consistent_under_concurrent_faults() {
     let total = &RefCell::new(Tally::new());
     // Two clusters run side by side, because most of the time is spent waiting.
     let clusters = [3, 5].map(|voters| async move {
-        let mut seeds =
-            seeds("nemesis", SEEDS).filter(|seed| (seed.number % FIVE_EVERY == 0) == (voters == 5));
+        let mut seeds = seeds("nemesis", SEEDS)
+            .map(ManuallyDrop::new)
+            .filter(|seed| (seed.number % FIVE_EVERY == 0) == (voters == 5));
         while let Some(first) = seeds.next() {
             let mut trial = Trial::begin(voters).await;
             for seed in [first].into_iter().chain(&mut seeds).take(SEEDS_PER_CLUSTER) {
-                trial.run_or_tell(seed.number).await;
+                trial.run_or_tell(&seed).await;
                 *trial.tally.entry("seeds").or_default() += 1;
             }
             for (what, count) in trial.tally {

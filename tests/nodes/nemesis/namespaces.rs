@@ -233,7 +233,10 @@ async fn is_inside(test: &str) -> bool {
     let own = std::env::current_exe().expect("this test");
     let mut again = unshare();
     let (_, module) = module_path!().split_once("::").expect("a module of the test binary");
-    again.arg(own).args(["--exact", &format!("{module}::{test}"), "--nocapture"]).env(INSIDE, "yes");
+    again
+        .arg(own)
+        .args(["--exact", &format!("{module}::{test}"), "--include-ignored", "--nocapture"])
+        .env(INSIDE, "yes");
     let ended = timeout(INSIDE_TIMEOUT, again.output()).await.expect("it ends").expect("it runs");
     let said = [ended.stdout, ended.stderr].concat();
     let said = String::from_utf8_lossy(&said);

@@ -119,11 +119,13 @@ impl Trial {
     }
 
     /// As [`Trial::run`] with the plan of a seed; if it fails, it is said which it was, and what it left is kept.
-    pub async fn run_or_tell(&mut self, seed: u64) {
-        if let Err(failed) = AssertUnwindSafe(self.run(Plan::of(seed, &self.members))).catch_unwind().await {
+    pub async fn run_or_tell(&mut self, seed: &Seed) {
+        let plan = Plan::of(seed.number, &self.members);
+        if let Err(failed) = AssertUnwindSafe(self.run(plan)).catch_unwind().await {
+            seed.report_failure();
             self.test.dir.disable_cleanup(true);
             let left = self.test.dir.path().display();
-            eprintln!("the nodes of seed {seed} are in {left}");
+            eprintln!("the nodes of seed {} are in {left}", seed.number);
             resume_unwind(failed)
         }
     }

@@ -14,6 +14,7 @@ mod on_record;
 mod plan;
 
 use std::cell::RefCell;
+use std::mem::ManuallyDrop;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::Duration;
 
@@ -50,14 +51,14 @@ struct Trial {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn every_reveal_on_either_side_of_a_partition_is_audited_once() {
-    let seeds = RefCell::new(seeds("partition", 1..=SEEDS));
+    let seeds = RefCell::new(seeds("partition", 1..=SEEDS).map(ManuallyDrop::new));
     let next = || seeds.borrow_mut().next();
     let total = RefCell::new(Tally::default());
     let trials = (0..if chosen_seed().is_some() { 1 } else { CLUSTERS }).map(|_| async {
         let mut trial = Trial::begin().await;
         let mut all = Asked::default();
         while let Some(seed) = next() {
-            let asked = trial.run_or_tell(seed.number).await;
+            let asked = trial.run_or_tell(&seed).await;
             total.borrow_mut().count(&asked);
             all.extend(asked);
         }
@@ -78,13 +79,14 @@ impl Trial {
     }
 
     /// As [`Trial::run`]; if it fails, it is said which it was, and what it left is kept.
-    async fn run_or_tell(&mut self, seed: u64) -> Asked {
-        match AssertUnwindSafe(self.run(seed)).catch_unwind().await {
+    async fn run_or_tell(&mut self, seed: &Seed) -> Asked {
+        match AssertUnwindSafe(self.run(seed.number)).catch_unwind().await {
             Ok(asked) => asked,
             Err(failed) => {
+                seed.report_failure();
                 self.test.dir.disable_cleanup(true);
                 let left = self.test.dir.path().display();
-                eprintln!("the nodes of seed {seed} are in {left}");
+                eprintln!("the nodes of seed {} are in {left}", seed.number);
                 resume_unwind(failed)
             }
         }
