@@ -16,10 +16,16 @@ fn the_client_and_the_agent_build_without_the_server() {
 
 #[test]
 fn the_tests_build_no_library_of_the_program_with_other_features() {
-    let of_tests = tree(&["--edges", "normal,build,dev"]);
-    let mut rebuilt = tree(&["--edges", "normal,build", "--package", "strongroom"]);
-    rebuilt.retain(|library| !of_tests.contains(library));
-    assert!(rebuilt.is_empty(), "add the features that the tests need to `shared-with-tests`: {rebuilt:#?}");
+    // A build script can use a library with the program's features, and so hide a change. The first pass leaves those out.
+    for edges in ["normal,no-proc-macro", "normal,build"] {
+        let of_tests = tree(&["--edges", &format!("{edges},dev")]);
+        let mut rebuilt = tree(&["--edges", edges, "--package", "strongroom"]);
+        rebuilt.retain(|library| !of_tests.contains(library));
+        assert!(
+            rebuilt.is_empty(),
+            "add the features that the tests need to `shared-with-tests`: {rebuilt:#?}"
+        );
+    }
 }
 
 #[test]
