@@ -3,6 +3,7 @@
 //! | variable | seeds |
 //! |---|---|
 //! | none | the test's usual seeds, and those in `failed-seeds.txt` |
+//! | `STRONGROOM_ALL_SEEDS` | also the usual seeds that are not [`affordable`] without it; CI sets it |
 //! | `STRONGROOM_SEARCH_SECONDS` | those, and then new ones for so long, from `STRONGROOM_SEARCH_FROM` on |
 //! | `STRONGROOM_SEED` | only this one |
 #![allow(clippy::disallowed_methods, reason = "the clock and the environment only choose what a test runs")]
@@ -57,6 +58,16 @@ pub fn seeds(test: &'static str, usual: impl IntoIterator<Item = u64>) -> impl I
         has_time
     });
     fixed.into_iter().chain(new).map(move |number| Seed { test, number })
+}
+
+/// How many of its `usual` seeds an expensive test of `cargo test` tries: all in CI, and otherwise a fifth.
+pub fn affordable(usual: u64) -> u64 {
+    if has_all_seeds() { usual } else { usual.div_ceil(5) }
+}
+
+/// Whether such a test tries all its usual seeds. Only then can it assert what they must have covered together.
+pub fn has_all_seeds() -> bool {
+    chosen_seed().is_none() && std::env::var_os("STRONGROOM_ALL_SEEDS").is_some()
 }
 
 /// The one seed that somebody has asked for.

@@ -83,7 +83,7 @@ use std::thread;
 
 use mutation::Mutation;
 use run::{Outcome, Watched, run, run_as};
-use strongroom_testing::{Seed, chosen_seed, rows, sample, seeded, seeds};
+use strongroom_testing::{Seed, affordable, chosen_seed, has_all_seeds, rows, sample, seeded, seeds};
 use world::Counts;
 
 /// How many seeds a normal run has: half a minute's worth on two cores, unoptimised.
@@ -137,7 +137,7 @@ fn rolled_back_disks_lose_no_key_that_any_disk_still_has() {
 /// No seed of `test` may break a rule, and together they must see everything in `happens`.
 fn hold(test: &'static str, usual: u64, happens: &[&str], run: impl Fn(u64, Watched) -> Outcome + Sync) {
     let watched = if chosen_seed().is_some() { Watched::Told } else { Watched::No };
-    let outcomes = run_all(seeds(test, 1..=usual), |seed| run(seed, watched));
+    let outcomes = run_all(seeds(test, 1..=affordable(usual)), |seed| run(seed, watched));
     let failed = outcomes.iter().filter(|outcome| outcome.broken.is_some()).count();
     let mut counts = Counts::new();
     for (what, count) in outcomes.iter().flat_map(|outcome| &outcome.counts) {
@@ -145,7 +145,7 @@ fn hold(test: &'static str, usual: u64, happens: &[&str], run: impl Fn(u64, Watc
     }
     eprintln!("{} seeds: {counts:?}", outcomes.len());
     assert_eq!(failed, 0, "of {} seeds", outcomes.len());
-    if chosen_seed().is_none() {
+    if has_all_seeds() {
         let missing: Vec<_> = happens.iter().filter(|what| !counts.contains_key(**what)).collect();
         assert!(missing.is_empty(), "nothing was seen of {missing:?}: {counts:?}");
     }

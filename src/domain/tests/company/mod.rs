@@ -39,7 +39,7 @@ use self::world::Event;
 use crate::command::Action;
 use crate::keys::KeyRecord;
 use crate::state::features::FeatureLevel;
-use crate::tests::search::{chosen_seed, seeds, setting};
+use crate::tests::search::{affordable, chosen_seed, has_all_seeds, seeds, setting};
 use crate::values::ids::Role;
 use crate::values::tally::HOUR_MS;
 
@@ -116,15 +116,15 @@ fn check_both(usual: u64) {
     }
     println!("{}\n{:?}", table(&[(OLD.0, &old), (NEW.0, &new)]), old.events);
     assert_eq!(old.events, new.events);
-    // The figures of a single seed can be equal.
-    for measure in Measure::ALL.into_iter().filter(|_| chosen_seed().is_none()) {
+    // The figures of a few seeds can be equal.
+    for measure in Measure::ALL.into_iter().filter(|_| has_all_seeds()) {
         assert!(new.sum(measure, |_| true) < old.sum(measure, |_| true), "{measure:?}");
     }
 }
 
 #[test]
 fn level_13_has_no_fault_and_lower_figures() {
-    check_both(100);
+    check_both(affordable(100));
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn the_table_of_both_levels() {
 
 #[test]
 fn the_upgrade_gives_nobody_a_key_that_level_12_refused_and_takes_none_from_its_user() {
-    for seed in seeds("company-upgrade", 0..100) {
+    for seed in seeds("company-upgrade", 0..affordable(100)) {
         let seed = seed.number;
         let (mut company, world) = play_until(20 + seed % 60, seed, OLD, false);
         let given = |company: &play::Company| {

@@ -13,7 +13,7 @@ use crate::machines::MachineRecord;
 use crate::salvage::Change;
 use crate::testing::{node, variants_of};
 use crate::tests::company::dice::Dice;
-use crate::tests::search::{chosen_seed, seeds};
+use crate::tests::search::{affordable, has_all_seeds, seeds};
 use crate::values::sealed::Fingerprint;
 
 const STEPS: usize = 150;
@@ -167,7 +167,7 @@ impl Search {
 /// Returns the words of all steps.
 fn search() -> BTreeSet<String> {
     let mut words = BTreeSet::new();
-    for seed in seeds("two-people", 0..16) {
+    for seed in seeds("two-people", 0..affordable(16)) {
         let seed = seed.number;
         let (mut search, mut story) = (Search::new(seed), Vec::new());
         for _ in 0..STEPS {
@@ -188,7 +188,7 @@ fn search() -> BTreeSet<String> {
 #[test]
 fn one_person_with_all_roles_gets_around_no_guard() {
     let drawn = search();
-    if chosen_seed().is_some() {
+    if !has_all_seeds() {
         return;
     }
     let all = [
