@@ -299,13 +299,12 @@ impl Fleet {
             let mut action = self.key_rows(number..number + 1, notes, change);
             request = loop {
                 let said = self.answer(&importer(), action.clone());
-                match (&said.reply, &mut action) {
-                    (Reply::EscrowedMany(all), Action::Filing(_, sealed))
-                        if let [EscrowAnswer::NeedsSealing(requests)] = &all[..] =>
-                    {
-                        sealed.extend(sealings(requests.clone()));
-                    }
-                    _ => break request_in(&said),
+                if let (Reply::EscrowedMany(all), Action::Filing(_, sealed)) = (&said.reply, &mut action)
+                    && let [EscrowAnswer::NeedsSealing(requests)] = &all[..]
+                {
+                    sealed.extend(sealings(requests.clone()));
+                } else {
+                    break request_in(&said);
                 }
             };
         }
