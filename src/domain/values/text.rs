@@ -13,6 +13,8 @@ const DECODED_MAX_BYTES: usize = CHUNK_BYTES / 2 * 3;
 /// The number of bytes that tell the encoding.
 const SIGNATURE_BYTES: usize = 4;
 
+static ZEROS: [u8; CHUNK_BYTES] = [0; CHUNK_BYTES];
+
 /// Converts the text of `source` to UTF-8 without a byte-order mark. Text in any other encoding passes
 /// unchanged.
 pub struct Utf8<R> {
@@ -59,7 +61,8 @@ impl<R: Read> Utf8<R> {
     /// Reads and decodes the next chunk.
     fn fill(&mut self) -> io::Result<()> {
         let before = self.raw.len();
-        self.raw.resize(CHUNK_BYTES, 0);
+        // Unoptimised, `resize` loops over every byte, which takes minutes if the source gives only a few at a time.
+        self.raw.extend_from_slice(&ZEROS[before..]);
         let read = self.source.read(&mut self.raw[before..]);
         self.raw.truncate(before + read.as_ref().map_or(0, |read| *read));
         self.ended = read? == 0;
