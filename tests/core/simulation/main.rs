@@ -86,7 +86,7 @@ use run::{Outcome, Watched, run, run_as};
 use strongroom_testing::{Seed, affordable, chosen_seed, has_all_seeds, rows, sample, seeded, seeds};
 use world::Counts;
 
-/// How many seeds a normal run has: half a minute's worth on two cores, unoptimised.
+/// How many seeds CI tries.
 const SEEDS: u64 = 60;
 /// What some seed or other must have seen: a simulation in which nothing happens finds nothing.
 const HAPPENS: [&str; 19] = [

@@ -157,7 +157,8 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_panic_only_ends_its_operation() {
         let policy = BlockingPolicy::new();
-        assert!(policy.run(|| panic!("on purpose") as ()).await.is_err());
+        let fails: fn() = || panic!("on purpose");
+        assert!(policy.run(fails).await.is_err());
         // Printing the panic may have been slow.
         policy.slow_until.store(0, Ordering::Relaxed);
         assert!(runs_in_place(&policy).await);
