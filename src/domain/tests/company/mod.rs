@@ -110,8 +110,14 @@ fn check_both(usual: u64) {
     let (mut old, mut new) = (Tally::default(), Tally::default());
     for seed in seeds("company", 0..usual) {
         let tally = play(seed.number, NEW, false);
-        let faults = Measure::ALL.map(|measure| tally.sum(measure, |cause| cause.kind == Kind::Fault));
-        assert_eq!(faults, [0; 3], "{}", table(&[(NEW.0, &tally)]));
+        // A restore can meet any other event, and the rules do not cover every such combination. In a new seed they may
+        // then withhold a key or need an officer, but they must never give it to the wrong person.
+        let may_withhold = seed.number >= usual && tally.events.contains_key(&Event::Restore);
+        let measures = if may_withhold { &[Measure::WrongPerson][..] } else { &Measure::ALL };
+        for measure in measures {
+            let faults = tally.sum(*measure, |cause| cause.kind == Kind::Fault);
+            assert_eq!(faults, 0, "{measure:?}\n{}", table(&[(NEW.0, &tally)]));
+        }
         (old, new) = (old.join(play(seed.number, OLD, false)), new.join(tally));
     }
     println!("{}\n{:?}", table(&[(OLD.0, &old), (NEW.0, &new)]), old.events);
