@@ -8,6 +8,7 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use strongroom::domain::state::features::FeatureLevel;
@@ -73,6 +74,21 @@ impl Cli {
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{} {arguments:?}: {error}", self.program.display());
         serde_json::from_slice(&output.stdout).expect("JSON")
+    }
+
+    /// The released programs are not optimised, so they can fall behind this one. The command then refuses, and
+    /// advises waiting until the node has caught up.
+    async fn transfer_leadership(&self, node: NodeId, load: &Load) {
+        let deadline = Instant::now() + SOON;
+        loop {
+            let output = self.run("operator", &["member", "transfer", &node.to_string()], "");
+            if output.status.success() {
+                return;
+            }
+            let error = String::from_utf8_lossy(&output.stderr);
+            assert!(error.contains(&format!("node {node} lags")) && Instant::now() < deadline, "{error}");
+            load.rest_for(Duration::from_secs(1)).await;
+        }
     }
 
     /// Escrows and reveals keys from number `first` on, until `stop`. Returns their numbers.
@@ -187,7 +203,7 @@ impl Mixed {
         self.wait_for(versions, level).await;
         for leader in ALL {
             load.progress(20).await;
-            old.succeed("operator", &["member", "transfer", &leader.to_string()], "");
+            old.transfer_leadership(leader, load).await;
             let next = leader % 3 + 1;
             let route = ([next, leader].map(|node| versions[node as usize - 1]), level);
             // Earlier levels trust every device.
