@@ -76,8 +76,8 @@ impl Cli {
         serde_json::from_slice(&output.stdout).expect("JSON")
     }
 
-    /// The released programs are not optimised, so they can fall behind this one. The command then refuses, and
-    /// advises waiting until the node has caught up.
+    /// Any node can fall behind under load, above all an unoptimised release beside the `dist` build. The command
+    /// then refuses, and advises waiting until the node has caught up.
     async fn transfer_leadership(&self, node: NodeId, load: &Load) {
         let deadline = Instant::now() + SOON;
         loop {

@@ -45,6 +45,8 @@ use crate::values::tally::HOUR_MS;
 
 const OLD: FeatureLevel = FeatureLevel::VERSION_0_2;
 const NEW: FeatureLevel = FeatureLevel::VERSION_0_3;
+/// The seeds below this one make the table in the README, and have no fault of any kind.
+const TABLE_SEEDS: u64 = 2_000;
 
 fn run(seeds: impl IntoIterator<Item = u64>, level: FeatureLevel) -> Tally {
     seeds.into_iter().map(|seed| play(seed, level, false)).fold(Tally::default(), Tally::join)
@@ -112,7 +114,7 @@ fn check_both(usual: u64) {
         let tally = play(seed.number, NEW, false);
         // A restore can meet any other event, and the rules do not cover every such combination. In a new seed they may
         // then withhold a key or need an officer, but they must never give it to the wrong person.
-        let may_withhold = seed.number >= usual && tally.events.contains_key(&Event::Restore);
+        let may_withhold = seed.number >= TABLE_SEEDS && tally.events.contains_key(&Event::Restore);
         let measures = if may_withhold { &[Measure::WrongPerson][..] } else { &Measure::ALL };
         for measure in measures {
             let faults = tally.sum(*measure, |cause| cause.kind == Kind::Fault);
@@ -136,7 +138,7 @@ fn level_13_has_no_fault_and_lower_figures() {
 #[test]
 #[ignore = "a measurement"]
 fn the_table_of_both_levels() {
-    check_both(setting("STRONGROOM_SEEDS").unwrap_or(2_000));
+    check_both(setting("STRONGROOM_SEEDS").unwrap_or(TABLE_SEEDS));
 }
 
 #[test]
