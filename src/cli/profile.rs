@@ -2,12 +2,14 @@
 //!
 //! Beside the files of any profile it has `endpoints`, with one member on each line, and `former-ca.crt`. Once it has
 //! called two related clusters, such as a drill and its original, `other-endpoints` has the members of the other one.
+//! `addresses` has the last good IP addresses of the endpoints, for a day when the name servers are down.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress};
 use strongroom_domain::access::control::request::key_fingerprint;
@@ -19,7 +21,7 @@ use strongroom_protocol::tls::ca::{FORMER_CA_FILE, RequestedKey, is_root_certifi
 use strongroom_protocol::tls::{
     AUTHORITIES_MAX, CertificateFacts, DeviceKey, Tls, TlsError, TlsPaths, Token, TrustAnchors, pem,
 };
-use strongroom_util::private_file;
+use strongroom_util::{net, private_file};
 
 use super::{Exit, Failure, Global, Printer, input, system};
 
@@ -28,10 +30,13 @@ const ENDPOINTS_FILE: &str = "endpoints";
 const GIVEN_ENDPOINTS_FILE: &str = "given-endpoints";
 /// The members of the related cluster that the profile called before.
 const OTHER_ENDPOINTS_FILE: &str = "other-endpoints";
+const ADDRESSES_FILE: &str = "addresses";
 /// A profile renews its certificate at this age, in seconds.
 const RENEW_AFTER_SECONDS: u64 = 24 * 3_600;
 /// Longest that a command is held up by keeping its profile up to date.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest that it waits for the address of an endpoint that it has not used.
+const LOOKUP_PATIENCE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(super) struct LoginCommand {
@@ -53,6 +58,7 @@ impl LoginCommand {
         let endpoints = given.unwrap_or_else(|| Client::addresses(token.endpoints()));
         let Credential { name, roles, .. } = log_in_at(&endpoints, global.options(), &token, &dir).await?;
         write(&dir, GIVEN_ENDPOINTS_FILE, lines.as_bytes())?;
+        save_addresses(&dir).await;
         let document = json!({ "cluster": token.cluster(), "name": name, "roles": roles, "profile": dir });
         printer.result(&document, || {
             format!(
@@ -176,6 +182,18 @@ pub(super) fn endpoints(dir: &Path) -> Vec<EndpointAddress> {
     Client::addresses(&distinct.map(str::to_owned).collect::<Vec<_>>())
 }
 
+/// Lets connections fall back to the IP addresses that the profile in `dir` has saved.
+pub(super) fn load_addresses(dir: &Path) {
+    net::load(&dir.join(ADDRESSES_FILE));
+}
+
+/// Saves the IP addresses of all endpoints. After a failure, the older ones stay.
+async fn save_addresses(dir: &Path) {
+    let names: Vec<String> = endpoints(dir).iter().map(ToString::to_string).collect();
+    join_all(names.iter().map(|name| net::resolve(name, LOOKUP_PATIENCE))).await;
+    let _ = net::save(&dir.join(ADDRESSES_FILE), &names);
+}
+
 /// Learns the members and the CAs, and renews the certificate if that is due. A failure harms nothing: the profile still
 /// works, and the next command tries again.
 pub(super) async fn refresh(dir: &Path, client: &Client, tls: &Tls) {
@@ -194,6 +212,7 @@ pub(super) async fn refresh(dir: &Path, client: &Client, tls: &Tls) {
         store(dir, &key, &client.redeem(None, &key.request()?, "").await?)
     };
     let _ = tokio::time::timeout(REFRESH_TIMEOUT, refresh).await;
+    save_addresses(dir).await;
 }
 
 fn store(dir: &Path, key: &DeviceKey, credential: &Credential) -> Result<(), Failure> {

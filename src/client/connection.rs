@@ -14,6 +14,7 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use strongroom_protocol::metadata::USER_AGENT;
 use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
+use strongroom_util::net;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
@@ -58,8 +59,10 @@ pub(super) async fn dial(
     time: Duration,
 ) -> Result<(Channel, PeerCertificate), DialError> {
     timeout(time, async {
-        let tcp = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.map_err(|_| DialError::Slow)?;
-        let tcp = tcp.map_err(DialError::Away)?;
+        // With half of the time, so that a slow lookup is not reported as a slow node.
+        let found = net::resolve(address, time / 2).await.map_err(DialError::Away)?;
+        let tcp = timeout(CONNECT_TIMEOUT, TcpStream::connect(found.as_slice())).await;
+        let tcp = tcp.map_err(|_| DialError::Slow)?.map_err(DialError::Away)?;
         // Requests are small and callers wait for them: Nagle's algorithm would delay them.
         tcp.set_nodelay(true).map_err(DialError::Away)?;
         let (stream, server) = tls.connect(tcp, ExpectedPeer::AnyNode).await.map_err(DialError::Tls)?;
@@ -86,8 +89,9 @@ pub(super) async fn dial(
 
 /// The round-trip time to `address`, measured by a TCP handshake. `None` if it does not answer in time.
 pub(super) async fn round_trip(address: &str) -> Option<Duration> {
+    let found = net::resolve(address, MEASURE_TIMEOUT).await.ok()?;
     let started = Instant::now();
-    match timeout(MEASURE_TIMEOUT, TcpStream::connect(address)).await {
+    match timeout(MEASURE_TIMEOUT, TcpStream::connect(found.as_slice())).await {
         Ok(Ok(_)) => Some(started.elapsed()),
         _ => None,
     }

@@ -161,8 +161,8 @@ impl Client {
     }
 
     /// Asks every endpoint which cluster it belongs to, so that later calls pass over nodes in whose place a related
-    /// cluster serves. It takes a second at most. Escrows do this by themselves, and so does every call with
-    /// [`Preference::Nearest`].
+    /// cluster serves. Once a name has resolved, it takes a second at most. Escrows do this by themselves, and so does
+    /// every call with [`Preference::Nearest`].
     pub async fn compare_clusters(&self) {
         self.pool.compare_clusters().await;
     }

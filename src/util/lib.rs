@@ -4,6 +4,8 @@ pub mod error;
 pub mod metrics;
 pub mod mutex;
 #[doc(hidden)]
+pub mod net;
+#[doc(hidden)]
 pub mod opaque;
 pub mod private_file;
 pub mod task;

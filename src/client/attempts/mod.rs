@@ -3,8 +3,8 @@
 mod survey;
 
 use std::error::Error;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -43,6 +43,8 @@ pub(super) struct Pool {
     tls: Tls,
     endpoints: Vec<Endpoint>,
     options: ClientOptions,
+    /// Set once the name of any endpoint has resolved.
+    resolved: OnceLock<()>,
     /// Set once the endpoints were measured, before the first call.
     surveyed: OnceCell<()>,
     pub(super) clusters: Clusters,
@@ -85,6 +87,7 @@ impl Pool {
             tls,
             endpoints,
             options,
+            resolved: OnceLock::new(),
             surveyed: OnceCell::new(),
             clusters: Clusters::default(),
             compared: OnceCell::new(),
@@ -133,8 +136,11 @@ impl Pool {
         Box::pin(async move {
             let started = Instant::now();
             let deadline = started + self.options.timeout;
-            self.survey_once(deadline).await;
-            let mut tried = FailedAttempts::default();
+            let troubles = self.resolve_any(self.options.timeout).await.err().unwrap_or_default();
+            let mut tried = FailedAttempts { troubles, ..FailedAttempts::default() };
+            if tried.troubles.is_empty() {
+                self.survey_once(deadline).await;
+            }
             let mut backoff = BACKOFF_FIRST;
             loop {
                 if let Some(answer) = self.round(trace, operation, deadline, &mut tried).await? {

@@ -1,19 +1,22 @@
-//! What a client finds out about its endpoints: their distances, their zones and their clusters.
+//! What a client finds out about its endpoints: their addresses, their distances, their zones and their clusters.
 
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _, TryFutureExt as _};
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto;
 use strongroom_util::mutex::lock;
+use strongroom_util::net;
 use tokio::time::{Instant, timeout};
 
 use super::{ATTEMPT_MIN, Pool};
 use crate::connection::{DialError, round_trip};
 use crate::endpoint::Endpoint;
+use crate::error::EndpointTrouble;
 use crate::{Budget, Preference, UnaryRequest};
 
 /// Bound of the status call that finds the zone of each node.
@@ -26,10 +29,36 @@ const COMPARISON_HOLDS: Duration = Duration::from_secs(300);
 const CALLS_IN_LINE: u32 = 3;
 
 impl Pool {
+    /// Looks up all endpoints at once, and waits until one has an address. An attempt at a single endpoint is too short
+    /// to wait for a second name server.
+    ///
+    /// # Errors
+    /// Why each name did not resolve within `patience`.
+    pub(super) async fn resolve_any(&self, patience: Duration) -> Result<(), Vec<EndpointTrouble>> {
+        if self.resolved.get().is_some() {
+            return Ok(());
+        }
+        let (mut lookups, mut troubles) = (FuturesUnordered::new(), Vec::new());
+        for address in self.endpoints.iter().map(Endpoint::address) {
+            let trouble = move |error: std::io::Error| EndpointTrouble::new(address, error.to_string());
+            lookups.push(net::resolve(address, patience).map_err(trouble).boxed());
+        }
+        while let Some(found) = lookups.next().await {
+            let Err(trouble) = found else {
+                self.resolved.get_or_init(|| ());
+                return Ok(());
+            };
+            troubles.push(trouble);
+        }
+        Err(troubles)
+    }
+
     /// Connects to the first endpoint that is there, however slowly it answers. The next call meets any failure again.
     pub(crate) async fn wait_for_turn(&self) {
         // The nearest endpoint is not known before the first call.
-        if self.options.preference != Preference::AsGiven {
+        if self.options.preference != Preference::AsGiven
+            || self.resolve_any(self.options.timeout).await.is_err()
+        {
             return;
         }
         let time = self.options.timeout.saturating_mul(CALLS_IN_LINE);
@@ -61,7 +90,7 @@ impl Pool {
             self.has_spare_connections.store(true, Ordering::Relaxed);
         };
         Box::pin(async move {
-            if self.endpoints.len() < 2 {
+            if self.endpoints.len() < 2 || self.resolve_any(self.options.timeout).await.is_err() {
                 return;
             }
             let compared = self.compared.get_or_init(|| ask_all().map(|()| Mutex::new(Instant::now()))).await;

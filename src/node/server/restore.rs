@@ -24,7 +24,7 @@ use strongroom_util::error::chain;
 
 use super::{ServerError, credential, load_tls, member};
 use crate::backup::{self, BackupContents, BackupError, FirstMember};
-use crate::raft::network::peers::{Peers, describe};
+use crate::raft::network::peers::{Peers, describe_at};
 use crate::raft::recovery::ASK_TIMEOUT;
 use crate::seal::Keyring;
 
@@ -96,7 +96,8 @@ async fn plan_restore(
     let (mut plan, members) = read_plan(config, contents).map_err(BackupError::from)?;
     plan.objections.extend(contents.signer_objection(keyring, &config.backup_settings().folder));
     let ask = async |member: &NodeRecord| {
-        describe(&mut peers.whoever_is_at(&member.peer_address).0, ASK_TIMEOUT).await.ok()
+        let address = &member.peer_address;
+        describe_at(address, &mut peers.whoever_is_at(address).0, ASK_TIMEOUT).await.ok()
     };
     let forks = Lineage::read(&contents.rows).map_err(BackupError::from)?.forks();
     let backed_up =

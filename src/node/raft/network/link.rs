@@ -19,6 +19,7 @@ use hyper_util::rt::TokioIo;
 use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
 use strongroom_util::error::root;
 use strongroom_util::mutex::lock;
+use strongroom_util::net;
 use strongroom_util::opaque::OpaqueArc;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -180,7 +181,9 @@ impl VerifiedChannel {
         let connector = tower::service_fn(move |_: Uri| {
             let (tls, address, answered) = (tls.clone(), dialed.clone(), answered.clone());
             async move {
-                let tcp = TcpStream::connect(&address).await?;
+                // With half of the time, so that a slow lookup is not logged as a slow node.
+                let found = net::resolve(&address, CONNECT_TIMEOUT / 2).await?;
+                let tcp = TcpStream::connect(found.as_slice()).await?;
                 tcp.set_nodelay(true)?;
                 let (stream, server) = tls.connect(tcp, expected).await.map_err(io::Error::other)?;
                 *lock(&answered) = Some(server);

@@ -17,6 +17,7 @@ use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls};
 use strongroom_store::format::VALUE_MAX_BYTES;
 use strongroom_store::watermark::LogWatermark;
 use strongroom_util::mutex::lock;
+use strongroom_util::net;
 use tokio::time::timeout;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
@@ -195,6 +196,19 @@ pub async fn describe(client: &mut PeerClient, limit: Duration) -> Result<Descri
         Ok(answer) => answer.map(Response::into_inner),
         Err(_) => Err(Status::deadline_exceeded(format!("no answer within {} s", limit.as_secs()))),
     }
+}
+
+/// As [`describe`], for a single question to `address`. Its name may be new to this process, so the lookup does not
+/// count towards `limit`.
+pub(crate) async fn describe_at(
+    address: &str,
+    client: &mut PeerClient,
+    limit: Duration,
+) -> Result<DescribeResponse, Status> {
+    net::resolve(address, net::LOOKUP_TIMEOUT)
+        .await
+        .map_err(|error| Status::unavailable(error.to_string()))?;
+    describe(client, limit).await
 }
 
 fn client(link: Link, addressee: Addressee) -> PeerClient {

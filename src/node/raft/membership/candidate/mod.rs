@@ -15,7 +15,7 @@ use super::super::types::Member;
 use super::Membership;
 use super::refused::Refused;
 use crate::raft::admission::feature_level::supported_by;
-use crate::raft::network::peers::describe;
+use crate::raft::network::peers::describe_at;
 use crate::seal::is_recipient;
 
 /// Longest a node may take to describe itself.
@@ -151,7 +151,7 @@ impl Membership {
 
     async fn describe_as(&self, address: &str, expected: ExpectedPeer) -> Result<DescribeResponse, Refused> {
         let mut client = self.consensus.peer_clients().stranger(address, expected);
-        let described = describe(&mut client, DESCRIBE_TIMEOUT).await;
+        let described = describe_at(address, &mut client, DESCRIBE_TIMEOUT).await;
         described.map_err(|status| describe_error(address, &status))
     }
 
