@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ldap3::controls::{Control, ControlType, PagedResults};
-use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchResult};
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope, SearchResult, StdStream};
 use rustls::ClientConfig;
-use strongroom_util::error::chain;
+use strongroom_protocol::tls::connection_error;
+use strongroom_util::net;
 use strongroom_util::task::spawn;
+use tokio::net::TcpStream;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{DirectoryError, Entry, escaped};
@@ -86,10 +88,15 @@ pub struct Connection {
 
 impl Connection {
     pub(crate) async fn open(controller: &str, tls: Arc<ClientConfig>) -> Result<Self, DirectoryError> {
-        // The library ignores StartTLS for ldaps://, and fails if an ldap:// server declines it.
-        let settings = LdapConnSettings::new().set_config(tls).set_starttls(true);
-        let (driver, ldap) =
-            within(CALL_TIMEOUT, controller, LdapConnAsync::with_settings(settings, controller)).await?;
+        let found = net::resolve(address_of(controller), net::LOOKUP_TIMEOUT).await;
+        let found = found.map_err(|error| unusable(controller, &error))?;
+        let open = async {
+            let tcp = StdStream::Tcp(TcpStream::connect(found.as_slice()).await?.into_std()?);
+            // The library ignores StartTLS for ldaps://, and fails if an ldap:// server declines it.
+            let settings = LdapConnSettings::new().set_std_stream(tcp).set_config(tls).set_starttls(true);
+            LdapConnAsync::with_settings(settings, controller).await
+        };
+        let (driver, ldap) = within(CALL_TIMEOUT, controller, open).await?;
         // If the connection breaks, the call that waits on it fails too.
         let _driver = AbortOnDropHandle::new(spawn(async move { drop(driver.drive().await) }));
         Ok(Self { controller: controller.to_owned(), domain: Domain::default(), ldap, _driver })
@@ -215,6 +222,15 @@ impl Connection {
     }
 }
 
+/// The `host:port` in the URL of a controller.
+pub fn address_of(controller: &str) -> &str {
+    controller.split_once("://").map_or(controller, |(_, address)| address)
+}
+
+fn unusable(controller: &str, error: &(dyn std::error::Error + 'static)) -> DirectoryError {
+    DirectoryError::Down(format!("{controller} cannot be used: {}", connection_error(error, "directory.ca")))
+}
+
 async fn within<T>(
     limit: Duration,
     controller: &str,
@@ -222,9 +238,8 @@ async fn within<T>(
 ) -> Result<T, DirectoryError> {
     match tokio::time::timeout(limit, call).await {
         Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(error)) => {
-            Err(DirectoryError::Down(format!("{controller} cannot be used: {}", chain(&error))))
-        }
+        Ok(Err(LdapError::Io { source })) => Err(unusable(controller, &source)),
+        Ok(Err(error)) => Err(unusable(controller, &error)),
         Err(_) => {
             Err(DirectoryError::Down(format!("{controller} did not answer within {} s", limit.as_secs())))
         }

@@ -2,6 +2,7 @@
 //! redirects.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use axum::http::header::{HOST, USER_AGENT};
 use axum::http::{HeaderValue, Response, Uri, request};
 use data_encoding::BASE64;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use hyper::client::conn::http1;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
@@ -19,6 +20,7 @@ use strongroom_config::provider_url;
 use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::tls::{TlsError, read_private};
 use strongroom_util::error::chain;
+use strongroom_util::net;
 use strongroom_util::task::spawn;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -27,7 +29,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tower::ServiceExt as _;
 use zeroize::Zeroizing;
 
-/// Longest time from the lookup of the host to the end of the answer.
+/// Longest time from the first attempt to connect to the end of the answer.
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// Largest body of an answer. A set of keys with their certificates has some ten kilobytes.
 const ANSWER_MAX_BYTES: usize = 1024 * 1024;
@@ -59,27 +61,49 @@ pub(crate) fn send_through(
     request: request::Builder,
     body: String,
 ) -> BoxFuture<'_, io::Result<Response<Bytes>>> {
-    Box::pin(async { tokio::time::timeout(TIMEOUT, exchange(proxy, tls, request, body)).await? })
+    Box::pin(async move {
+        let url = provider_url(&request.uri_ref().map(ToString::to_string).unwrap_or_default())
+            .map_err(io::Error::other)?;
+        let proxy = proxy.filter(|_| is_https(&url));
+        let first_hop = proxy.as_ref().map_or(&url, |proxy| &proxy.url);
+        let found = net::resolve(&address_of(first_hop), net::LOOKUP_TIMEOUT).await?;
+        let call = async {
+            let tcp = match proxy {
+                Some(proxy) => proxy.tunnel(found, url.clone()).await?,
+                None => TcpStream::connect(found.as_slice()).await?,
+            };
+            exchange(tcp, tls, &url, request, body).await
+        };
+        let late =
+            |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", TIMEOUT.as_secs()));
+        tokio::time::timeout(TIMEOUT, call).await.map_err(late)?
+    })
+}
+
+fn is_https(url: &Uri) -> bool {
+    url.scheme_str() == Some("https")
+}
+
+fn address_of(url: &Uri) -> String {
+    net::address(
+        url.host().unwrap_or_default(),
+        url.port_u16().unwrap_or(if is_https(url) { 443 } else { 80 }),
+    )
 }
 
 async fn exchange(
-    proxy: Option<OutboundProxy>,
+    tcp: TcpStream,
     tls: &TlsConnector,
+    url: &Uri,
     request: request::Builder,
     body: String,
 ) -> io::Result<Response<Bytes>> {
-    let url = provider_url(&request.uri_ref().map(ToString::to_string).unwrap_or_default())
-        .map_err(io::Error::other)?;
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let stream = if url.scheme_str() == Some("https") {
+    let stream = if is_https(url) {
+        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let tcp = match proxy {
-            Some(proxy) => proxy.tunnel(url.clone()).await?,
-            None => TcpStream::connect((host, url.port_u16().unwrap_or(443))).await?,
-        };
         Either::Left(tls.connect(name, tcp).await?)
     } else {
-        Either::Right(TcpStream::connect((host, url.port_u16().unwrap_or(80))).await?)
+        Either::Right(tcp)
     };
     let request = request
         .uri(url.path_and_query().map_or("/", |path| path.as_str()))
@@ -109,13 +133,20 @@ impl OutboundProxy {
         Ok(Some(Self { url: url.parse()?, authorization: authorization.transpose()? }))
     }
 
-    async fn tunnel(self, server: Uri) -> io::Result<TcpStream> {
-        let mut tunnel = Tunnel::new(self.url.clone(), HttpConnector::new());
+    /// Connects to the proxy at the `found` addresses, and through it to `server`.
+    fn tunnel(self, found: Vec<SocketAddr>, server: Uri) -> BoxFuture<'static, io::Result<TcpStream>> {
+        let connect = tower::service_fn(move |_: Uri| {
+            let found = found.clone();
+            async move { TcpStream::connect(found.as_slice()).await.map(TokioIo::new) }.boxed()
+        });
+        let mut tunnel = Tunnel::new(self.url.clone(), connect);
         if let Some(authorization) = self.authorization {
             tunnel = tunnel.with_auth(authorization);
         }
-        let opened = tunnel.oneshot(server).await.map(TokioIo::into_inner);
-        opened.map_err(|error| io::Error::other(format!("the proxy {}: {}", self.url, chain(&error))))
+        let opened = tunnel.oneshot(server).map_ok(TokioIo::into_inner);
+        opened
+            .map_err(move |error| io::Error::other(format!("the proxy {}: {}", self.url, chain(&error))))
+            .boxed()
     }
 }
 

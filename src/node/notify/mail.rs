@@ -5,20 +5,21 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use lettre::Address;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
 use lettre::transport::smtp::extension::ClientId;
-use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Tokio1Executor};
 use strongroom_config::{Channel, HostAndPort, ReceiverSettings};
+use strongroom_protocol::tls::connection_error;
 use strongroom_util::error::chain;
 use strongroom_util::mutex::lock;
 use tokio::time::Instant;
 
 use super::Sender;
 use super::message::Message;
-use super::output::{Blame, SendFailure};
+use super::output::{Blame, CA_SETTING, SendFailure, connector};
+use super::smtp::{self, Encryption, SmtpError};
 use crate::https::read_secret;
 
 /// The pause before a refused password is tried again. A directory usually forgets failed sign-ins after 10 to 30
@@ -28,7 +29,9 @@ const PASSWORD_PAUSE: Duration = Duration::from_secs(3_600);
 const SIGN_IN_REFUSALS: [u16; 2] = [534, 535];
 
 pub(super) struct Mail {
-    transport: AsyncSmtpTransport<Tokio1Executor>,
+    server: HostAndPort,
+    encryption: Encryption,
+    credentials: Option<Credentials>,
     from: Address,
     sender: Sender,
     /// The hash of `USER:PASSWORD`, if the node signs in.
@@ -58,24 +61,28 @@ impl Mail {
         refused: Arc<Mutex<Option<RefusedPassword>>>,
     ) -> Result<Self, String> {
         let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let tls = match settings.channel {
-            Channel::Smtps(_) => Tls::Wrapper(tls_parameters(host, settings)?),
-            _ if is_local && settings.ca.is_none() => Tls::None,
-            _ => Tls::Required(tls_parameters(host, settings)?),
+        let encryption = match settings.channel {
+            Channel::Smtps(_) => Encryption::Implicit(connector(settings)?),
+            _ if is_local && settings.ca.is_none() => Encryption::None,
+            _ => Encryption::StartTls(connector(settings)?),
         };
-        let mut transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host)
-            .port(*port)
-            .tls(tls)
-            .hello_name(greeting(&sender.host));
-        let mut secret_hash = None;
+        let (mut credentials, mut secret_hash) = (None, None);
         if let Some(secret) = read_secret(settings.secret_file.as_deref()).map_err(|error| chain(&error))? {
             let (user, password) = secret.split_once(':').ok_or("secret_file: USER:PASSWORD")?;
-            transport = transport.credentials(Credentials::new(user.to_owned(), password.to_owned()));
+            credentials = Some(Credentials::new(user.to_owned(), password.to_owned()));
             secret_hash = Some(digest(&SHA256, secret.as_bytes()).as_ref().to_vec());
         }
         let from =
             settings.from.as_deref().and_then(|from| from.parse().ok()).ok_or("from: a mail address")?;
-        Ok(Self { transport: transport.build(), from, sender, secret_hash, refused })
+        Ok(Self {
+            server: (host.clone(), *port),
+            encryption,
+            credentials,
+            from,
+            sender,
+            secret_hash,
+            refused,
+        })
     }
 
     pub async fn send(&self, message: &Message) -> Result<(), SendFailure> {
@@ -98,11 +105,12 @@ impl Mail {
         };
         let mail =
             compose(&self.from, &self.sender, message).map_err(|why| failure(Blame::Mailbox, 0, &why))?;
-        let Err(error) = self.transport.send(mail).await else {
+        let Err(error) = self.deliver(&mail).await else {
             *lock(&self.refused) = None;
             return Ok(());
         };
-        let (code, why) = (error.status().map_or(0, u16::from), error.to_string());
+        let reply = error.downcast_ref().and_then(lettre::transport::smtp::Error::status);
+        let (code, why) = (reply.map_or(0, u16::from), connection_error(&*error, CA_SETTING));
         let Some(secret_hash) = self.secret_hash.clone().filter(|_| SIGN_IN_REFUSALS.contains(&code)) else {
             return Err(failure(blame(code, &why), code, &why));
         };
@@ -113,6 +121,18 @@ impl Mail {
         let failure = SendFailure::new(Blame::Receiver, &why);
         *lock(&self.refused) = Some(RefusedPassword { secret_hash, at: Instant::now(), why });
         Err(failure)
+    }
+
+    async fn deliver(&self, mail: &lettre::Message) -> Result<(), SmtpError> {
+        let mut connection =
+            smtp::connect(&self.server, &self.encryption, &greeting(&self.sender.host)).await?;
+        if let Some(credentials) = &self.credentials {
+            connection.auth(DEFAULT_MECHANISMS, credentials).await?;
+        }
+        connection.send(mail.envelope(), &mail.formatted()).await?;
+        // This says QUIT. The mail is accepted, whatever the answer.
+        connection.abort().await;
+        Ok(())
     }
 
     /// Why the node must not sign in now.
@@ -129,17 +149,6 @@ pub(super) fn greeting(host: &str) -> ClientId {
         Ok(IpAddr::V6(address)) => ClientId::Ipv6(address),
         Err(_) => ClientId::Domain(host.to_owned()),
     }
-}
-
-fn tls_parameters(host: &str, settings: &ReceiverSettings) -> Result<TlsParameters, String> {
-    let mut parameters = TlsParameters::builder(host.to_owned());
-    if let Some(path) = &settings.ca {
-        let unusable = |why: String| format!("{}: {why}", path.display());
-        let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
-        let roots = Certificate::from_pem(&pem).map_err(|error| unusable(error.to_string()))?;
-        parameters = parameters.certificate_store(CertificateStore::None).add_root_certificate(roots);
-    }
-    parameters.build_rustls().map_err(|error| error.to_string())
 }
 
 /// Only the enhanced status (RFC 3463) tells an unknown mailbox from a server that relays nothing for us.

@@ -19,6 +19,7 @@ mod mail;
 mod message;
 mod output;
 mod queue;
+mod smtp;
 mod syslog;
 mod webhook;
 

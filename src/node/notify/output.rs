@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use strongroom_config::{Channel, ReceiverSettings};
-use strongroom_protocol::tls::client_connector;
+use strongroom_protocol::tls::{client_connector, connection_error};
 use strongroom_util::error::chain;
 use strongroom_util::opaque::OpaqueArc;
 use strongroom_util::task::spawn_blocking;
@@ -18,6 +18,8 @@ use super::webhook::Webhook;
 
 /// Longest time for one call of [`Output::send`].
 const SEND_TIMEOUT: Duration = Duration::from_secs(20);
+/// How errors name the file with the CAs of a receiver.
+pub(super) const CA_SETTING: &str = "the receiver's `ca` file";
 
 pub(super) enum Output {
     Mail(Box<Mail>),
@@ -57,7 +59,7 @@ impl SendFailure {
 
 impl From<std::io::Error> for SendFailure {
     fn from(error: std::io::Error) -> Self {
-        Self::new(Blame::Receiver, &chain(&error))
+        Self::new(Blame::Receiver, &connection_error(&error, CA_SETTING))
     }
 }
 
@@ -100,7 +102,7 @@ impl Output {
     }
 }
 
-fn connector(settings: &ReceiverSettings) -> Result<TlsConnector, String> {
+pub(super) fn connector(settings: &ReceiverSettings) -> Result<TlsConnector, String> {
     let own = settings.cert.as_deref().zip(settings.key.as_deref());
     client_connector(settings.ca.as_deref(), own).map_err(|error| chain(&error))
 }

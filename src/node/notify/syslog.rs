@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use strongroom_config::HostAndPort;
+use strongroom_util::net;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -39,7 +39,7 @@ impl Syslog {
     pub async fn send(&self, messages: &[Message]) -> io::Result<()> {
         let (host, port) = &self.server;
         let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
-        let mut stream = self.tls.connect(name, TcpStream::connect((host.as_str(), *port)).await?).await?;
+        let mut stream = self.tls.connect(name, net::connect(&net::address(host, *port)).await?).await?;
         for message in messages {
             stream.write_all(frame(&self.sender, message).as_bytes()).await?;
         }

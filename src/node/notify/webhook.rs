@@ -64,7 +64,8 @@ impl Webhook {
                 .header("webhook-signature", signatures(&self.keys, &message.id, seconds, &body));
         }
         // The body of the answer is left out: some servers repeat the URL in it.
-        let answer = https::send_through(self.proxy.clone(), &self.tls, request, body).await?;
+        let answer = https::send_through(self.proxy.clone(), &self.tls, request, body).await;
+        let answer = answer.map_err(|error| self.without_host(error.into()))?;
         let status = answer.status();
         if status.is_success() {
             return Ok(());
@@ -74,6 +75,13 @@ impl Webhook {
         let is_rejected = REJECTIONS.contains(&status) && retry_after.is_zero();
         let blame = if is_rejected { Blame::Message } else { Blame::Receiver };
         Err(SendFailure { retry_after, ..SendFailure::new(blame, &format!("it answered {status}")) })
+    }
+
+    /// A failed lookup names the host, which at some services is the secret part of the URL.
+    fn without_host(&self, failure: SendFailure) -> SendFailure {
+        let url = provider_url(&self.url).unwrap_or_default();
+        let named = format!("the name {} ", url.host().unwrap_or_default());
+        SendFailure { why: failure.why.replace(&named, "the name in its URL "), ..failure }
     }
 }
 

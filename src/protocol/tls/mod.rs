@@ -21,6 +21,7 @@ mod foreign;
 mod held;
 mod hello;
 mod lists;
+mod outbound;
 mod peer;
 mod preflight;
 mod related;
@@ -61,6 +62,9 @@ pub use files::read_private;
 pub use foreign::{ForeignAuthority, ForeignDevice};
 pub use held::HeldKey;
 use hello::HelloObserver;
+#[doc(hidden)]
+pub use outbound::connection_error;
+pub use outbound::{client_connector, https_connector};
 pub use peer::PeerCertificate;
 pub use preflight::CredentialFile;
 #[doc(hidden)]
@@ -83,7 +87,7 @@ pub use trust::PathSerials;
 pub use trust::{AUTHORITIES_MAX, SigningTime, TrustAnchors};
 use verifier::{Expected, PeerVerifier, client_config};
 pub use watch::{CredentialsProblem, ReloadFailure};
-pub use web::{WebCertificate, WebTls, client_connector, https_connector};
+pub use web::{WebCertificate, WebTls};
 
 use crate::clock::{calendar, unix_now};
 

@@ -233,6 +233,7 @@ macro_rules! verify_signatures {
         }
     };
 }
+pub(super) use verify_signatures;
 
 impl ClientCertVerifier for PeerVerifier {
     fn client_auth_mandatory(&self) -> bool {

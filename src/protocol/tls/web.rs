@@ -1,26 +1,23 @@
-//! TLS as browsers and identity providers speak it: servers have host names, and clients need no certificate.
+//! TLS on the web port, as browsers speak it: servers have host names, and clients need no certificate.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::sign::CertifiedKey;
 use strongroom_util::task::spawn_blocking;
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsConnector, server};
+use tokio_rustls::server;
 use zeroize::Zeroizing;
 
 use super::certificate::leaf_facts;
 use super::credentials::{Acceptor, certificates, key_pair};
-use super::verifier::{Expected, PeerVerifier, provider};
+use super::verifier::{Expected, PeerVerifier};
 use super::watch::WarningLog;
 use super::{
-    CertificateExpiry, CertificateKind, CredentialsProblem, ForeignAuthority, ForeignDevice, PeerCertificate,
-    Tls, TlsError, Urgency, calendar, files, pem, unix_now,
+    CertificateKind, CredentialsProblem, ForeignAuthority, ForeignDevice, PeerCertificate, Tls, TlsError,
+    Urgency, calendar, files, pem, unix_now,
 };
 
 /// The server's side of the web port.
@@ -80,17 +77,21 @@ impl WebCertificate {
         })
     }
 
+    /// The first and the last valid second (Unix) of the certificate in use.
+    #[doc(hidden)]
+    pub fn validity(&self) -> Option<(u64, u64)> {
+        leaf_facts(&self.current.load().cert).ok().map(|facts| (facts.not_before, facts.not_after))
+    }
+
     /// The warning about a certificate that has expired, or soon will.
     pub fn expiry_problem(&self) -> Option<CredentialsProblem> {
-        let facts = leaf_facts(&self.current.load().cert).ok()?;
-        let (subject, serial, not_before, not_after) =
-            (facts.subject, facts.serial, facts.not_before, facts.not_after);
-        let expiry = CertificateExpiry { kind: CertificateKind::Own, subject, serial, not_before, not_after };
-        let urgency = expiry.urgency(unix_now());
+        let (not_before, not_after) = self.validity()?;
+        let urgency = Urgency::of(CertificateKind::Own, not_before, not_after, unix_now());
+        let verb = if urgency == Urgency::Over { "expired" } else { "expires" };
         (urgency > Urgency::None).then(|| CredentialsProblem {
             urgent: urgency > Urgency::Soon,
             text: format!(
-                "the web certificate in {} is valid until {}: replace it",
+                "the portal's certificate {} {verb} at {}: replace it",
                 self.cert.display(),
                 calendar(not_after)
             ),
@@ -141,39 +142,4 @@ fn read(cert: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
         key_pair((cert, &pem(&chain)), (key, &secret))
     };
     with_first(0).or_else(|error| (1..chain.len()).find_map(|first| with_first(first).ok()).ok_or(error))
-}
-
-/// The client's side of ordinary HTTPS. It trusts the CAs in the file `ca`, or else those of the system.
-///
-/// # Errors
-/// [`TlsError::File`], or [`TlsError::Unusable`] if the file holds no CA.
-pub fn https_connector(ca: Option<&Path>) -> Result<TlsConnector, TlsError> {
-    client_connector(ca, None)
-}
-
-/// As [`https_connector`], for a client that may have a certificate of its `own`, and its key.
-///
-/// # Errors
-/// [`TlsError::File`], or [`TlsError::Unusable`] if a file lacks what it should hold.
-pub fn client_connector(ca: Option<&Path>, own: Option<(&Path, &Path)>) -> Result<TlsConnector, TlsError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(match ca {
-        Some(path) => CertificateDer::pem_slice_iter(&files::read(path)?).flatten().collect(),
-        None => rustls_native_certs::load_native_certs().certs,
-    });
-    if let Some(path) = ca.filter(|_| roots.is_empty()) {
-        let what = "holds no certificate (PEM, BEGIN CERTIFICATE)".to_owned();
-        return Err(TlsError::Unusable { path: path.to_owned(), what });
-    }
-    let versions =
-        ClientConfig::builder_with_provider(provider().clone()).with_safe_default_protocol_versions();
-    let config = versions.map_err(TlsError::Unconfigurable)?.with_root_certificates(roots);
-    let config = match own {
-        Some((cert, key)) => {
-            let pair = key_pair((cert, &files::read(cert)?), (key, &files::read_private(key)?))?;
-            config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair)))
-        }
-        None => config.with_no_client_auth(),
-    };
-    Ok(Arc::new(config).into())
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use strongroom_config::{OidcSettings, provider_url};
 use strongroom_domain::values::ids::Timestamp;
-use strongroom_util::error::chain;
+use strongroom_protocol::tls::connection_error;
 use strongroom_util::mutex::lock;
 use tokio::time::{Instant, sleep_until};
 use tokio_rustls::TlsConnector;
@@ -161,7 +161,7 @@ impl Discovery {
             .map_err(|error| down(error.to_string()))?;
         let answer =
             https::send_through(proxy, &self.tls, request.header("accept", "application/json"), body).await;
-        let answer = answer.map_err(|error| down(chain(&error)))?;
+        let answer = answer.map_err(|error| down(connection_error(&error, "web.oidc.ca")))?;
         let status = answer.status();
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
             return Err(down(status.to_string()));

@@ -6,6 +6,7 @@ mod computers;
 mod files;
 mod handshake;
 mod lists;
+mod outbound;
 mod reload;
 mod resumption;
 mod roots;
