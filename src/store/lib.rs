@@ -123,6 +123,8 @@ pub mod recovery;
 pub mod remains;
 mod removal;
 pub mod replaced;
+#[doc(hidden)]
+pub mod reserve;
 pub mod scan;
 mod scrub;
 mod shared;
@@ -171,7 +173,7 @@ pub enum StoreError {
     #[error("{action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// Too little disk is free for work that can wait.
-    #[error("it takes {needed} bytes of free disk, and there are {free}")]
+    #[error("it needs {} MiB of free disk space, and {} MiB are free", needed.div_ceil(1 << 20), free >> 20)]
     DiskFull { needed: u64, free: u64 },
     /// A report has used up its share of the disk.
     #[error("the temporary files of a report: {0}")]

@@ -11,6 +11,8 @@
 //! <data>/snapshots/     the newest snapshot (see `snapshot`)
 //! <data>/cut-off/       keys of entries that Raft has removed from the log (see `cut_off`)
 //! <data>/journal/       reveals that were decided without a quorum (see `journal`)
+//! <data>/reserve        disk space for a start on a full disk (see `reserve`)
+//! <data>/addresses      the last good IP addresses of the members and the domain controllers
 //! <data>/reports/       temporary files of reports (see `spool`); emptied at every start
 //! <data>/census         the figures and the list of the fleet, for the time after a start (see `census`)
 //! <data>/backups/       backups, unless the configuration names another folder (see `backup`)

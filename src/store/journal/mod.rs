@@ -4,6 +4,7 @@
 //! ```text
 //! <data>/journal/own    entries of this node, chained, in order
 //! <data>/journal/told   entries that other nodes sent to this one
+//! <data>/journal/spare-1, spare-2   disk space for `own` on a full disk (see `reserve`)
 //! ```
 //!
 //! Both are small files that are replaced as a whole, in one step: written under another name, fsynced,
@@ -26,6 +27,7 @@
 
 mod peers;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -43,6 +45,7 @@ use uuid::Uuid;
 
 use self::peers::PeerEntries;
 use super::files::{create_dir, read_if_present, remove_durably, write_durably};
+use super::reserve::Spares;
 use super::{StoreError, format};
 
 /// Most entries of this node that wait for the audit trail.
@@ -360,6 +363,16 @@ impl Journal {
         Ok(true)
     }
 
+    /// Reserves the disk space that this node's entries need up to their limit, unless the disk is nearly full.
+    ///
+    /// # Errors
+    /// [`StoreError::Io`], also if the file system cannot allocate ahead.
+    #[doc(hidden)]
+    pub fn refill_reserve(&self) -> Result<(), StoreError> {
+        let _turn = self.turn();
+        Spares::in_directory(&self.0.directory).refill(FILE_MAX_BYTES as u64)
+    }
+
     /// The place of the newest entry ever written; number 0 if there is none.
     pub fn last(&self) -> JournalPlace {
         let OwnEntries { journal, head, .. } = self.look().own;
@@ -437,7 +450,14 @@ impl Journal {
             return Err(JournalError::Full { what: "bytes", limit });
         }
         let path = self.0.directory.join(name);
-        write_durably(&path, &bytes).map_err(StoreError::io("writing", &path))?;
+        let written = write_durably(&path, &bytes).or_else(|error| match error.kind() {
+            // No reveal waits for the entries of other nodes.
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded if name == OWN_FILE => {
+                Spares::in_directory(&self.0.directory).replace(&path, &bytes).unwrap_or(Err(error))
+            }
+            _ => Err(error),
+        });
+        written.map_err(StoreError::io("writing", &path))?;
         Ok(bytes.len())
     }
 }

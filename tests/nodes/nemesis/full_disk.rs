@@ -2,15 +2,17 @@
 //! space again.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 use strongroom::client::{Client, ClientError};
+use strongroom::config::Config;
 use strongroom::domain::values::ids::NodeId;
 use strongroom::proto::{Consistency, FindRequest};
 use tokio::time::{sleep, timeout};
 
+use crate::common::trail::{all_on_record, settled_audit_after, shown};
 use crate::common::*;
 use crate::nemesis::trial::Trial;
 
@@ -35,7 +37,7 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
 
     // The leader's: it says why it ends, and the others go on without anything being lost.
     let first = trial.test.leader().await;
-    trial.disks[&first].fill();
+    fill_with_reserve(&trial, first);
     wait_for_disk_full_exit(&mut trial, first).await;
     load.progress(20).await;
     // Started again by its service manager it says so again, until there is disk space.
@@ -47,7 +49,7 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
     // Another one's as well: no quorum is left, and nothing is acknowledged.
     let rest = others(first);
     let second = rest[0];
-    trial.disks[&second].fill();
+    fill_with_reserve(&trial, second);
     wait_for_disk_full_exit(&mut trial, second).await;
     let (kept, _) = load.finish().await;
     let last = [rest[1]];
@@ -80,6 +82,56 @@ async fn on_full_disks_reads_go_on_and_writes_resume_when_space_is_freed() {
     for node in ALL {
         assert_all_held(&trial.test, node, &kept).await;
     }
+}
+
+fn reserve_of(trial: &Trial, node: NodeId) -> PathBuf {
+    let config = Config::load(&trial.test.cluster.layout().node(node).expect("a node").config_path());
+    config.expect("its settings").data_dir.join("reserve")
+}
+
+/// Fills the disk of `node`, as it is once the node has started on its reserve and that space is gone too.
+fn fill_with_reserve(trial: &Trial, node: NodeId) {
+    trial.disks[&node].fill();
+    fs::remove_file(reserve_of(trial, node)).expect("it had a reserve");
+    trial.disks[&node].fill();
+}
+
+/// A node starts on a full disk, and its journal then needs no free block at all.
+#[tokio::test(flavor = "multi_thread")]
+async fn with_all_disks_full_audited_reveals_continue_also_after_a_restart() {
+    const REVEALS: u64 = 60;
+    let mut trial = Trial::begin(3).await;
+    if trial.disks.is_empty() {
+        return;
+    }
+    steps::escrow(&trial.test, &ALL, 1, REVEALS).await;
+    trial.test.cluster.wait_settled(&ALL).await.expect("all have the keys");
+    support::wait_until(|| reserve_of(&trial, 1).exists()).await;
+    for node in ALL {
+        trial.test.cluster.kill(node).await.expect("killed");
+        trial.disks[&node].fill();
+    }
+    trial.test.cluster.start(1).await.expect("it starts on its reserve");
+    trial.disks[&1].fill();
+    let desk = trial.test.client("helpdesk-advanced", &[1]);
+    // Long reasons, so that the journal grows by many blocks.
+    let reason = |number: u64| format!("{number} {}", "is locked out ".repeat(30).trim_end());
+    let reasons = Vec::from_iter((1..=REVEALS).map(reason));
+    let reveals = (1..).zip(&reasons).map(|(number, reason)| desk.recover(key(number), reason, None));
+    let reveals = Vec::from_iter(reveals);
+    let mut answers = futures_util::stream::iter(reveals).buffered(10);
+    while let Some(answer) = answers.next().await {
+        answer.expect("the survivor shows it");
+    }
+
+    trial.disks.values().for_each(|disk| disk.free_space());
+    for node in others(1) {
+        trial.test.cluster.start(node).await.expect("comes back");
+    }
+    all_on_record(&trial.test, &ALL).await;
+    let audited = shown(&settled_audit_after(&trial.test, 2, Default::default()).await);
+    assert!(reasons.iter().all(|reason| audited.contains_key(reason)), "{audited:?}");
+    support::wait_until(|| reserve_of(&trial, 1).exists()).await;
 }
 
 /// Waits until `node` has ended by itself, and looks whether it said why.
@@ -156,7 +208,7 @@ async fn low_disk_space_blocks_machines_but_not_people() {
     trial.test.cluster.wait_settled(&ALL).await.expect("settled, with equal digests");
 }
 
-/// All disks fill to the last block. Each node that must write exits with the reason, and its unit restarts it again
+/// All disks fill to the last block, and the reserves are used up. Each node that must write exits with the reason, and its unit restarts it again
 /// and again. No client is told of a success. Once there is disk space, the service manager alone brings the cluster
 /// back.
 #[tokio::test(flavor = "multi_thread")]
@@ -169,7 +221,7 @@ async fn with_all_disks_full_the_service_manager_tries_until_space_is_freed() {
     }
     let load = Load::start(&trial.test, 4);
     load.progress(40).await;
-    trial.disks.values().for_each(|disk| disk.fill());
+    ALL.into_iter().for_each(|node| fill_with_reserve(&trial, node));
     // Who does not get to write its vote stays up, and shows what it has.
     let mut down = Vec::new();
     while down.len() < 2 {

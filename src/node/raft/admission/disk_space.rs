@@ -12,6 +12,7 @@
 //! A minority without space changes nothing: it costs no more than nodes that are down, while
 //! refusing writes would cost everybody.
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use strongroom_domain::latest::AnyAction;
@@ -22,13 +23,30 @@ use crate::raft::error::NodeError;
 
 /// A disk with less free space than this counts as full. It is more than a bulk import writes between two
 /// measurements and two comparisons, and holds the reveals of years.
-pub const RESERVE_BYTES: u64 = 64 << 20;
+pub const RESERVE_BYTES: u64 = strongroom_store::reserve::KEEP_FREE_BYTES;
 
-/// The voters with full disks, while the others are no majority; otherwise empty.
+/// Which voters have full disks.
 #[derive(Debug, Default)]
-pub(in crate::raft) struct DiskSpace(Mutex<Vec<NodeId>>);
+pub(in crate::raft) struct DiskSpace {
+    /// Those that answer, while the others are no majority; otherwise empty.
+    blocking: Mutex<Vec<NodeId>>,
+    /// Those whose last answer said so, however long ago.
+    last_heard: Mutex<BTreeSet<NodeId>>,
+}
 
 impl DiskSpace {
+    /// Notes which of the voters that have `answered` are `full`.
+    pub(in crate::raft) fn hear(&self, answered: impl Fn(&NodeId) -> bool, full: &[NodeId]) {
+        let mut last_heard = lock(&self.last_heard);
+        last_heard.retain(|id| !answered(id));
+        last_heard.extend(full);
+    }
+
+    /// The voters whose disks were full when they last answered.
+    pub(in crate::raft) fn last_heard(&self) -> BTreeSet<NodeId> {
+        lock(&self.last_heard).clone()
+    }
+
     /// Takes the result of a comparison, and logs when the refusal of writes starts or ends.
     pub(in crate::raft) fn note(&self, full: &[NodeId], voters: usize) {
         if self.update(full, voters) {
@@ -46,7 +64,7 @@ impl DiskSpace {
     /// refusal of writes.
     fn update(&self, full: &[NodeId], voters: usize) -> bool {
         let full = if has_majority_with_space(full.len(), voters) { Vec::new() } else { full.to_vec() };
-        let mut known = lock(&self.0);
+        let mut known = lock(&self.blocking);
         let is_changed = known.is_empty() != full.is_empty();
         *known = full;
         is_changed
@@ -63,7 +81,7 @@ impl DiskSpace {
 
     /// The voters with full disks, if routine writes are refused because of them.
     pub(in crate::raft) fn full(&self) -> Vec<NodeId> {
-        lock(&self.0).clone()
+        lock(&self.blocking).clone()
     }
 }
 

@@ -292,6 +292,11 @@ impl Consensus {
         &self.core.disk_space
     }
 
+    /// The voters whose disks were full when they last answered this node.
+    pub(crate) fn voters_last_seen_full(&self) -> std::collections::BTreeSet<NodeId> {
+        self.core.disk_space.last_heard()
+    }
+
     /// Whether this node was removed from the cluster.
     pub fn removal(&self) -> &Removal {
         &self.core.removal

@@ -1,17 +1,19 @@
-//! Measures every few seconds how much disk and memory this node uses.
+//! Measures every few seconds how much disk and memory this node uses, and keeps its disk reserves filled.
 //!
 //! A call to the file system can hang with the disk. So one task of its own makes these calls, and all other
 //! code reads the last measurement.
 
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use strongroom_store::StoreError;
 use strongroom_store::directory::Space;
+use strongroom_store::journal::Journal;
 use strongroom_store::state_store::StateStoreStats;
+use strongroom_store::{StoreError, reserve};
 use tokio::time::Instant;
 
-use crate::duties::Schedule;
+use crate::duties::{Failure, Schedule};
 use crate::raft::admission::disk_space::RESERVE_BYTES;
 use crate::raft::consensus::Consensus;
 use crate::raft::error::NodeError;
@@ -20,6 +22,8 @@ use crate::raft::storage::Storage;
 
 /// Between two measurements.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
+/// Between two looks at the reserves.
+const REFILL_EVERY: Duration = Duration::from_secs(10);
 
 /// The disk and memory that a node uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +47,7 @@ impl Usage {
     }
 
     /// Blocks the thread.
-    fn measure(storage: &Storage, directory: &std::path::Path) -> Result<Self, StoreError> {
+    fn measure(storage: &Storage, directory: &Path) -> Result<Self, StoreError> {
         Ok(Self {
             space: Space::of(directory)?,
             log_bytes: storage.log.bytes_on_disk().map_err(StoreError::Log)?,
@@ -84,4 +88,18 @@ impl UsageMeter {
         consensus.duties().start("disk-usage", Schedule::every(MEASURE_EVERY).repeat(measure));
         meter
     }
+}
+
+/// Refills the [reserves](reserve) whenever there is space. A file system that has none is no reason for an alarm.
+pub(super) async fn keep_reserves(data_dir: PathBuf, journal: Journal) {
+    let refill = || {
+        let (data_dir, journal) = (data_dir.clone(), journal.clone());
+        async {
+            let refilled = on_own_thread(move || {
+                Ok(journal.refill_reserve().and_then(|()| reserve::refill(&data_dir))?)
+            });
+            refilled.await.map_err(|error: NodeError| Failure::excused(error.to_string()))
+        }
+    };
+    Schedule::every(REFILL_EVERY).repeat(refill).await;
 }

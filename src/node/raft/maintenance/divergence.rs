@@ -196,6 +196,7 @@ impl DivergenceMonitor {
         let comparison = self.divergence.ask_voters().await;
         let Divergence { consensus, membership, .. } = &self.divergence;
         self.clock.run(consensus, membership, &comparison).await;
+        consensus.disk_space().hear(|id| comparison.others.contains_key(id), &comparison.full);
         consensus.disk_space().note(&comparison.full, comparison.voters);
         let applied =
             comparison.others.iter().filter_map(|(id, digests)| Some((*id, *digests.last_key_value()?.0)));

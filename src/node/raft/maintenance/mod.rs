@@ -6,7 +6,7 @@
 //! | `clock_check` | hands over the leadership if this node's clock is wrong |
 //! | [`degraded_reveals`] | decides reveals without a quorum, and records them later |
 //! | `voter_comparison`, [`digest_vote`], [`divergence`], `repair` | compare the replicas, and repair one that is wrong |
-//! | [`disk_usage`] | measures the disk and memory that this node uses |
+//! | [`disk_usage`] | measures the disk and memory that this node uses, and keeps disk space in reserve |
 //! | [`fetch_snapshot`] | sends snapshots to nodes that ask for one, and fetches them |
 //! | `handover` | brings the keys and reveals of a replaced cluster to its successor |
 //! | `index_secrets` | indexes the secrets and the released names that older versions stored |
@@ -108,6 +108,8 @@ impl Maintenance {
         duties.start_optional("audit-expiry", consensus, audit_expiry::watch);
         duties.start_optional("join-machines", consensus, join_machines::watch);
         duties.start_optional("index-secrets", consensus, index_secrets::watch);
+        let data_dir = consensus.directory().path().to_owned();
+        duties.start("disk-reserve", disk_usage::keep_reserves(data_dir, files.journal.clone()));
         let disk_usage = UsageMeter::start(consensus);
         let divergence = Divergence::start(consensus, membership, &disk_usage);
         Self {

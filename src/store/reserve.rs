@@ -1,0 +1,148 @@
+//! Disk space that is held back for the day when something else fills the disk.
+//!
+//! A reserve is a file of length zero with blocks allocated behind its end, so backups and copies of the data directory
+//! do not grow by it. There are two kinds:
+//!
+//! - `<data>/reserve` is deleted when the node starts on a full disk, because opening the log and the database needs
+//!   space.
+//! - Two spare files take turns as the journal of reveals while the disk is full. Their blocks are overwritten and
+//!   never freed, so this also works while another program takes every free block, or after root has used up the
+//!   blocks that ext4 keeps for it.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use super::StoreError;
+use super::directory::{DataDir, free_bytes};
+use super::files::{create_file, remove_durably, sync_dir};
+
+const START_FILE: &str = "reserve";
+/// Enough to copy a chunk of the log, and to audit reveals for a long time. It is less than [`KEEP_FREE_BYTES`], so that
+/// devices and imports do not use it up.
+const START_BYTES: u64 = 48 << 20;
+/// A node counts its disk as full below this, so a reserve never takes the last of it.
+pub const KEEP_FREE_BYTES: u64 = 64 << 20;
+/// The unit of `st_blocks`.
+const BLOCK_BYTES: u64 = 512;
+
+/// Gives the reserve for a start back to the file system, if less than that is free.
+///
+/// # Errors
+/// [`StoreError::Io`].
+pub fn release_if_full(data: &DataDir) -> Result<(), StoreError> {
+    let path = data.path().join(START_FILE);
+    if path.exists() && free_bytes(data.path())? < START_BYTES {
+        tracing::warn!(data_dir = %data.path().display(), "the disk is full: this node starts on its reserve");
+        remove_durably(&path)?;
+    }
+    Ok(())
+}
+
+/// Allocates the reserve for a start, unless it exists or the disk is nearly full.
+///
+/// # Errors
+/// [`StoreError::Io`], also if the file system cannot allocate ahead.
+pub fn refill(data_dir: &Path) -> Result<(), StoreError> {
+    refill_files(data_dir, &[data_dir.join(START_FILE)], START_BYTES)
+}
+
+/// The two spare files for one file that must be replaceable on a full disk.
+#[derive(Debug)]
+pub(crate) struct Spares {
+    directory: PathBuf,
+    files: [PathBuf; 2],
+}
+
+impl Spares {
+    pub fn in_directory(directory: &Path) -> Self {
+        Self {
+            directory: directory.to_owned(),
+            files: ["spare-1", "spare-2"].map(|name| directory.join(name)),
+        }
+    }
+
+    /// Makes two empty spares for `bytes` each, unless they exist or the disk is nearly full.
+    pub fn refill(&self, bytes: u64) -> Result<(), StoreError> {
+        refill_files(&self.directory, &self.files, bytes)
+    }
+
+    /// As [`write_durably`](super::files::write_durably), without a new block. `None` if there is no spare.
+    pub fn replace(&self, path: &Path, content: &[u8]) -> Option<io::Result<()>> {
+        let mut present = self.files.iter().filter(|spare| spare.exists());
+        let (spare, is_last) = (present.next()?, present.next().is_none());
+        let replace = || {
+            // If the sync after the last exchange has failed, the disk may still have this file under `path`.
+            sync_dir(&self.directory)?;
+            let mut file = OpenOptions::new().write(true).open(spare)?;
+            file.write_all(content)?;
+            // Only if it is longer: setting the length frees the blocks behind the end.
+            if file.metadata()?.len() > content.len() as u64 {
+                file.set_len(content.len() as u64)?;
+            }
+            // Without this, a power loss could leave the name on a half-written file.
+            file.sync_all()?;
+            if is_last && path.exists() {
+                // The old file was the other spare, and becomes one again.
+                renameat_with(CWD, spare, CWD, path, RenameFlags::EXCHANGE)?;
+            } else {
+                fs::rename(spare, path)?;
+            }
+            sync_dir(&self.directory)
+        };
+        Some(replace())
+    }
+}
+
+fn refill_files(directory: &Path, files: &[PathBuf], bytes: u64) -> Result<(), StoreError> {
+    let is_ready = |path: &&PathBuf| {
+        fs::metadata(path).is_ok_and(|file| file.len() == 0 && file.blocks() * BLOCK_BYTES >= bytes)
+    };
+    for path in files.iter().filter(|path| !is_ready(path)) {
+        if free_bytes(directory)? >= bytes + KEEP_FREE_BYTES {
+            let allocated = create_file(path).and_then(|file| allocate(&file, bytes));
+            allocated.map_err(StoreError::io("reserving space in", path))?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(target_os = "linux")]
+fn allocate(file: &File, bytes: u64) -> io::Result<()> {
+    Ok(rustix::fs::fallocate(file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, bytes)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn allocate(_file: &File, _bytes: u64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_spares_take_turns_and_are_emptied_by_a_refill() {
+        let dir = tempfile::tempdir().unwrap();
+        let (spares, path) = (Spares::in_directory(dir.path()), dir.path().join("own"));
+        assert!(spares.replace(&path, b"no spare yet").is_none());
+        spares.refill(4_096).unwrap();
+        let inode = |path: &PathBuf| fs::metadata(path).unwrap().ino();
+        let inodes = spares.files.each_ref().map(inode);
+        for (turn, content) in
+            ["first", "a longer second", "a still longer third", "short"].into_iter().enumerate()
+        {
+            spares.replace(&path, content.as_bytes()).unwrap().unwrap();
+            assert_eq!(
+                (fs::read_to_string(&path).unwrap().as_str(), inode(&path)),
+                (content, inodes[turn % 2])
+            );
+        }
+        spares.refill(4_096).unwrap();
+        assert!(spares.files.iter().all(|spare| fs::read(spare).unwrap().is_empty()));
+        assert_eq!(fs::read_to_string(&path).unwrap(), "short");
+    }
+}
