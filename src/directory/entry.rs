@@ -78,7 +78,7 @@ impl Entry {
         str::from_utf8(self.bytes(name)?).ok()
     }
 
-    fn number(&self, name: &str) -> Option<i64> {
+    pub(crate) fn number(&self, name: &str) -> Option<i64> {
         self.text(name)?.parse().ok()
     }
 

@@ -8,6 +8,7 @@
 //! | `connection` | binds and searches at one controller |
 //! | `entry` | attributes, SIDs and the state of an account |
 //! | `member` | finds a person by a typed name, with the roles that their groups give |
+//! | `restrictions` | why the domain would refuse an account's right password |
 //! | `mock` | a controller for tests, which behaves as Windows is documented to |
 
 mod connection;
@@ -16,6 +17,7 @@ mod member;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod mock;
+mod restrictions;
 #[cfg(test)]
 mod tests;
 
@@ -32,7 +34,7 @@ use strongroom_protocol::tls::{TlsError, https_connector, read_private};
 use strongroom_util::mutex::lock;
 use zeroize::Zeroizing;
 
-pub use self::connection::{BindRefusal, Connection, Domain, Search};
+pub use self::connection::{BindRefusal, Connection, Domain, Search, address_of};
 pub use self::entry::{AccountState, Entry, PEOPLE, PERSON_ATTRIBUTES, sid_text};
 pub use self::member::Member;
 
@@ -103,21 +105,24 @@ impl Directory {
         Err(DirectoryError::Down(down.join("; ")))
     }
 
-    /// Tries every controller, and returns the problems. The first one that works is preferred from now on.
-    pub async fn check(&self) -> Vec<DirectoryError> {
-        let mut problems = Vec::new();
-        for index in 0..self.controllers.len() {
+    /// Tries every controller. Returns the first one that works, which is preferred from now on, and the problems.
+    pub async fn check(&self) -> (Option<&str>, Vec<DirectoryError>) {
+        let (mut working, mut problems) = (None, Vec::new());
+        for (index, controller) in self.controllers.iter().enumerate() {
             match self.connect_to(index).await {
-                Ok(_) if problems.len() == index => self.preferred.store(index, Ordering::Relaxed),
+                Ok(_) if working.is_none() => {
+                    self.preferred.store(index, Ordering::Relaxed);
+                    working = Some(controller.as_str());
+                }
                 Ok(_) => {}
                 Err(error @ (DirectoryError::Credentials(..) | DirectoryError::File(_))) => {
                     problems.push(error);
-                    break;
+                    return (None, problems);
                 }
                 Err(error) => problems.push(error),
             }
         }
-        problems
+        (working, problems)
     }
 
     async fn connect_to(&self, index: usize) -> Result<Connection, DirectoryError> {

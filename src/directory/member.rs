@@ -64,7 +64,7 @@ impl Connection {
         let (Some(sid), Some(state), false) = (entry.sid(), entry.state(now()), own.is_empty()) else {
             return Err(DirectoryError::Answer(format!(
                 "directory.user may not read the state or the groups of {name}: add it to the groups Pre-Windows 2000 \
-                 Compatible Access and Windows Authorization Access Group"
+                 Compatible Access and Windows Authorization Access Group, and check that a global catalog is running"
             )));
         };
         let mut member = Member {

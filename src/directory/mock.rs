@@ -253,6 +253,7 @@ impl State {
         let (base, is_subtree) = (text(&request[0]), bytes(&request[1]) != [0]);
         let own = [
             Object::new("")
+                .with("dnsHostName", "dc1.corp.example")
                 .with("defaultNamingContext", BASE)
                 .with("configurationNamingContext", CONFIGURATION),
             Object::new(&format!("CN=CORP,CN=Partitions,{CONFIGURATION}"))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use strongroom_domain::values::ids::{Role, Timestamp};
 use tokio::net::TcpListener;
 
-use super::mock::{BASE, Controller, Object, PASSWORD};
+use super::mock::{BASE, Controller, Object, PASSWORD, sid};
 use super::*;
 
 async fn connect(controller: &Controller) -> Connection {
@@ -37,7 +37,7 @@ async fn both_kinds_of_tls_give_the_names_of_the_domain_and_refuse_an_unknown_ca
         let controller = Controller::speaking(scheme, Vec::new()).await;
         let settings = DirectorySettings { ca: stranger.settings().ca, ..controller.settings() };
         let error = Directory::new(&settings).unwrap().connect().await.err().unwrap().to_string();
-        assert!(error.contains("certificate") && controller.state().binds.is_empty(), "{error}");
+        assert!(error.ends_with("to directory.ca") && controller.state().binds.is_empty(), "{error}");
         let Domain { base, short_name, dns_name } = connect(&controller).await.domain;
         assert_eq!([base, short_name, dns_name], [BASE, "CORP", "corp.example"]);
     }
@@ -78,7 +78,7 @@ async fn a_frozen_controller_is_left_for_the_next_one_which_is_then_preferred() 
     assert_eq!(directory.connect().await.unwrap().controller, second.settings().controllers[0]);
     first.state().is_frozen = false;
     assert_eq!(directory.connect().await.unwrap().controller, second.settings().controllers[0]);
-    assert!(directory.check().await.is_empty());
+    assert!(directory.check().await.1.is_empty());
     assert_eq!(directory.connect().await.unwrap().controller, first.settings().controllers[0]);
 }
 
@@ -88,7 +88,7 @@ async fn a_controller_that_never_begins_tls_is_down() {
         (Controller::start(Vec::new()).await, TcpListener::bind("127.0.0.1:0").await.unwrap());
     let controllers = vec![format!("ldaps://{}", silent.local_addr().unwrap())];
     let problems =
-        Directory::new(&DirectorySettings { controllers, ..controller.settings() }).unwrap().check().await;
+        Directory::new(&DirectorySettings { controllers, ..controller.settings() }).unwrap().check().await.1;
     assert!(problems[0].to_string().contains("did not answer within"));
 }
 
@@ -99,17 +99,17 @@ async fn our_own_wrong_password_is_sent_once_and_a_new_one_works_at_once() {
     std::fs::write(&file, "old").unwrap();
     for _ in 0..3 {
         assert!(matches!(directory.connect().await, Err(DirectoryError::Credentials(..))));
-        assert_eq!(directory.check().await.len(), 1);
+        assert_eq!(directory.check().await.1.len(), 1);
     }
     assert_eq!((first.state().binds.len(), second.state().binds.len()), (1, 0));
     std::fs::File::open(&file).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     assert_eq!(
-        (directory.check().await.len(), first.state().binds.len()),
+        (directory.check().await.1.len(), first.state().binds.len()),
         (1, 2),
         "a touched file is tried again"
     );
     std::fs::write(&file, PASSWORD).unwrap();
-    assert!(directory.check().await.is_empty());
+    assert!(directory.check().await.1.is_empty());
 }
 
 #[tokio::test]
@@ -215,5 +215,32 @@ async fn groups_give_roles_by_name_or_sid_and_limit_a_desk() {
         roles.sort();
         assert_eq!(roles.join(" "), expected);
         assert_eq!(Vec::from_iter(member.unknown_groups), ["Desk*"]);
+    }
+}
+
+#[tokio::test]
+async fn the_restrictions_of_an_account_are_found_without_its_password() {
+    // 1970 began on a Thursday, whose first hour is the lowest bit of the thirteenth byte.
+    let only_that_hour = [&[0; 12][..], &[1], &[0; 8]].concat();
+    let computed = "msDS-User-Account-Control-Computed";
+    let ada = || Object::person("ada", 1_001);
+    for (account, hour, expected) in [
+        (ada().with(computed, "0"), 0, None),
+        (ada().with(computed, "16"), 0, Some("locked")),
+        (ada().with(computed, "8388608"), 0, Some("password has expired")),
+        (ada().replacing("userAccountControl", "262656"), 0, Some("smart card")),
+        (ada().with("tokenGroups", sid(525)), 0, Some("Protected Users")),
+        (ada().with("tokenGroups", sid(1_525)), 0, None),
+        (ada().with("userWorkstations", "PC-1,PC-2"), 0, Some("Log On To")),
+        (ada().with("userWorkstations", "PC-1,DC1"), 0, None),
+        (ada().with("logonHours", &only_that_hour), 7 * 24, None),
+        (ada().with("logonHours", &only_that_hour), 1, Some("logon hours")),
+    ] {
+        let controller = Controller::start(vec![account]).await;
+        let mut connection = connect(&controller).await;
+        let member = connection.member("ada", &Default::default()).await.unwrap().unwrap();
+        let found = connection.restriction(&member, Timestamp(hour * 3_600_000)).await.unwrap();
+        assert_eq!(found.is_some(), expected.is_some(), "{found:?}");
+        assert!(found.unwrap_or_default().contains(expected.unwrap_or_default()));
     }
 }

@@ -115,6 +115,28 @@ async fn a_new_account_with_a_known_name_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_name_with_a_space_signs_in_and_gets_only_its_own_computers() {
+    needs!("curl");
+    let (controller, section) = domain().await;
+    controller
+        .state()
+        .objects
+        .extend([Object::person("John Smith", 1004), Object::person("john_smith", 1005)]);
+    let test = cluster(&section).await;
+    for (number, user) in [(2, r"CORP\John Smith"), (3, r"CORP\john_smith")] {
+        let mut own = deposit(number);
+        own.user = Some(user.parse().expect("a user"));
+        test.client("importer", &ALL).escrow(&own).await.expect("kept");
+    }
+    test.cluster.wait_settled(&ALL).await.expect("all have them");
+    for (name, own, other) in [("John Smith", "PC-00002", "PC-00003"), ("john_smith", "PC-00003", "PC-00002")]
+    {
+        let page = sign_in(&test, own, name, PASSWORD);
+        assert!(page.contains(own) && !page.contains(other), "{name}: {page}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_command_says_what_an_account_gets_or_what_is_wrong() {
     let (controller, section) = domain().await;
     let test = laid_out(&plan(&section));

@@ -7,6 +7,7 @@ use serde_json::json;
 use strongroom_directory::{AccountState, Directory, DirectoryError, Member};
 use strongroom_domain::values::ids::{ClusterName, Identity, Role};
 use strongroom_domain::values::typed::lower;
+use strongroom_protocol::clock::now;
 
 use super::node_config::NodeConfig;
 use crate::cli::output::facts;
@@ -46,11 +47,9 @@ impl CheckCommand {
             );
         };
         let directory = Directory::new(settings).map_err(|error| failure(&error.into()))?;
-        let problems = directory.check().await;
+        let (working, problems) = directory.check().await;
         let down: Vec<String> = problems.iter().map(ToString::to_string).collect();
-        if problems.len() == settings.controllers.len()
-            && let Some(last) = problems.last()
-        {
+        if let Some(last) = problems.last().filter(|_| working.is_none()) {
             return Err(Failure::new(exit_for(last), down.join("; ")));
         }
         let mut connection = directory.connect().await.map_err(|error| failure(&error))?;
@@ -69,7 +68,8 @@ impl CheckCommand {
             printer.note(&format!("warning: {warning}"));
         }
         let is_near_lockout = connection.is_near_lockout(&member).await.map_err(|error| failure(&error))?;
-        if let Some(why) = obstacle(&member, is_near_lockout, &loaded.config.cluster) {
+        let restriction = connection.restriction(&member, now()).await.map_err(|error| failure(&error))?;
+        if let Some(why) = obstacle(&member, is_near_lockout, &loaded.config.cluster).or(restriction) {
             return Err(Failure::new(Exit::Denied, format!("{} cannot sign in: {why}", member.name)));
         }
         let names: Vec<String> =
@@ -105,7 +105,12 @@ fn obstacle(member: &Member, is_near_lockout: bool, cluster: &ClusterName) -> Op
             "it had too many wrong passwords: wait, or unlock it in the domain"
         }
         AccountState::Enabled => {
-            let unusable = Identity::new(cluster.clone(), Role::Helpdesk, &lower(member.name.name())).err();
+            let unusable = Identity::new(
+                cluster.clone(),
+                Role::Helpdesk,
+                &Identity::usable_name(&lower(member.name.name())),
+            )
+            .err();
             return unusable.map(|why| format!("its name must be {}", why.expected));
         }
     };

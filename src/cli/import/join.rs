@@ -90,7 +90,7 @@ impl ImportRun {
             written.notes.is_retired = None;
             if record.drop_users() && self.purpose != Purpose::Verify {
                 let remark = "a newer device of this name has named the users, or the key is not in use, so this row assigns nobody";
-                self.remark(label.line, None, Some(remark.to_owned()));
+                self.remark(&label, None, Some(remark.to_owned()));
             }
         }
         self.state().shares_numbers |= answer.is_shared;
@@ -106,7 +106,7 @@ impl ImportRun {
             let remark = format!(
                 "another device has the name {name}, so this one is the computer {machine}; an officer can merge them"
             );
-            self.remark(label.line, None, Some(remark));
+            self.remark(&label, None, Some(remark));
         }
         record.move_to(machine, Some(name.as_str()).filter(|_| !has_only_id), written);
     }

@@ -320,10 +320,10 @@ impl PeopleCounts {
         match *self {
             Self { records: 0, .. } => Err(Failure::failed("there is no record in the file")),
             Self { held_back: 0, rejected: 0, .. } => Ok(()),
-            Self { held_back: 0, records, rejected, .. } => Err(Failure::failed(format!(
-                "{rejected} of {records} records were rejected"
-            ))
-            .with_hint("if this file moves a name from one of its rows to another, import it once more")),
+            Self { held_back: 0, records, rejected, .. } => {
+                Err(Failure::failed(format!("{rejected} of {records} records were rejected"))
+                    .with_hint("if a name has moved from one person to another, run the import once more"))
+            }
             Self { held_back, ended, .. } => Err(Failure::new(
                 Exit::Conflict,
                 format!(

@@ -53,15 +53,25 @@ impl Rejection {
         let BulkRefused { field, message, .. } = refused;
         Self { line, machine: Some(machine.clone()), key_id, code, field, reason: message }
     }
+
+    /// For a directory, which has no lines. It names the computer instead, if that is known.
+    pub(super) fn without_line(&self) -> String {
+        let place =
+            self.machine.as_ref().map_or("an object of the directory".to_owned(), ToString::to_string);
+        format!("{place}: {}", self.why())
+    }
+
+    fn why(&self) -> String {
+        match &self.field {
+            Some(field) if !self.reason.starts_with(field.as_str()) => format!("{field}: {}", self.reason),
+            _ => self.reason.clone(),
+        }
+    }
 }
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: ", self.line)?;
-        match &self.field {
-            Some(field) if !self.reason.starts_with(field.as_str()) => write!(f, "{field}: {}", self.reason),
-            _ => f.write_str(&self.reason),
-        }
+        write!(f, "line {}: {}", self.line, self.why())
     }
 }
 

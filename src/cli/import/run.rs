@@ -207,15 +207,15 @@ impl ImportRun {
                     let key = &deposit.deposit;
                     self.surprises().count_users(&key.machine, key.user.as_slice());
                     let surprise = self.surprises().of(line, key, &written.serial, &device);
-                    self.remark(line, remark, surprise);
                     let label =
                         RecordLabel { line, machine: key.machine.clone(), key_id: key.key_id, source };
+                    self.remark(&label, remark, surprise);
                     take(item(label, (*deposit, written)))
                 }
                 ImportRecord::Machine(machine) => {
                     self.surprises().count_users(&machine.machine, &machine.users);
-                    self.remark(line, remark, None);
                     let label = RecordLabel { line, machine: machine.machine.clone(), key_id: None, source };
+                    self.remark(&label, remark, None);
                     take(ImportItem::Machine(label, (*machine, written)))
                 }
                 ImportRecord::Rejected(invalid) => {
@@ -242,13 +242,15 @@ impl ImportRun {
     }
 
     /// Prints what is left out of an imported record, and what may surprise about it.
-    pub(super) fn remark(&self, line: u64, left_out: Option<Invalid>, surprise: Option<String>) {
+    pub(super) fn remark(&self, label: &RecordLabel, left_out: Option<Invalid>, surprise: Option<String>) {
         let left_out = left_out.map(|invalid| format!("kept, but for this: {invalid}"));
         for what in left_out.into_iter().chain(surprise) {
             let mut state = self.state();
             state.counts.remarks += 1;
             if state.counts.remarks <= PRINTED_MAX {
-                self.note(&state, &format!("line {line}: {what}"));
+                let place =
+                    if self.is_live { label.machine.to_string() } else { format!("line {}", label.line) };
+                self.note(&state, &format!("{place}: {what}"));
             }
         }
     }
@@ -277,7 +279,10 @@ impl ImportRun {
         state.counts.rejected += 1;
         let Some(file) = &mut state.rejected_out else {
             if state.counts.rejected <= PRINTED_MAX {
-                self.note(&state, &rejection.to_string());
+                self.note(
+                    &state,
+                    &if self.is_live { rejection.without_line() } else { rejection.to_string() },
+                );
             }
             return true;
         };

@@ -206,7 +206,7 @@ impl ImportRun {
             for ((label, _), verified) in labels.iter().zip(answers) {
                 self.state().counts.already_escrowed += u64::from(verified.is_there);
                 if verified.is_there || self.purpose == Purpose::Compare {
-                    self.remark(label.line, None, Some(verified.remark).filter(|remark| !remark.is_empty()));
+                    self.remark(&label, None, Some(verified.remark).filter(|remark| !remark.is_empty()));
                 } else {
                     self.refused(
                         label,
@@ -246,7 +246,7 @@ impl ImportRun {
             // A nightly import of a directory that still has a purged key must not fail for ever.
             BulkAnswer::Refused(refused) if refused.code == Code::NotFound => {
                 self.state().counts.purged += 1;
-                self.remark(label.line, None, Some(refused.message));
+                self.remark(&label, None, Some(refused.message));
             }
             BulkAnswer::Kept(kept) if kept.already_escrowed => self.state().counts.already_escrowed += 1,
             BulkAnswer::Kept(_) => self.state().counts.kept += 1,

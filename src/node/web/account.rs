@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
+use strongroom_domain::access::credential::Subject;
 use strongroom_domain::access::invitations::ProfileRecord;
 use strongroom_domain::latest::Credential;
 use strongroom_domain::order::Order as _;
@@ -18,6 +19,8 @@ use crate::service::bindings::SignIn;
 use crate::service::desk::ListedRequest;
 use crate::service::{Service, ServiceError};
 
+/// The issuer of domain accounts. It names no domain: a SID is unique, and outlasts a rename of its domain.
+pub(super) const DIRECTORY_ISSUER: &str = "active-directory";
 /// The roles of people. A request is made in the first one that allows it.
 pub(super) const PERSONAL_ROLES: [Role; 6] =
     [Role::HelpdeskAdvanced, Role::Helpdesk, Role::Officer, Role::Auditor, Role::Operator, Role::SelfService];
@@ -37,6 +40,16 @@ pub(super) struct Account {
     pub profile: Option<DeviceId>,
 }
 
+/// The name under which a domain account acts, if its own name has characters that an identity cannot have, such as a
+/// space. They become underscores, and the account's SID becomes the domain, so that no other account has the alias.
+pub(super) fn alias_of(user: &UserName, sign_in: &SignIn) -> Option<UserName> {
+    let is_subject =
+        |sid: &&UserName| Subject::new(DIRECTORY_ISSUER, sid.name()).is_ok_and(|own| own == sign_in.subject);
+    let sid = sign_in.claimed.iter().filter(|name| name.is_sid()).find(is_subject)?;
+    let name = Identity::usable_name(&lower(user.name()));
+    (name != lower(user.name())).then(|| UserName::try_from(format!(r"{}\{name}", sid.name())).ok()).flatten()
+}
+
 impl From<Identity> for Account {
     fn from(first: Identity) -> Self {
         Self { first, others: Vec::new(), sign_in: None, profile: None }
@@ -51,6 +64,8 @@ impl Account {
         roles: &[Role],
         sign_in: SignIn,
     ) -> Result<Self, Invalid> {
+        let alias = alias_of(user, &sign_in);
+        let user = alias.as_ref().unwrap_or(user);
         let (domain, name) = (lower(user.domain()), lower(user.name()));
         let identity = |role: &Role| match role {
             Role::SelfService => Identity::new(cluster.clone(), *role, &format!("{domain}/{name}")),

@@ -88,8 +88,15 @@ impl Passwords {
 
     /// Whether every controller answers, and accepts our own account.
     pub async fn check(&self) -> Result<(), Failure> {
-        let problems: Vec<String> = self.directory.check().await.iter().map(ToString::to_string).collect();
-        if problems.is_empty() { Ok(()) } else { Err(Failure::new(problems.join("; "))) }
+        let (working, problems) = self.directory.check().await;
+        let problems = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+        match working {
+            Some(_) if problems.is_empty() => Ok(()),
+            Some(controller) => {
+                Err(Failure::new(format!("sign-in still works through {controller}, but {problems}")))
+            }
+            None => Err(Failure::new(format!("domain accounts cannot sign in: {problems}"))),
+        }
     }
 
     /// The enabled account `typed`, if it has a role and this is its password.

@@ -7,8 +7,10 @@ use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 
 use data_encoding::BASE64;
 use strongroom_directory::{Directory, DirectoryError, Entry, Search};
+use uuid::Uuid;
 use zeroize::Zeroizing;
 
+const KEY_CLASS: &str = "msFVE-RecoveryInformation";
 const PASSWORD: &str = "msFVE-RecoveryPassword";
 /// The filters and their attributes. Computers come first, because a key is retired with its computer.
 #[rustfmt::skip]
@@ -20,13 +22,24 @@ const SEARCHES: [(&str, &[&str]); 2] = [
         "objectClass", PASSWORD, "msFVE-RecoveryGuid", "msFVE-VolumeGuid", "msFVE-KeyPackage", "whenCreated",
     ]),
 ];
+/// Finds the objects whose attributes we may not read. By default only administrators may read a key's object, and an
+/// unreadable attribute does not exist for a filter (MS-ADTS §3.1.1.4.4), so the search by class misses it.
+const UNREADABLE: &str = "(!(objectCategory=*))";
 /// Most objects that wait for the reader.
 const WAITING_MAX: usize = 512;
 
 /// The text of one object. An empty one says that the export is whole.
 type Text = Zeroizing<Vec<u8>>;
-/// Whether the whole directory was read, and had no password for us.
-type Outcome = Result<bool, DirectoryError>;
+type Outcome = Result<Seen, DirectoryError>;
+
+/// What an export has seen of the keys.
+#[derive(Debug, Default)]
+pub(super) struct Seen {
+    /// Whether the whole directory was read, and had no password for us.
+    pub has_no_password: bool,
+    /// The computer of each key whose password is hidden from us. Empty unless the export keeps those.
+    pub hidden_at: Vec<String>,
+}
 
 /// The reading end of an export.
 pub(super) struct Export {
@@ -74,30 +87,54 @@ impl Read for Export {
 }
 
 async fn write(directory: &Directory, keeps_hidden: bool, objects: &SyncSender<Text>) -> Outcome {
-    let (mut connection, mut has_none) = (directory.connect().await?, true);
-    for (filter, attributes) in SEARCHES {
+    let mut connection = directory.connect().await?;
+    let mut seen = Seen { has_no_password: true, hidden_at: Vec::new() };
+    let unreadable = keeps_hidden.then_some((UNREADABLE, &["objectClass"][..]));
+    for (filter, attributes) in SEARCHES.into_iter().chain(unreadable) {
         let mut search = Search::new(&connection.domain.base, filter, attributes);
         while let Some(page) = connection.next_page(&mut search).await? {
             for entry in page {
-                let has_password = entry.bytes(PASSWORD).is_some();
-                has_none &= !has_password;
-                let is_hidden = attributes.contains(&PASSWORD) && !has_password;
-                if (keeps_hidden || !is_hidden) && objects.send(ldif(&entry, attributes)).is_err() {
+                let (has_password, computer) = (entry.bytes(PASSWORD).is_some(), computer_of_key(&entry.dn));
+                seen.has_no_password &= !has_password;
+                let text = match filter {
+                    UNREADABLE if computer.is_none() || entry.bytes("objectClass").is_some() => continue,
+                    UNREADABLE => ldif(&[("dn", entry.dn.as_bytes()), ("objectClass", KEY_CLASS.as_bytes())]),
+                    _ => ldif(&values(&entry, attributes)),
+                };
+                if filter == UNREADABLE || (attributes.contains(&PASSWORD) && !has_password) {
+                    if !keeps_hidden {
+                        continue;
+                    }
+                    seen.hidden_at.push(computer.unwrap_or(&entry.dn).to_owned());
+                }
+                if objects.send(text).is_err() {
                     // The import has failed, and says why.
-                    return Ok(false);
+                    return Ok(Seen::default());
                 }
             }
         }
     }
-    Ok(has_none)
+    Ok(seen)
 }
 
-/// Every value is in base64, so none can begin a line of its own.
-fn ldif(entry: &Entry, attributes: &[&str]) -> Text {
+/// The computer in the name of a key's object, which is `CN=<time>{<key id>},CN=<computer>,…`.
+fn computer_of_key(dn: &str) -> Option<&str> {
+    let (own, parents) = dn.split_once("},CN=")?;
+    let (time, id) = own.strip_prefix("CN=")?.split_once('{')?;
+    let is_key = time.starts_with(|first: char| first.is_ascii_digit()) && id.parse::<Uuid>().is_ok();
+    parents.split(',').next().filter(|_| is_key)
+}
+
+fn values<'a>(entry: &'a Entry, attributes: &[&'a str]) -> Vec<(&'a str, &'a [u8])> {
     let mut lines = vec![("dn", entry.dn.as_bytes())];
     for name in attributes {
         lines.extend(entry.values(name).into_iter().map(|value| (*name, value)));
     }
+    lines
+}
+
+/// Every value is in base64, so none can begin a line of its own.
+fn ldif(lines: &[(&str, &[u8])]) -> Text {
     // It never grows, which would leave copies behind.
     let bytes: usize =
         lines.iter().map(|(name, value)| name.len() + BASE64.encode_len(value.len()) + 4).sum();

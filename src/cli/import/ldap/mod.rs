@@ -15,10 +15,10 @@ use strongroom_domain::access::accounts::AccountStatus;
 use strongroom_domain::values::ids::{Invalid, Timestamp};
 use strongroom_protocol::clock::now;
 
-use self::export::Export;
+use self::export::{Export, Seen};
 use super::FileArgs;
 use super::people::{LeaverLimit, OF_DIRECTORY, PeopleCounts, PeopleImport};
-use super::run::{ImportRun, Purpose};
+use super::run::{ImportRun, PRINTED_MAX, Purpose};
 use super::source::SourceFile;
 use crate::cli::host::INSTALLED_CONFIG;
 use crate::cli::{Exit, Failure, Global, Printer};
@@ -82,9 +82,14 @@ impl LdapArgs {
         let mut machines = Box::pin(run).await;
         match outcome.try_recv() {
             Ok(Err(error)) => machines = Err(failure(error)),
-            Ok(Ok(true)) => printer
+            Ok(Ok(Seen { hidden_at, .. })) if !hidden_at.is_empty() => machines = Err(hidden_keys(&hidden_at)),
+            Ok(Ok(Seen { has_no_password: true, .. })) => printer
                 .note("no BitLocker password was read: there is none, or directory.user may not read them"),
-            Ok(Ok(false)) | Err(_) => {}
+            Ok(Ok(_)) if self.verify => printer.note(
+                "A directory may hide keys entirely. If you expect fewer computers without a key, check the rights of \
+                 directory.user in their OUs.",
+            ),
+            Ok(Ok(_)) | Err(_) => {}
         }
         let people = people.map_or(Ok(()), PeopleCounts::finish);
         if let (Err(_), Err(second)) = (&people, &machines) {
@@ -92,6 +97,22 @@ impl LdapArgs {
         }
         people.and(machines)
     }
+}
+
+/// The failure of a verification that has seen keys at these `computers`, and could not read them.
+fn hidden_keys(computers: &[String]) -> Failure {
+    let distinct = BTreeSet::from_iter(computers.iter().map(String::as_str));
+    let named = Vec::from_iter(distinct.iter().copied().take(PRINTED_MAX as usize));
+    let more = if named.len() < distinct.len() {
+        format!(" and {} more", distinct.len() - named.len())
+    } else {
+        String::new()
+    };
+    let message =
+        format!("directory.user may not read {} of the keys, on {}{more}", computers.len(), named.join(", "));
+    Failure::failed(message).with_hint(
+        "grant it the right for the OUs of these computers as docs/computers/import.md shows, and import again",
+    )
 }
 
 /// The section `[directory]` of a file. The other sections may be missing.

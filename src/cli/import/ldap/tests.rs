@@ -59,6 +59,19 @@ async fn a_hidden_password_fails_only_the_verification() {
 }
 
 #[tokio::test]
+async fn the_verification_finds_a_key_of_which_only_the_name_is_readable() {
+    let name_only = |object: Object| Object { values: Vec::new(), ..object };
+    let readable = key("PC-1", 1).with("msFVE-RecoveryPassword", bitlocker::from_halves([7; 8]).expose());
+    let policy = Object::new(&format!("CN={{A1000001-0000-4000-8000-000000000009}},CN=Policies,{BASE}"));
+    let controller = Controller::start(vec![readable, name_only(key("PC-2", 2)), name_only(policy)]).await;
+    let all = exported(&controller, true).await.unwrap();
+    assert!(matches!(&all[..], [_, ImportRow { record: ImportRecord::Rejected(_), .. }]));
+    let (_export, outcome) = Export::start(directory(&controller), true);
+    let seen = tokio::task::spawn_blocking(move || outcome.recv()).await.unwrap().unwrap().unwrap();
+    assert_eq!(hidden_keys(&seen.hidden_at).message, "directory.user may not read 1 of the keys, on PC-2");
+}
+
+#[tokio::test]
 async fn an_answer_that_breaks_off_or_is_empty_is_an_error() {
     let controller = Controller::start(Vec::new()).await;
     assert!(read_people(&directory(&controller), now()).await.is_err());

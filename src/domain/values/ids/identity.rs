@@ -98,6 +98,12 @@ impl Identity {
         name.ok_or_else(|| Invalid::new("name", "the name of an account"))
     }
 
+    /// The name of a person, with an underscore in place of each character that an identity cannot have.
+    #[doc(hidden)]
+    pub fn usable_name(name: &str) -> String {
+        name.replace(|letter: char| !is_personal_letter(letter), "_")
+    }
+
     /// The node id, if this is a node.
     pub fn node_id(&self) -> Option<NodeId> {
         let id: NodeId = self.name.parse().ok().filter(|id| *id > 0)?;
@@ -161,14 +167,16 @@ impl Identity {
     }
 }
 
-fn check_personal_name(text: &str) -> Result<(), String> {
+fn is_personal_letter(letter: char) -> bool {
     // The lower case of the Kelvin sign is a k: such a letter would make two names one person.
-    let is_letter = |letter: char| {
-        (letter.is_alphanumeric() || is_combining_mark(letter))
-            && (letter.is_ascii() || !letter.to_lowercase().all(|lower| lower.is_ascii()))
-    };
+    let is_letter = (letter.is_alphanumeric() || is_combining_mark(letter))
+        && (letter.is_ascii() || !letter.to_lowercase().all(|lower| lower.is_ascii()));
+    is_letter || ".-_'".contains(letter)
+}
+
+fn check_personal_name(text: &str) -> Result<(), String> {
     let is_well_formed = (1..=NAME_MAX_BYTES).contains(&text.len())
-        && text.chars().all(|letter| is_letter(letter) || ".-_'".contains(letter))
+        && text.chars().all(is_personal_letter)
         && !text.bytes().all(|letter| letter == b'.')
         && (text.is_ascii() || is_nfc(text));
     if is_well_formed {

@@ -16,7 +16,7 @@ use super::{PageResult, redirect};
 use crate::service::bindings::SignIn;
 use crate::service::sessions::{CertificateTicket, LINK_LIFETIME_MS, ProfileTicket, SignInTicket};
 use crate::service::{ServiceError, now};
-use crate::web::account::{Account, PERSONAL_ROLES};
+use crate::web::account::{Account, DIRECTORY_ISSUER, PERSONAL_ROLES, alias_of};
 use crate::web::failure::failed;
 use crate::web::form_encoded;
 use crate::web::oidc::{OidcError, PendingSignIn, Provider, SIGN_IN_MAX_SECONDS};
@@ -24,8 +24,6 @@ use crate::web::password::PasswordError;
 
 /// Longest address to return to after signing in. It must fit in a cookie.
 const NEXT_MAX_BYTES: usize = 1_024;
-/// The issuer of domain accounts. It names no domain: a SID is unique, and outlasts a rename of its domain.
-const DIRECTORY_ISSUER: &str = "active-directory";
 
 #[derive(Template)]
 #[template(path = "sign_in.html", config = "web/askama.toml")]
@@ -170,7 +168,9 @@ async fn as_member(v: &PageRequest, member: Member, next: &str) -> PageResult {
     }
     let roles: Vec<Role> = PERSONAL_ROLES.into_iter().filter(|role| scopes.contains_key(role)).collect();
     scopes.retain(|_, scope| scope.is_limited());
-    let sign_in = SignIn { subject, name: name.clone(), claimed, scopes };
+    let mut sign_in = SignIn { subject, name: name.clone(), claimed, scopes };
+    // As one of the person's names, the alias leads to their computers.
+    sign_in.claimed.extend(alias_of(&name, &sign_in));
     match Account::of_person(&v.service().tls.identity().cluster, &name, &roles, sign_in) {
         Ok(account) => bind_and_enter(v, account, next).await,
         Err(why) => {
