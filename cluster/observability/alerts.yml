@@ -187,7 +187,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          description: "The node calls itself not ready and will stop at its next log file."
+          description: "Reveals continue on reserved space, but the node cannot store new keys. See docs/reference/messages.md: disk full."
 
       - alert: StrongroomOverlayFilling
         expr: strongroom_overlay_bytes{job="strongroom"} / strongroom_overlay_max_bytes{job="strongroom"} > 0.8
@@ -208,7 +208,7 @@ groups:
           severity: warning
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "With a CA of your own, renew it and restart the node (docs/reference/own-ca.md). Otherwise read the node's log."
+          description: "strongroom status says whether it is the portal's certificate or the node's own, and how to renew it."
 
       - alert: StrongroomCertificateExpiringNow
         expr: >-
@@ -219,7 +219,7 @@ groups:
           severity: critical
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Without a valid certificate the node neither serves nor votes."
+          description: "Browsers refuse an expired portal, and a node with an expired certificate neither serves nor votes. See strongroom status."
 
       - alert: StrongroomCaExpiring
         expr: >-

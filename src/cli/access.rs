@@ -169,10 +169,19 @@ fn is_last_officer(profiles: &[Profile], name: &str) -> bool {
     officers.peek().is_some() && officers.all(|one| is_meant(&one.name, name))
 }
 
-fn outlasting(profiles: &[Profile], node: NodeId) -> Option<String> {
+/// The names of the profiles that root on `node` has invited; none if the list cannot be read.
+pub(super) async fn profiles_of_node(client: &Client, node: NodeId) -> Vec<String> {
+    invited_by(&profiles_for_warning(client).await.unwrap_or_default(), node)
+}
+
+fn invited_by(profiles: &[Profile], node: NodeId) -> Vec<String> {
     let is_of_node =
         |one: &&Profile| one.invited_by.parse().is_ok_and(|by: Identity| by.node_id() == Some(node));
-    let names = Vec::from_iter(profiles.iter().filter(is_of_node).map(|one| one.name.as_str()));
+    profiles.iter().filter(is_of_node).map(|one| one.name.clone()).collect()
+}
+
+fn outlasting(profiles: &[Profile], node: NodeId) -> Option<String> {
+    let names = invited_by(profiles, node);
     (!names.is_empty()).then(|| {
         format!(
             "the profiles that node {node} has invited stay valid: {}. If `setup` has left one on that host, run \

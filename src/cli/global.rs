@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::Args;
@@ -12,6 +12,7 @@ use strongroom_domain::values::ids::{Invalid, Role};
 use strongroom_protocol::tls::ca::{CA_CERTIFICATE_FILE, FORMER_CA_FILE};
 use strongroom_protocol::tls::{Tls, TlsPaths, TrustAnchors};
 use strongroom_util::error::chain;
+use tokio::time::timeout;
 
 use super::{Exit, Failure, OutputFormat, Printer, expiry, host, profile, system};
 
@@ -19,6 +20,8 @@ use super::{Exit, Failure, OutputFormat, Printer, expiry, host, profile, system}
 pub(super) const HEADING: &str = "Connection and output";
 /// Longest `--timeout`, in seconds.
 const TIMEOUT_MAX_SECONDS: u64 = 3_600;
+/// Longest that root on a node waits to learn whether its profile works.
+const PROFILE_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The flags of every command.
 #[derive(Debug, Args)]
@@ -61,6 +64,9 @@ pub(super) struct Global {
     /// The first client of a profile that the cluster has issued, with its credentials.
     #[arg(skip)]
     issued: IssuedClient,
+    /// The configuration of the node on this host, once root acts as that node.
+    #[arg(skip)]
+    acting_node: OnceLock<PathBuf>,
 }
 
 #[derive(Default)]
@@ -99,7 +105,7 @@ impl AsNode {
     ) -> Result<T, Failure> {
         let config = match (&self.as_node, global.fallback_node()) {
             (Some(config), _) => config.clone(),
-            (None, Some(config)) if global.profile().is_ok() => {
+            (None, Some(config)) if global.profile().is_ok() && global.acting_node.get().is_none() => {
                 match async { Ok::<_, Failure>(request(global.client()?).await?) }.await {
                     Err(failure) => {
                         let note =
@@ -130,6 +136,25 @@ impl FromStr for Endpoints {
 }
 
 impl Global {
+    /// For an operator's command: root on a node acts as that node, unless it has a profile that works.
+    pub(super) async fn act_as_node_if_needed(&self) {
+        let Some(config) = self.fallback_node() else { return };
+        if let Ok(client) = self.client() {
+            let why = match timeout(PROFILE_PROBE_TIMEOUT, client.status()).await {
+                Ok(Ok(_)) => return,
+                // The checklist revokes the profile that `setup` has left, so this is normal on the first host.
+                Ok(Err(ClientError::Denied(_))) => None,
+                Ok(Err(error)) => Some(error.to_string()),
+                Err(_) => Some("none of its endpoints answers".to_owned()),
+            };
+            if let Some(why) = why {
+                Printer::new(self.output)
+                    .note(&format!("warning: the profile has failed, so this node is asked: {why}"));
+            }
+        }
+        self.acting_node.get_or_init(|| config);
+    }
+
     /// A client of the cluster with the credentials of the profile.
     pub(super) fn client(&self) -> Result<Client, Failure> {
         self.client_preferring(Preference::Nearest, self.endpoints())
@@ -164,7 +189,9 @@ impl Global {
 
     /// Brings a profile of `login` up to date, if the command has used it.
     pub(super) async fn refresh_profile(&self) {
-        if let (Some((client, tls)), Ok(dir)) = (self.issued.0.get(), self.profile()) {
+        if let (Some((client, tls)), Ok(dir), None) =
+            (self.issued.0.get(), self.profile(), self.acting_node.get())
+        {
             profile::refresh(&dir, client, tls).await;
         }
     }
@@ -178,6 +205,9 @@ impl Global {
         preference: Preference,
         endpoints: Vec<EndpointAddress>,
     ) -> Result<Client, Failure> {
+        if let Some(config) = self.acting_node.get() {
+            return host::node_client(config.clone(), self);
+        }
         // First report what is missing on the command line, then problems of the profile.
         if endpoints.is_empty() {
             return Err(Failure::new(Exit::Invalid, "endpoints: no node to ask was given").with_hint(
@@ -185,6 +215,7 @@ impl Global {
             ));
         }
         let tls = self.identity()?;
+        profile::load_addresses(&self.profile()?);
         let client = Client::new(endpoints, tls.clone(), ClientOptions { preference, ..self.options() })?;
         // The agent renews the profile of a device.
         if tls.is_enrolled() && tls.identity().role != Role::Agent {
@@ -204,17 +235,25 @@ impl Global {
     }
 
     /// The certificate authorities of the nodes: from `ca`, or from the profile. Former CAs beside that file count too.
-    pub(super) fn trust(&self, ca: Option<PathBuf>) -> Result<TrustAnchors, Failure> {
+    /// Root on a node without a profile gets those of the node.
+    pub(super) fn trust(&self, ca: Option<PathBuf>) -> Result<Arc<TrustAnchors>, Failure> {
+        if let Some(config) = self.fallback_node().filter(|_| ca.is_none() && self.profile().is_err()) {
+            return Ok(host::node_credentials(config)?.trust());
+        }
         let of_profile = || self.profile().map(|profile| profile.join(CA_CERTIFICATE_FILE));
         let ca = ca
             .map_or_else(of_profile, Ok)
             .map_err(|failure| failure.with_hint("give --ca FILE, or --profile DIR with a ca.crt in it"))?;
         TrustAnchors::from_pem_file(&ca)
             .and_then(|trust| trust.with_pem_file(&ca.with_file_name(FORMER_CA_FILE)))
+            .map(Arc::new)
             .map_err(|error| Failure::new(Exit::Invalid, format!("ca: {}", chain(&error))))
     }
 
     pub(super) fn identity(&self) -> Result<Tls, Failure> {
+        if let Some(config) = self.acting_node.get() {
+            return host::node_credentials(config.clone());
+        }
         let profile = self.profile()?;
         let tls = Tls::load(TlsPaths::profile(&profile)).map_err(|error| {
             Failure::new(Exit::Invalid, format!("profile: {error}")).with_hint(

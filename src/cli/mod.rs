@@ -168,7 +168,7 @@ enum RootCommand {
     ///
     /// The term rises with each election of a leader. DIGEST is a hash of a node's data, and is the same for the same
     /// APPLIED. OVERLAY is how full the memory is that holds changes until they are in the database.
-    Status(global::AsNode),
+    Status(status::StatusCommand),
     #[command(flatten)]
     Host(host::HostCommand),
 }
@@ -184,13 +184,13 @@ enum AnyCertCommand {
 /// Runs the command in `arguments`, the program's name first. Returns the exit code.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let parsed = command().try_get_matches_from(&arguments).and_then(|found| Cli::from_arg_matches(&found));
-    let cli = match parsed {
-        Ok(cli) => cli,
+    let parsed = command().try_get_matches_from(&arguments);
+    let (cli, path) = match parsed.and_then(|found| Ok((Cli::from_arg_matches(&found)?, path_of(&found)))) {
+        Ok(parsed) => parsed,
         Err(error) => return usage(error, format_in(&arguments)),
     };
     let printer = Printer::new(cli.global.output);
-    match dispatch(cli, printer) {
+    match dispatch(cli, &path, printer) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             printer.failure(&failure);
@@ -199,7 +199,13 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
+/// The words of the chosen command, such as `member invite`.
+fn path_of(matches: &clap::ArgMatches) -> String {
+    let chosen = std::iter::successors(matches.subcommand(), |(_, matches)| matches.subcommand());
+    chosen.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
+}
+
+fn dispatch(cli: Cli, path: &str, printer: Printer) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -215,6 +221,9 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
     };
     if matches!(command, RootCommand::Status(_)) {
         host::warn_if_sealed(printer);
+    }
+    if help::is_for_operators(path) {
+        runtime.block_on(Box::pin(global.act_as_node_if_needed()));
     }
     match command {
         RootCommand::Access(access) => wait(Box::pin(access.run(&global, printer))),
@@ -245,7 +254,7 @@ fn dispatch(cli: Cli, printer: Printer) -> Result<(), Failure> {
         RootCommand::Report(report) => wait(Box::pin(report.run(&global, printer))),
         RootCommand::Reveal(reveal) => wait(Box::pin(reveal.run(&global, printer))),
         RootCommand::Rotation(rotation) => wait(Box::pin(rotation.run(&global, printer))),
-        RootCommand::Status(how) => wait(Box::pin(status::run(&how, &global, printer))),
+        RootCommand::Status(status) => wait(Box::pin(status.run(&global, printer))),
     }
 }
 

@@ -325,3 +325,23 @@ async fn a_node_with_a_certificate_of_an_own_ca_waits_for_an_officer() {
     done(&operator(&add));
     assert_eq!(members(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_on_a_node_does_the_work_of_an_operator_at_that_node_and_nothing_else() {
+    let test = three_nodes().await;
+    escrow(&test, &ALL, 1, 2).await;
+    let node = |id| test.cluster.layout().node(id).unwrap();
+    let config = |id| strongroom::config::Config::load(&node(id).config_path()).unwrap();
+    let root_at = |id| {
+        let (endpoint, tls) =
+            (config(id).advertise.api.parse().unwrap(), strongroom::server::load_tls(&config(1)).unwrap());
+        strongroom::client::Client::new(vec![endpoint], tls, Default::default()).unwrap()
+    };
+    let is_denied = |error| matches!(error, strongroom::client::ClientError::Denied(_));
+    root_at(1).rotate_data_key().await.unwrap();
+    assert!(is_denied(root_at(2).rotate_data_key().await.unwrap_err()));
+    assert!(is_denied(root_at(1).recover(key(1), "curious", None).await.unwrap_err()));
+    assert!(is_denied(root_at(1).revoke_access("ada").await.unwrap_err()));
+    let audit = trail::settled_audit_after(&test, 1, Default::default()).await;
+    assert!(audit.iter().any(|record| record.by.to_string().ends_with("/operator/root-on-node-1")));
+}

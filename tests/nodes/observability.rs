@@ -585,3 +585,28 @@ async fn status_and_readiness_follow_nodes_that_fail_and_return() {
     wait_status(&test, leader, "all is well again", |status| warnings(status).is_empty()).await;
     test.wait_for_page(leader, "/readyz", |code, _| code == 200).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_portal_certificate_is_in_the_status_and_the_metrics_and_the_node_stays_ready() {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let file = tempfile::NamedTempFile::new().expect("a private file");
+    let install = |year| {
+        let mut params = rcgen::CertificateParams::new(["portal.example".to_owned()]).expect("a name");
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        let pem = params.self_signed(&key).expect("a certificate").pem() + &key.serialize_pem();
+        std::fs::write(file.path(), pem).expect("written");
+    };
+    install(2020);
+    let test = three_nodes_with(&format!("[web]\ncert = {0:?}\nkey = {0:?}\n", file.path())).await;
+    let path = file.path().display();
+    let expected = format!(
+        "at nodes 1, 2, 3, the portal's certificate {path} expired at 2020-01-01T00:00:00Z: replace it"
+    );
+    wait_status(&test, 1, "one warning names all nodes", |status| warnings(status) == [expected.as_str()])
+        .await;
+    let scrape = Scrape::parse(&test.page(2, "/metrics").await.1);
+    assert_eq!(scrape.sum("strongroom_certificate_expiry_timestamp_seconds", &[]), 1_577_836_800.0);
+    test.wait_for_page(2, "/readyz", |code, _| code == 200).await;
+    install(3000);
+    wait_status(&test, 1, "the warning ends without a restart", |status| warnings(status).is_empty()).await;
+}

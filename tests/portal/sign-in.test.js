@@ -287,7 +287,7 @@ test("a client secret that the provider refuses is named as the cause, and a new
     await sleep(60_000);
     const status = () => cluster.cli("operator", "status").catch((error) => error.stdout);
     const unwrapped = async () => (await status()).replaceAll(/\n +/g, " ");
-    await eventually(async () => assert.match(await unwrapped(), /duty identity-provider .* refuses the portal/));
+    await eventually(async () => assert.match(await unwrapped(), /single sign-on fails: .* refuses the portal/));
   }
   fs.writeFileSync(`${cluster.dir}/secret`, CLIENT_SECRET);
   await says(await signIn(DESK), "Sign out");

@@ -192,9 +192,12 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
     (RoleFor(Status), &["keyring status"]),
     (RoleWithNote(ChangeMembership, ROOT_ON_A_NODE), &["member locate host-2:7421 host-3:7421"]),
     (Other("no role, only access to the node's admin port"), &["health --wait 60"]),
-    (RoleWithNote(ChangeMembership, AS_NODE), &["member invite --nodes 2", "member invite --replace 3"]),
     (
-        RoleFor(ChangeMembership),
+        RoleWithNote(ChangeMembership, ROOT_ON_A_NODE),
+        &["member invite --nodes 2", "member invite --replace 3"],
+    ),
+    (
+        RoleWithNote(ChangeMembership, ROOT_ON_A_NODE),
         &[
             "member add host-4:7421 --learner",
             "member promote 4",
@@ -205,13 +208,16 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
             "member transfer 2",
         ],
     ),
-    (RoleFor(BackUp), &["backup create acme.backup", "backup drill"]),
-    (RoleFor(RotateKeyring), &["keyring rotate", "cert rotate"]),
+    (RoleWithNote(BackUp, ROOT_ON_A_NODE), &["backup create acme.backup", "backup drill"]),
+    (RoleWithNote(RotateKeyring, ROOT_ON_A_NODE), &["keyring rotate", "cert rotate"]),
     (
         RoleFor(ChangeRecipients),
         &["keyring recipient add RECIPIENT", "keyring recipient remove RECIPIENT --identity -"],
     ),
-    (RoleFor(ManageReceivers), &["notify test --endpoints host-1:7420", "notify forget siem"]),
+    (
+        RoleWithNote(ManageReceivers, ROOT_ON_A_NODE),
+        &["notify test --endpoints host-1:7420", "notify forget siem"],
+    ),
     (
         Other("no role, only the directory of your own CA"),
         &[

@@ -108,17 +108,29 @@ fn with_guides(command: Command, parent: &str) -> Command {
     command.after_help(format!("{needs}\n\n{title}:\n  {}", examples.join("\n  ")))
 }
 
+/// Whether an operator may run the command at `path`. Root on a node then needs no profile.
+pub(super) fn is_for_operators(path: &str) -> bool {
+    examples_of(path).is_some_and(|(needs, _)| match *needs {
+        Needs::RoleFor(operation) | Needs::RoleWithNote(operation, _) => allows(Role::Operator, operation),
+        Needs::Other(_) => false,
+    })
+}
+
+/// What the command at `path` needs, and its examples.
+fn examples_of(path: &str) -> Option<(&'static Needs, Vec<String>)> {
+    let runs_it =
+        |line: &&&str| line.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
+    EXAMPLES.iter().chain(AGENT_EXAMPLES).find_map(|(needs, lines)| {
+        let examples: Vec<_> =
+            lines.iter().filter(runs_it).map(|line| format!("strongroom {line}")).collect();
+        (!examples.is_empty()).then_some((needs, examples))
+    })
+}
+
 impl Guide {
     /// The guide for the command at `path`, such as `machine retire`.
     pub(super) fn of(path: &str) -> Option<Self> {
-        let runs_it = |line: &&&str| {
-            line.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
-        };
-        EXAMPLES.iter().chain(AGENT_EXAMPLES).find_map(|(needs, lines)| {
-            let examples: Vec<_> =
-                lines.iter().filter(runs_it).map(|line| format!("strongroom {line}")).collect();
-            (!examples.is_empty()).then(|| Self { needs: needs.text(), examples })
-        })
+        examples_of(path).map(|(needs, examples)| Self { needs: needs.text(), examples })
     }
 }
 

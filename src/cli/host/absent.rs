@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use futures_util::future::LocalBoxFuture;
 use strongroom_client::Client;
+use strongroom_protocol::tls::Tls;
 
 use super::{Exit, Failure, Global, Printer};
 
@@ -30,8 +31,15 @@ pub(super) fn installed_node() -> Option<PathBuf> {
 
 /// Refuses `--as-node` and `cert adopt`.
 pub(super) fn node_client(_config: PathBuf, _global: &Global) -> Result<Client, Failure> {
-    Err(Failure::new(Exit::Invalid, "no node runs on Windows")
-        .with_hint("run this as root on the host of a node"))
+    Err(no_node())
+}
+
+pub(super) fn node_credentials(_config: PathBuf) -> Result<Tls, Failure> {
+    Err(no_node())
+}
+
+fn no_node() -> Failure {
+    Failure::new(Exit::Invalid, "no node runs on Windows").with_hint("run this as root on the host of a node")
 }
 
 /// No node runs here that could lack its identity.

@@ -35,7 +35,7 @@ use futures_util::future::LocalBoxFuture;
 
 pub(super) use self::key_show::HostKeyCommand;
 pub(super) use self::keyring::HostKeyringCommand;
-pub(super) use self::node_config::{INSTALLED_CONFIG, installed_node, node_client};
+pub(super) use self::node_config::{INSTALLED_CONFIG, installed_node, node_client, node_credentials};
 pub(super) use self::person_check::HostPersonCommand;
 pub(super) use self::unseal::warn_if_sealed;
 use super::{Failure, Global, Printer};

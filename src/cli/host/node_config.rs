@@ -13,10 +13,10 @@ use strongroom_domain::values::ids::Invalid;
 use strongroom_node::seal::SealError;
 use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
 use strongroom_node::server::{identity, load_tls};
-use strongroom_protocol::tls::TlsError;
+use strongroom_protocol::tls::{Tls, TlsError};
 
 use super::handover::Handover;
-use super::service_user;
+use super::service_user::{self, ServiceUser};
 use super::setup::has_systemd;
 use crate::cli::output::shell_word;
 use crate::cli::{Exit, Failure, Global, Printer};
@@ -32,6 +32,11 @@ pub(in crate::cli) fn installed_node() -> Option<PathBuf> {
 /// A client of the node on this host, with the node's own credentials.
 pub(in crate::cli) fn node_client(config: PathBuf, global: &Global) -> Result<Client, Failure> {
     client_of(&NodeConfig { config, set: Vec::new() }.load_unchecked()?, global)
+}
+
+/// The credentials of the node on this host.
+pub(in crate::cli) fn node_credentials(config: PathBuf) -> Result<Tls, Failure> {
+    Ok(load_tls(&NodeConfig { config, set: Vec::new() }.load_unchecked()?)?)
 }
 
 /// As [`node_client`], for a configuration that is loaded.
@@ -67,7 +72,7 @@ impl NodeConfig {
     /// Loads the configuration if a node can run with it. Otherwise reports all problems at once: those of
     /// the configuration, of the files it names, and of the data directory. Passes warnings to `warn`.
     pub(super) fn load_checked(&self, mut warn: impl FnMut(&str)) -> Result<Loaded, Failure> {
-        let (loaded, findings) = self.load()?;
+        let (loaded, findings) = self.load(|_| None)?;
         for warning in &findings.warnings {
             warn(&sourced(&loaded, warning).to_string());
         }
@@ -76,7 +81,7 @@ impl NodeConfig {
 
     /// As [`Self::load_checked`], for a command that root may run on the data of the node's user.
     pub(super) fn load_to_write(&self, printer: Printer) -> Result<(Config, Option<Handover>), Failure> {
-        let (loaded, mut findings) = self.load()?;
+        let (loaded, mut findings) = self.load(|_| None)?;
         let handover = Handover::prepare(&loaded.config.data_dir, printer);
         // A new identity outside the data directory would stay root's.
         let node_key = &loaded.config.identity.node_key;
@@ -107,7 +112,7 @@ impl NodeConfig {
 
     /// Prints the configuration with the source of each value, if a node can run with it.
     pub(super) fn check(&self, printer: Printer) -> Result<(), Failure> {
-        let (loaded, mut findings) = self.load()?;
+        let (loaded, mut findings) = self.load(ServiceUser::of)?;
         if let Err(SealError::IdentityCommand { program, reason }) = identity::from_command(&loaded.config) {
             let problem = Invalid::new("identity.command", format!("{program}: {reason}"));
             return Err(refused(&self.config, ConfigError::Invalid(vec![sourced(&loaded, &problem)])));
@@ -116,7 +121,6 @@ impl NodeConfig {
         // A running node holds all three, which is the usual case before a restart.
         let seems_to_run = taken.iter().filter(|port| port.field.starts_with("listen.")).count() == 3;
         findings.warnings.extend(taken.iter().cloned());
-        service_user::check(&loaded, &mut findings.warnings);
         let fields = loaded.fields().map_err(|error| refused(&self.config, error))?;
         let warnings: Vec<String> =
             findings.warnings.iter().map(|warning| sourced(&loaded, warning).to_string()).collect();
@@ -145,13 +149,19 @@ impl NodeConfig {
         Ok(())
     }
 
-    fn load(&self) -> Result<(Loaded, Findings), Failure> {
+    /// Checks the files as the `user` who will run the node, or else as this process.
+    fn load(&self, user: fn(&Config) -> Option<ServiceUser>) -> Result<(Loaded, Findings), Failure> {
         let overrides = Overrides::new(std::env::vars_os(), &self.set);
         let (loaded, mut problems) = Loaded::load_with_problems(&self.config, overrides)
             .map_err(|error| refused(&self.config, error))?;
         let is_known = |field: &str| problems.iter().all(|problem| problem.field != field);
-        let mut findings = preflight(&loaded.config, &is_known);
-        findings.problems.extend(directory_problem(&loaded).filter(|problem| is_known(&problem.field)));
+        let examine = || {
+            let mut findings = preflight(&loaded.config, &is_known);
+            findings.problems.extend(directory_problem(&loaded).filter(|problem| is_known(&problem.field)));
+            findings
+        };
+        let findings =
+            user(&loaded.config).map_or_else(examine, |user| user.findings(&self.config, &loaded, examine));
         problems.extend(findings.problems.iter().map(|problem| sourced(&loaded, problem)));
         if problems.is_empty() {
             return Ok((loaded, findings));

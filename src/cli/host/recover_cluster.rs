@@ -212,22 +212,17 @@ impl<'a> PlanReport<'a> {
         let RecoveryPlan { survey, objections, begun, unread } = plan;
         let (survivors, voters) = (survey.survivors(), survey.voters());
         let left = survivors.keys().filter(|id| voters.contains(id)).count();
-        let known = format!(
-            "every acknowledged entry is on a quorum; {left} of {} voters survive, a quorum is {}",
-            voters.len(),
-            survey.quorum()
-        );
+        let known = format!("{left} of {} voters survive", voters.len());
         let (may_lose_after, loss) = match survey.loss(survey.node) {
-            Loss::Nothing => {
-                (None, "fewer than a majority are gone, so nothing acknowledged is lost".to_owned())
+            Loss::Nothing => (None, format!("nothing acknowledged is lost, because {known}")),
+            Loss::After(index) => {
+                let time =
+                    survey.local.last_write.map_or("this node's last entry".to_owned(), |at| at.to_string());
+                (
+                    Some(index),
+                    format!("keys stored after {time} (log index {index}) may be lost, because only {known}"),
+                )
             }
-            Loss::After(index) => (
-                Some(index),
-                format!(
-                    "acknowledged entries after index {index} may be lost, and nobody who survives can know how many \
-                     there were"
-                ),
-            ),
         };
         let Survivor { last, committed, .. } = &survey.local;
         let kept_uncertain = (last.index > *committed).then(|| {
@@ -248,7 +243,7 @@ impl<'a> PlanReport<'a> {
             voters,
             most: survey.most(),
             may_lose_after,
-            loss: format!("{known}: {loss}"),
+            loss,
             kept_uncertain,
             objections: objections.iter().map(ToString::to_string).collect(),
             unread,
@@ -277,7 +272,7 @@ impl<'a> PlanReport<'a> {
         let mut lines = vec![
             format!("{cluster}, as node {} has it\n\n{}\n", self.node, members_text(&self.members)),
             format!("most of the log: node {}", self.most),
-            format!("what may be lost: {}", self.loss),
+            self.loss.clone(),
         ];
         lines.extend(self.kept_uncertain.iter().map(|entries| format!("what is kept: {entries}")));
         lines.extend(self.unread.iter().map(|what| format!("not read: {what}")));
@@ -371,6 +366,7 @@ mod tests {
             last: LogPosition { term: 3, index: 9 },
             committed: 7,
             applied: 6,
+            last_write: Some(strongroom_domain::values::ids::Timestamp(1_700_000_000_000)),
             leader: None,
             quorum_age_ms: Some(61_000),
             unfit: None,

@@ -1,33 +1,34 @@
-//! `server --dry-run` as root, for the installed service: what its user can read, which root cannot tell by trying.
+//! `server --dry-run` as root, for the installed service.
+//!
+//! Root can read every file and bind every port, so its own checks prove little. They run again on a thread that has
+//! the ids of the service's user, and the limits of the unit's sandbox are checked by hand.
 
-use std::os::unix::process::CommandExt as _;
-use std::path::Path;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
-use strongroom_config::Loaded;
+use rustix::fs::{Access, access};
+use strongroom_config::{Config, Loaded};
 use strongroom_domain::values::ids::Invalid;
+use strongroom_node::server::preflight::{Findings, ports, ports_of_other_users};
 
+use super::node_config::INSTALLED_CONFIG;
 use super::setup::DATA_DIR;
+use crate::cli::output::shell_word;
 use crate::install::{account, tool};
 
-/// Makes `warnings` those for the user of the service, if root checks the configuration of that service.
-pub(super) fn check(loaded: &Loaded, warnings: &mut Vec<Invalid>) {
-    let is_for_service =
-        rustix::process::geteuid().is_root() && loaded.config.data_dir == Path::new(DATA_DIR);
-    let Some((user, group)) = is_for_service.then(|| account::user(Path::new("/")).ok()?).flatten() else {
-        return;
-    };
-    // It is right that the data does not belong to root.
-    warnings.retain(|warning| !warning.expected.starts_with(&format!("belongs to user id {user},")));
-    for (field, path) in files(loaded) {
-        let test = tool::command("test").arg("-r").arg(path).uid(user).gid(group).status();
-        if test.is_ok_and(|status| !status.success()) {
-            let path = path.display();
-            let text = format!(
-                "the user strongroom cannot read {path}: give it the owner root:strongroom and the mode 0640"
-            );
-            warnings.push(Invalid::new(field, text));
-        }
-    }
+/// systemd reads these two files as root, and passes them to the service.
+const PASSED_BY_SYSTEMD: [&str; 2] = ["tls.cert", "tls.key"];
+/// The properties of the unit that hide folders from the service, with those folders.
+const HIDDEN: [(&str, &[&str]); 2] =
+    [("ProtectHome", &["/home", "/root", "/run/user"]), ("PrivateTmp", &["/tmp", "/var/tmp"])];
+/// Binding a lower port takes a capability, unless the kernel is configured otherwise.
+const UNPRIVILEGED_PORTS: (&str, u16) = ("/proc/sys/net/ipv4/ip_unprivileged_port_start", 1_024);
+
+/// The account of the installed service.
+pub(super) struct ServiceUser {
+    user: u32,
+    /// The primary group comes first.
+    groups: Vec<u32>,
 }
 
 /// Whether `warning` only says that root is not the owner of the data directory.
@@ -35,21 +36,152 @@ pub(super) fn is_about_root(warning: &Invalid) -> bool {
     warning.expected.starts_with("belongs to user id ") && rustix::process::geteuid().is_root()
 }
 
-/// The files that the service opens itself. systemd passes it `tls.cert` and `tls.key`.
-fn files(loaded: &Loaded) -> impl Iterator<Item = (&'static str, &Path)> {
-    let (config, directory) =
-        (&loaded.config, loaded.directory().filter(|directory| !directory.roles.is_empty()));
-    let web = config.web.as_ref();
-    let oidc = web.and_then(|web| web.oidc.as_ref());
-    let named = [
-        ("tls.ca", Some(&config.tls.ca)),
-        ("tls.crl", config.tls.crl.as_ref()),
-        ("web.cert", web.and_then(|web| web.cert.as_ref())),
-        ("web.key", web.and_then(|web| web.key.as_ref())),
-        ("web.oidc.ca", oidc.and_then(|oidc| oidc.ca.as_ref())),
-        ("web.oidc.client_secret_file", oidc.and_then(|oidc| oidc.client_secret_file.as_ref())),
-        ("directory.ca", directory.and_then(|directory| directory.ca.as_ref())),
-        ("directory.password_file", directory.map(|directory| &directory.password_file)),
-    ];
-    named.into_iter().filter_map(|(field, path)| Some((field, path.filter(|path| path.exists())?.as_path())))
+impl ServiceUser {
+    /// `None` unless this process is root, and `config` is for the installed service.
+    pub fn of(config: &Config) -> Option<Self> {
+        let is_for_service = rustix::process::geteuid().is_root() && config.data_dir == Path::new(DATA_DIR);
+        let (user, group) = is_for_service.then(|| account::user(Path::new("/")).ok()?).flatten()?;
+        let others = tool::run(tool::command("id").args(["-G", "strongroom"])).unwrap_or_default();
+        let others = others.split_whitespace().filter_map(|id| id.parse().ok());
+        Some(Self { user, groups: [group].into_iter().chain(others).collect() })
+    }
+
+    /// What `examine` would find in the service. `path` is the file that `loaded` came from.
+    pub fn findings(&self, path: &Path, loaded: &Loaded, examine: impl Fn() -> Findings + Sync) -> Findings {
+        let (of_root, files) = (examine(), files(loaded));
+        let of_user = self.run_as(|| {
+            let mut found = examine();
+            found.problems.iter_mut().for_each(|problem| advise_on_permissions(problem, &files));
+            if path == Path::new(INSTALLED_CONFIG) && access(path, Access::READ_OK).is_err() {
+                let text =
+                    format!("the user strongroom cannot read this file: run `chmod 644 {INSTALLED_CONFIG}`");
+                found.problems.push(Invalid::new("config", text));
+            }
+            found
+        });
+        let Some(mut found) = of_user else { return of_root };
+        for (own, of_root) in
+            [(&mut found.problems, of_root.problems), (&mut found.warnings, of_root.warnings)]
+        {
+            own.retain(|finding| !PASSED_BY_SYSTEMD.contains(&finding.field.as_str()));
+            // Without the key, the user's checks of the other TLS files end early.
+            let missed = |finding: &Invalid| {
+                finding.field.starts_with("tls.") && own.iter().all(|own| own.field != finding.field)
+            };
+            let missed: Vec<Invalid> = of_root.into_iter().filter(missed).collect();
+            own.extend(missed);
+        }
+        let refused: Vec<String> = found.problems.iter().map(|problem| problem.expected.clone()).collect();
+        let is_new = |path: &Path| refused.iter().all(|text| !text.contains(&*path.to_string_lossy()));
+        found.problems.extend(files.iter().filter(|(_, path)| is_new(path)).filter_map(hidden_file));
+        found.problems.extend(ports(&loaded.config).filter_map(privileged_port));
+        found.problems.extend(ports_of_other_users(&loaded.config, self.user));
+        found
+    }
+
+    /// Runs `work` on a thread with the ids of this user; `None` if they cannot be set.
+    #[cfg(target_os = "linux")]
+    fn run_as<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {
+        use rustix::process::{Gid, Uid};
+        use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
+
+        let (user, groups) =
+            (Uid::from_raw(self.user), Vec::from_iter(self.groups.iter().copied().map(Gid::from_raw)));
+        let as_user = || {
+            set_thread_groups(&groups).ok()?;
+            set_thread_res_gid(groups[0], groups[0], groups[0]).ok()?;
+            set_thread_res_uid(user, user, user).ok()?;
+            Some(work())
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(as_user).join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn run_as<T>(&self, _work: impl FnOnce() -> T) -> Option<T> {
+        None
+    }
+}
+
+/// The existing files that the service must open itself in order to start, by setting.
+fn files(loaded: &Loaded) -> Vec<(String, PathBuf)> {
+    let has_sign_in = loaded.directory().is_some_and(|directory| !directory.roles.is_empty());
+    let is_needed = |field: &str| match field.split('.').next() {
+        Some("directory") => has_sign_in,
+        Some("identity" | "tls" | "web") => !PASSED_BY_SYSTEMD.contains(&field),
+        _ => false,
+    };
+    let fields = loaded.fields().unwrap_or_default().into_iter().filter(|(field, ..)| is_needed(field));
+    let paths = fields.filter_map(|(field, value, _)| Some((field, PathBuf::from(value.as_str()?))));
+    paths.filter(|(_, path)| path.is_absolute() && path.is_file()).collect()
+}
+
+/// Replaces a problem about the permissions of a file by the command that solves it. Call it as the service's user.
+fn advise_on_permissions(problem: &mut Invalid, files: &[(String, PathBuf)]) {
+    let is_about = |(_, path): &&(String, PathBuf)| {
+        [": Permission denied", " has mode "]
+            .iter()
+            .any(|fault| problem.expected.contains(&format!("{}{fault}", path.display())))
+    };
+    let Some((field, path)) = files.iter().find(is_about) else { return };
+    let file = shell_word(path);
+    let is_reachable = access(path, Access::EXISTS).is_ok();
+    let remedy = if is_reachable {
+        format!("run `chown strongroom {file} && chmod 600 {file}`")
+    } else {
+        copy_advice(path)
+    };
+    let fault = if problem.expected.contains(" has mode ") {
+        "others than the user strongroom can"
+    } else {
+        "the user strongroom cannot"
+    };
+    *problem = Invalid::new(field, format!("{fault} read {}: {remedy}", path.display()));
+}
+
+fn copy_advice(path: &Path) -> String {
+    format!(
+        "run `install -o strongroom -m 600 {} /etc/strongroom/`, and name that copy in the setting",
+        shell_word(path)
+    )
+}
+
+fn hidden_file((field, path): &(String, PathBuf)) -> Option<Invalid> {
+    let real = path.canonicalize().ok()?;
+    let hides =
+        |folders: &[&str]| folders.iter().any(|folder| path.starts_with(folder) || real.starts_with(folder));
+    let (property, _) = HIDDEN
+        .iter()
+        .find(|(property, folders)| hides(folders) && unit_property(property).as_deref() == Some("yes"))?;
+    let text = format!(
+        "the service does not see {} because of {property}=yes: {}",
+        path.display(),
+        copy_advice(path)
+    );
+    Some(Invalid::new(field, text))
+}
+
+fn privileged_port((field, address): (&str, SocketAddr)) -> Option<Invalid> {
+    let (setting, default) = UNPRIVILEGED_PORTS;
+    let first =
+        std::fs::read_to_string(setting).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(default);
+    let port = Some(address.port()).filter(|port| (1..first).contains(port))?;
+    let text = format!(
+        "the service may not listen on port {port}: choose one from {first} up, or put a proxy in front"
+    );
+    (!unit_property("AmbientCapabilities")?.contains("cap_net_bind_service"))
+        .then(|| Invalid::new(field, text))
+}
+
+/// A property of the unit with its drop-ins; `None` without systemd.
+fn unit_property(name: &str) -> Option<String> {
+    let shown = tool::run(tool::command("systemctl").args([
+        "show",
+        "--value",
+        "--property",
+        name,
+        "strongroom.service",
+    ]));
+    Some(shown.ok()?.trim().to_owned())
 }

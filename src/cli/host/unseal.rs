@@ -10,7 +10,8 @@ use std::time::Duration;
 use strongroom_config::Config;
 use strongroom_node::seal::{NodeKey, SealError};
 use strongroom_node::server::identity::{self, UNSEAL_ADVICE};
-use strongroom_store::directory::holds_data;
+use strongroom_node::service::health::DISK_FULL_BYTES;
+use strongroom_store::directory::{Space, holds_data};
 use strongroom_util::error::chain;
 use strongroom_util::private_file::{self, directory_of};
 
@@ -51,18 +52,24 @@ pub(super) fn why_sealed(config: &Config) -> Option<String> {
     }
 }
 
-/// Says why the node with the configuration at `path` cannot start, if its identity is the reason. If the TPM refuses,
+/// Says why the node with the configuration at `path` cannot start, if its disk or its identity is the reason. If the TPM refuses,
 /// systemd never runs the program, so the node cannot say it.
 pub(super) fn why_down(path: &Path) -> Option<String> {
     let config = Config::load(path).ok().filter(|config| holds_data(&config.data_dir))?;
     if TcpStream::connect_timeout(&local_api(&config), CONNECT_TIMEOUT).is_ok() {
         return None;
     }
-    let why = why_sealed(&config)?;
-    Some(format!("node {} on this host does not get its identity ({why}): {UNSEAL_ADVICE}", config.node_id))
+    let (node, data_dir) = (config.node_id, config.data_dir.display());
+    if let Some(why) = why_sealed(&config) {
+        return Some(format!("node {node} on this host does not get its identity ({why}): {UNSEAL_ADVICE}"));
+    }
+    Space::of(&config.data_dir).is_ok_and(|space| space.free < DISK_FULL_BYTES).then(|| {
+        format!("node {node} on this host is down, and the disk of {data_dir} is full: free some space, and it starts by itself")
+    })
 }
 
-/// Tells root if the installed node is down for lack of its identity, or if an update of Secure Boot would cause that.
+/// Tells root if the installed node is down for lack of its identity or of disk space, or if an update of Secure Boot
+/// would stop it.
 pub(in crate::cli) fn warn_if_sealed(printer: Printer) {
     if !rustix::process::geteuid().is_root() {
         return;

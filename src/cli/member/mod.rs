@@ -155,7 +155,17 @@ impl MemberCommand {
             return locate(&peer_addresses, &how, global, printer).await;
         }
         if let Self::Revoke { node, how } = self {
-            how.ask(global, async |client| client.revoke_node(node).await).await?;
+            let revoke = async |client: Client| {
+                let profiles = super::access::profiles_of_node(&client, node).await;
+                client.revoke_node(node).await.map(|_| profiles)
+            };
+            let ended = how.ask(global, revoke).await?;
+            if !ended.is_empty() {
+                printer.note(&format!(
+                    "warning: these profiles no longer work, and need new invitations: {}",
+                    ended.join(", ")
+                ));
+            }
             return printer.result(&json!({ "node": node }), || {
                 format!("the key of node {node} is revoked, and so are the profiles that it has invited")
             });

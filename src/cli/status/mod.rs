@@ -1,6 +1,6 @@
 //! `strongroom status`: nodes, roles, lag, digests and the failure tolerance.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use strongroom_domain::values::ids::Timestamp;
@@ -16,14 +16,29 @@ use super::{Failure, Global, Printer, keyring};
 const DIGEST_SHOWN: usize = 12;
 /// Length of the date in an RFC 3339 time.
 const DATE_LENGTH: usize = 10;
+/// The beginning of the warning of a paused node.
+const PAUSED: &str = "this node is paused";
 
-pub(super) async fn run(how: &AsNode, global: &Global, printer: Printer) -> Result<(), Failure> {
-    let (status, added) = how.ask(global, async |client| client.status_with_additions().await).await?;
-    let (steps, wave) = (added.steps.as_slice(), added.wave.as_ref());
-    let report = StatusReport { steps, wave, ..StatusReport::of(&status).with(&added.round_trips) }
-        .with_duties(&added.failing_duties)
-        .with_advice(&added.advice);
-    printer.result(&report, || report.text())
+#[derive(Debug, clap::Args)]
+pub(super) struct StatusCommand {
+    /// Show every step for each warning, not only the first one.
+    #[arg(long)]
+    steps: bool,
+    #[command(flatten)]
+    how: AsNode,
+}
+
+impl StatusCommand {
+    pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
+        let (status, added) =
+            self.how.ask(global, async |client| client.status_with_additions().await).await?;
+        let (steps, wave) = (added.steps.as_slice(), added.wave.as_ref());
+        let report = StatusReport::of(&status).with(&added.round_trips);
+        let report = StatusReport { steps, wave, shows_all_steps: self.steps, ..report }
+            .with_duties(&added.failing_duties)
+            .with_advice(&added.advice);
+        printer.result(&report, || report.text())
+    }
 }
 
 /// The status for output; `None` stands for what is not known. Scripts rely on the names.
@@ -40,6 +55,8 @@ struct StatusReport<'a> {
     warnings: &'a [String],
     /// What to do about them.
     steps: &'a [WarningStep],
+    #[serde(skip)]
+    shows_all_steps: bool,
     advice: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     wave: Option<&'a RevealWave>,
@@ -133,6 +150,7 @@ impl<'a> StatusReport<'a> {
             health: known(&status.health),
             warnings: &status.warnings,
             steps: &[],
+            shows_all_steps: false,
             advice: Vec::from_iter(NodeStatus::advice(&status.nodes)),
             wave: None,
             feature_level: (status.feature_level > 0).then_some(status.feature_level),
@@ -164,13 +182,32 @@ impl<'a> StatusReport<'a> {
         self
     }
 
-    /// A warning, and below it the commands that it does not name itself.
-    fn with_steps(&self, warning: &str) -> String {
-        let steps =
-            self.steps.iter().filter(|step| step.warning == warning && !warning.contains(&step.command));
-        steps.fold(wrapped("warning: ", warning), |text, WarningStep { advice, command, .. }| {
-            format!("{text}\n{}\n           {command}", wrapped("         ", advice))
-        })
+    /// The warnings, each with its first step unless that was given already. A pause explains all other warnings.
+    fn warning_lines(&self) -> Vec<String> {
+        let pause = self
+            .warnings
+            .iter()
+            .find(|warning| warning.starts_with(PAUSED))
+            .filter(|_| !self.shows_all_steps);
+        let (mut lines, mut given, mut has_more) = (Vec::new(), BTreeSet::new(), false);
+        for warning in pause.map_or(self.warnings, std::slice::from_ref) {
+            lines.push(wrapped("warning: ", warning));
+            let steps = self.steps.iter().filter(|step| step.warning == *warning);
+            for (place, WarningStep { advice, command, .. }) in steps.enumerate() {
+                if warning.contains(command) {
+                    continue;
+                }
+                if self.shows_all_steps || (place == 0 && given.insert(command)) {
+                    lines.push(format!("{}\n           {command}", wrapped("         ", advice)));
+                }
+                has_more |= place > 0 && !self.shows_all_steps;
+            }
+        }
+        lines
+            .extend(has_more.then(|| {
+                "If that is not enough, add --steps to this command for the next steps.".to_owned()
+            }));
+        lines
     }
 
     fn text(&self) -> String {
@@ -202,7 +239,7 @@ impl<'a> StatusReport<'a> {
         let backup = self.backup.map_or("no verified backup".to_owned(), |backup| {
             format!("last verified backup {} ago, at node {}", age(backup.age_ms), backup.node)
         });
-        let warnings = self.warnings.iter().map(|warning| self.with_steps(warning));
+        let warnings = self.warning_lines().into_iter();
         let advice = self.advice.iter().map(|advice| wrapped("advice: ", advice));
         let wave = self.wave.into_iter().flat_map(wave_lines).map(|line| wrapped("reveals: ", &line));
         let warnings: String = warnings.chain(wave).chain(advice).map(|text| format!("\n{text}")).collect();

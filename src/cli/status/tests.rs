@@ -112,6 +112,38 @@ fn the_status_is_printed_as_ever() {
 }
 
 #[test]
+fn each_warning_has_its_first_step_once_and_a_pause_hides_the_other_warnings() {
+    let step = |warning: &str, command: &str| WarningStep {
+        warning: warning.into(),
+        advice: "Run:".into(),
+        command: command.into(),
+    };
+    let steps = [
+        step("no leader", "start"),
+        step("no leader", "restore"),
+        step("2 is away", "start"),
+        step(PAUSED, "stop"),
+    ];
+    let shown = |warnings: &[&str], shows_all_steps| {
+        let status =
+            StatusResponse { warnings: warnings.iter().map(ToString::to_string).collect(), ..status() };
+        let lines =
+            StatusReport { steps: &steps, shows_all_steps, ..StatusReport::of(&status) }.warning_lines();
+        lines.join(" ").split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let outage = ["no leader", "2 is away"];
+    assert!(
+        shown(&outage, false)
+            .starts_with("warning: no leader Run: start warning: 2 is away If that is not enough")
+    );
+    assert_eq!(
+        shown(&outage, true),
+        "warning: no leader Run: start Run: restore warning: 2 is away Run: start"
+    );
+    assert_eq!(shown(&["no leader", PAUSED], false), "warning: this node is paused Run: stop");
+}
+
+#[test]
 fn a_failing_duty_is_listed_with_its_node() {
     let (status, since_ms) = (status(), 1_700_000_000_000);
     let failing = [FailingDuty { node: 2, name: "census".into(), error: "no space".into(), since_ms }];

@@ -24,6 +24,8 @@ use crate::values::typed::lower;
 pub const PERSON_NAMES_MAX: usize = 16;
 /// Most names in one sign-in, or in one row of a table.
 pub const STATED_NAMES_MAX: usize = 8;
+/// The beginning of the index keys of accounts.
+const SUBJECT_PREFIX: &str = "subject\0";
 
 /// A person.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,6 +162,18 @@ impl Person {
     /// The person with this account.
     pub fn of_subject<R: Rows>(rows: &R, subject: &Subject) -> Result<Option<Self>, StateError> {
         Self::indexed(rows, &subject_key(subject))
+    }
+
+    /// Whether somebody had signed in with an account before the time `at`. It looks at a sample of the accounts.
+    #[doc(hidden)]
+    pub fn any_signed_in_before<R: Rows>(rows: &R, at: Timestamp) -> Result<bool, StateError> {
+        const SAMPLE: usize = 100;
+        for PersonIndex { person, .. } in rows.rows(SUBJECT_PREFIX.as_bytes(), None, SAMPLE)? {
+            if rows.required::<Self>(person.0.as_bytes())?.binding.is_some_and(|binding| binding.at < at) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The known names that have `account` after their domain; at most [`PERSON_NAMES_MAX`].
@@ -379,7 +393,7 @@ fn name_key(name: &UserName) -> String {
 }
 
 fn subject_key(subject: &Subject) -> String {
-    format!("subject\0{subject}")
+    format!("{SUBJECT_PREFIX}{subject}")
 }
 
 row!(Person, Person, |person| person.id.0.as_bytes().to_vec());

@@ -65,14 +65,14 @@ impl Revealers {
 
 impl fmt::Display for Revealers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "who can get keys; revoke those who have left since:")?;
+        writeln!(f, "who has access; revoke those who have left since:")?;
         self.people.iter().take(SHOWN_MAX).try_for_each(|one| writeln!(f, "  {one}"))?;
         if self.people.len() > SHOWN_MAX {
             writeln!(f, "  and {} more: `strongroom access list` has all", self.people.len() - SHOWN_MAX)?;
         }
         self.offline_recipients.iter().try_for_each(|one| writeln!(f, "  the offline identity of {one}"))?;
         writeln!(f, "  the users that are assigned to a machine, for its keys")?;
-        write!(f, "  whoever has a role from single sign-on or from a CA of your own")
+        write!(f, "  whoever has a role from a domain group, from single sign-on or from a CA of your own")
     }
 }
 

@@ -76,22 +76,36 @@ pub(crate) struct DutyStatus {
 #[derive(Debug)]
 pub(crate) struct Failure {
     text: String,
-    is_excused: bool,
+    alarm: Alarm,
+}
+
+/// When a failure makes its duty count as failing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Alarm {
+    Never,
+    /// After [`FAILING_AFTER`].
+    IfRepeated,
+    AtOnce,
 }
 
 impl Failure {
     pub fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), is_excused: false }
+        Self { text: text.into(), alarm: Alarm::IfRepeated }
+    }
+
+    /// A failure that only a person can end, such as an expired certificate. It raises an alarm at once.
+    pub fn lasting(text: impl Into<String>) -> Self {
+        Self { text: text.into(), alarm: Alarm::AtOnce }
     }
 
     /// A failure that raises no alarm: its cause is ordinary, such as an election, or has a warning of its own.
     pub fn excused(text: impl Into<String>) -> Self {
-        Self { text: text.into(), is_excused: true }
+        Self { text: text.into(), alarm: Alarm::Never }
     }
 
     /// The text, if this failure can raise an alarm.
     pub fn unless_excused(self) -> Option<String> {
-        (!self.is_excused).then_some(self.text)
+        (self.alarm != Alarm::Never).then_some(self.text)
     }
 }
 
@@ -198,11 +212,11 @@ impl Duty {
         }
     }
 
-    fn note_failure(&self, Failure { text, is_excused }: &Failure) {
+    fn note_failure(&self, Failure { text, alarm }: &Failure) {
         let error = format!("{text:.ERROR_MAX_CHARS$}").replace(char::is_control, " ");
         tracing::debug!(duty = self.name, error, "an attempt of a background duty failed");
         let mut history = lock(&self.history);
-        if *is_excused {
+        if *alarm == Alarm::Never {
             // An election must neither end an alarm nor hide its cause.
             if history.first_failure.is_none() {
                 history.last_error = Some(error);
@@ -210,7 +224,8 @@ impl Duty {
             return;
         }
         let (first, _) = *history.first_failure.get_or_insert_with(|| (Instant::now(), now()));
-        if first.elapsed() >= FAILING_AFTER && !std::mem::replace(&mut history.keeps_failing, true) {
+        let is_due = *alarm == Alarm::AtOnce || first.elapsed() >= FAILING_AFTER;
+        if is_due && !std::mem::replace(&mut history.keeps_failing, true) {
             let last_success_seconds_ago = history.last_success.map(|at| at.elapsed().as_secs());
             tracing::warn!(
                 duty = self.name,

@@ -29,6 +29,7 @@ type Reply<T> = Result<Response<T>, tonic::Status>;
 
 /// Implements a gRPC service. Each line in the braces is a unary method that calls the operation of the same name.
 /// After its response come the permissions by which [`split`] chooses the role. Other methods follow as for `method!`.
+/// `Status` among them keeps root on the node in the role of the node: see [`Service::root_as_operator`].
 ///
 /// An operation takes one more argument than its method, so the method cannot call itself by mistake.
 macro_rules! adapter {
@@ -134,7 +135,7 @@ adapter! {
 
 adapter! {
     ClusterService {
-        locate_member(LocateMemberRequest) -> LocateMemberResponse, ChangeMembership;
+        locate_member(LocateMemberRequest) -> LocateMemberResponse, ChangeMembership, Status;
         origin(OriginRequest) -> ClusterOrigin, Status;
         rotate_keyring(RotateKeyringRequest) -> RotateKeyringResponse, RotateKeyring;
     }
@@ -250,14 +251,14 @@ adapter! {
         withdraw_invitation(WithdrawInvitationRequest) -> Invitation, ManageAccess, ChangeMembership;
         list_access(ListAccessRequest) -> AccessList, ReadAssignments;
         revoke_access(RevokeAccessRequest) -> RevokeAccessResponse, ManageAccess;
-        revoke_node(RevokeNodeRequest) -> RevokeAccessResponse, ChangeMembership;
+        revoke_node(RevokeNodeRequest) -> RevokeAccessResponse, ChangeMembership, Status;
         show_directory(DirectoryRequest) -> Directory, Status;
         show_authority(ShowAuthorityRequest) -> AuthorityStatus, ReadCompliance;
     }
 
     async fn invite(service, request: proto::InviteRequest) -> proto::InviteResponse {
         let operation = if request.get_ref().name.is_empty() { ChangeMembership } else { ManageAccess };
-        let (caller, request) = split(service, request, &[operation])?;
+        let (caller, request) = split(service, request, &[operation, Status])?;
         Ok(Response::new(Service::invite(service, &caller, request).await?))
     }
 

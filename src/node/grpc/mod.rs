@@ -54,7 +54,8 @@ fn caller_of<T>(
     }
     let CallerConnection { certificate, address } = connection(request)?;
     let fits = |role| operations.iter().position(|operation| allows(role, *operation));
-    Ok(service.acting(service.caller_with(certificate.clone(), *address), fits))
+    let caller = service.acting(service.caller_with(certificate.clone(), *address), fits);
+    Ok(service.root_as_operator(caller, operations))
 }
 
 /// The stream of an operation as a gRPC response.

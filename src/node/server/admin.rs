@@ -1,12 +1,14 @@
 //! The admin port's view of a node: readiness and metrics.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::Timestamp;
-use strongroom_protocol::tls::CertificateKind;
+use strongroom_protocol::tls::{CertificateKind, Urgency, WebCertificate};
 use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
 
 use super::admin_http::Admin;
@@ -28,15 +30,16 @@ const AGREEMENTS: [Agreement; 3] = [Agreement::Agrees, Agreement::Differs, Agree
 #[derive(Clone)]
 pub(super) struct AdminView {
     service: Service,
+    portal_certificate: Option<Arc<WebCertificate>>,
     /// Seconds since the Unix epoch.
     started_at: f64,
 }
 
 impl AdminView {
     /// The view of a node that starts to serve now.
-    pub(super) fn new(service: Service) -> Self {
+    pub(super) fn new(service: Service, portal_certificate: Option<Arc<WebCertificate>>) -> Self {
         let started_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        Self { service, started_at }
+        Self { service, portal_certificate, started_at }
     }
 }
 
@@ -284,13 +287,19 @@ impl AdminView {
         }
         let ends = authorities.iter().map(|(subject, (not_after, _))| (subject, *not_after as f64));
         let starts = authorities.iter().map(|(subject, (_, not_before))| (subject, *not_before as f64));
+        let own = (tls.not_before(), tls.expires_at());
+        let portal = self.portal_certificate.as_ref().and_then(|portal| portal.validity());
+        let urgency = |&(from, until): &(u64, u64)| {
+            (Urgency::of(CertificateKind::Own, from, until, now().0 / 1_000), Reverse(until))
+        };
+        let (not_before, not_after) = std::cmp::max_by_key(own, portal.unwrap_or(own), urgency);
         metric_list! {
-            /// When this node's certificate, or one above it, expires, in seconds since the Unix epoch.
-            strongroom_certificate_expiry_timestamp_seconds = tls.expires_at();
+            /// When this node's certificate or its portal's expires, whichever is due first, in seconds since the Unix epoch.
+            strongroom_certificate_expiry_timestamp_seconds = not_after;
             /// When each CA of the bundle expires, in seconds since the Unix epoch.
             strongroom_ca_certificate_expiry_timestamp_seconds = MetricValues::gauges("subject", ends);
-            /// Start of the validity of this node's certificate, in seconds since the Unix epoch.
-            strongroom_certificate_not_before_timestamp_seconds = tls.not_before();
+            /// Start of the validity of that certificate, in seconds since the Unix epoch.
+            strongroom_certificate_not_before_timestamp_seconds = not_before;
             /// Start of the validity of each CA of the bundle, in seconds since the Unix epoch.
             strongroom_ca_certificate_not_before_timestamp_seconds = MetricValues::gauges("subject", starts);
         }

@@ -1,9 +1,11 @@
 //! Starts the duties of a node that serves. Unless said otherwise, they end when it begins to stop.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::checks::Checks;
 use crate::duties::{Duties, Failure, report};
 use crate::service::Service;
 use crate::web::WebSetup;
@@ -23,8 +25,9 @@ pub(super) async fn start_before_ports(service: &Service) {
     duties.start("revocation-lists", lists);
 }
 
-pub(super) fn start_for_clients(service: &Service) {
+pub(super) fn start_for_clients(service: &Service, checks: &Arc<Checks>) {
     let duties = while_serving(service);
+    checks.start(service, &duties);
     duties.start("device-ca", service.clone().accept_devices());
     duties.start_optional("census", service, Service::keep_census);
     duties.start("backups", service.backups.clone().run());

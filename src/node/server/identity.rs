@@ -15,8 +15,8 @@ use crate::seal::{Keyring, NodeKey, OfflineIdentity, SealError};
 
 /// What to do about a node that does not get its identity.
 #[doc(hidden)]
-pub const UNSEAL_ADVICE: &str =
-    "bring it back, or run `strongroom restore --identity -` on this host with the offline identity";
+pub const UNSEAL_ADVICE: &str = "bring it back, such as by unsealing the key service that holds it; if it is lost, run \
+     `strongroom restore --identity -` on this host with the offline identity";
 
 /// The file in the data directory with the keyring for an identity that has replaced a lost one.
 const STAND_IN_FILE: &str = "keyring.stand-in";

@@ -7,6 +7,7 @@ mod admin;
 #[doc(hidden)]
 pub mod admin_http;
 mod api;
+mod checks;
 pub mod credential;
 mod duties;
 mod grpc;
@@ -37,17 +38,19 @@ use strongroom_domain::mutation;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{ClusterId, Identity, RequestId, Role};
 use strongroom_protocol::tls::{Tls, TlsError, TlsPaths, WebTls};
-use strongroom_store::StoreError;
 use strongroom_store::directory::{DataDir, Owner};
 use strongroom_store::log::LogOptions;
 use strongroom_store::policy::SnapshotPolicy;
 use strongroom_store::state_store::StateStoreOptions;
+use strongroom_store::{StoreError, reserve};
+use strongroom_util::net;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::admin::AdminView;
+use self::checks::Checks;
 use self::port::sockets::listen;
 use self::port::{ADMIN_CONNECTIONS_MAX, Access, PEER_CONNECTIONS_MAX, Port, PortLimits};
 use crate::backup::{BackupError, BackupKeeper};
@@ -163,6 +166,8 @@ fn claim(config: &Config) -> Result<Claimed, ServerError> {
         directory.claim(&Owner { cluster: config.cluster.clone(), node: config.node_id })?;
         Ok(directory)
     })?;
+    reserve::release_if_full(&directory)?;
+    net::load(&checks::addresses_file(config));
     let tls = of_files.map_or_else(|| check_is_own(config, credential::load(config, &key)?), Ok)?;
     let metrics = Metrics::default();
     let options = NodeOptions {
@@ -287,6 +292,7 @@ pub struct Server {
     peer: TcpListener,
     admin: TcpListener,
     web: Option<(TcpListener, WebSetup)>,
+    checks: Arc<Checks>,
     limits: NodeLimits,
     proxies: TrustedProxies,
 }
@@ -350,7 +356,9 @@ impl Server {
             settings: Arc::new(settings::summary(config, directory)),
         };
         let proxies = config.listen.trusted_proxies.clone();
-        Ok(Self { service, api, peer, admin, web, limits: config.limits.clone(), proxies })
+        let checks =
+            Checks::new(config, directory, web.as_ref().and_then(|(_, setup)| setup.certificate.clone()));
+        Ok(Self { service, api, peer, admin, web, checks, limits: config.limits.clone(), proxies })
     }
 
     /// The node's credentials. They follow its renewals.
@@ -374,7 +382,7 @@ impl Server {
     }
 
     async fn serve(self, stop: StopSignals) -> Result<(), ServerError> {
-        let Self { service, api, peer, admin, web, limits, proxies } = self;
+        let Self { service, api, peer, admin, web, checks, limits, proxies } = self;
         let bound = |limit: u64| usize::try_from(limit).unwrap_or(Semaphore::MAX_PERMITS);
         let drain = limits.drain_timeout();
         let tls = service.tls.clone();
@@ -384,12 +392,12 @@ impl Server {
         // The peer port first: nodes that start together need each other before they can serve clients.
         let peers = PortLimits::of(PEER_CONNECTIONS_MAX);
         let peer = Port::serve(peer, Access::Nodes(tls.clone()), peers, metrics, runner, api::peer(&service));
-        let pages = admin_http::admin(AdminView::new(service.clone()));
+        let pages = admin_http::admin(AdminView::new(service.clone(), checks.portal_certificate.clone()));
         let admin =
             Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, runner, pages);
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
         tokio::join!(removed::ask_whether_removed(&service.node), kin::look_around(&service.node));
-        duties::start_for_clients(&service);
+        duties::start_for_clients(&service, &checks);
         let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
         let clients = PortLimits { proxies, ..PortLimits::of(bound(limits.max_connections)) };
         let devices = clients.clone().with_waiting_room();

@@ -1,10 +1,9 @@
 //! Checks before a node starts. All faults are reported at once, before a socket opens. Nothing is changed,
 //! and no directory is created.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -55,6 +54,9 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
             findings.node_key(config, directory.is_some_and(|directory| directory.has_log));
         }
     }
+    findings
+        .warnings
+        .extend(super::checks::unused_list_warning(config).map(|text| Invalid::new("tls.crl", text)));
     findings.addresses(config);
     findings.web(config, is_known);
     findings.backup_folder(config);
@@ -65,23 +67,35 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
     findings
 }
 
+/// The addresses that the node listens on, by setting.
+pub fn ports(config: &Config) -> impl Iterator<Item = (&'static str, SocketAddr)> {
+    let (admin, api, peer) = (config.listen.admin, config.listen.api, config.listen.peer);
+    let web = config.web.as_ref().map(|web| ("web.listen", web.listen));
+    [("listen.admin", admin), ("listen.api", api), ("listen.peer", peer)].into_iter().chain(web)
+}
+
 /// The ports of `config` that are in use already, maybe by this node itself. Reads the kernel's tables and
 /// opens no socket, so it can miss a port that is opened a moment later.
 pub fn ports_in_use(config: &Config) -> Vec<Invalid> {
-    let taken = listening_ports();
-    let ports = [
-        ("listen.admin", config.listen.admin),
-        ("listen.api", config.listen.api),
-        ("listen.peer", config.listen.peer),
-    ];
-    let web = config.web.as_ref().map(|web| ("web.listen", web.listen));
-    let in_use = ports.into_iter().chain(web).filter(|(_, address)| taken.contains(&address.port()));
-    in_use
-        .map(|(field, address)| {
-            let text = format!("port {} is already in use, maybe by this node itself", address.port());
-            Invalid::new(field, text)
-        })
-        .collect()
+    ports_taken(config, |_| true, "is already in use, maybe by this node itself")
+}
+
+/// As [`ports_in_use`], for the ports that a process of another user than `user` has.
+pub fn ports_of_other_users(config: &Config, user: u32) -> Vec<Invalid> {
+    ports_taken(config, |owner| owner != user, "is in use by another program: `ss -ltnp` names it")
+}
+
+fn ports_taken(config: &Config, by: impl Fn(u32) -> bool, text: &str) -> Vec<Invalid> {
+    let sockets = listening_sockets();
+    let overlaps =
+        |one: IpAddr, other: IpAddr| one == other || one.is_unspecified() || other.is_unspecified();
+    let is_taken = |own: &SocketAddr| {
+        sockets
+            .iter()
+            .any(|(taken, owner)| by(*owner) && taken.port() == own.port() && overlaps(taken.ip(), own.ip()))
+    };
+    let taken = ports(config).filter(|(_, address)| is_taken(address));
+    taken.map(|(field, address)| Invalid::new(field, format!("port {} {text}", address.port()))).collect()
 }
 
 impl Findings {
@@ -310,18 +324,24 @@ fn is_loopback(advertised: &str) -> bool {
     }
 }
 
-/// The listening TCP ports of this network namespace, as far as the system lists them (proc(5),
+/// The listening TCP sockets of this network namespace with their owners, as far as the system lists them (proc(5),
 /// /proc/net/tcp).
-fn listening_ports() -> BTreeSet<u16> {
+fn listening_sockets() -> Vec<(SocketAddr, u32)> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default());
-    tables.iter().flat_map(|table| table.lines().skip(1).filter_map(listening_port)).collect()
+    tables.iter().flat_map(|table| table.lines().skip(1).filter_map(listening_socket)).collect()
 }
 
-fn listening_port(line: &str) -> Option<u16> {
-    let mut words = line.split_whitespace().skip(1);
-    let (local, state) = (words.next()?, words.nth(1)?);
-    let port = local.rsplit_once(':')?.1;
-    u16::from_str_radix(port, 16).ok().filter(|_| state == LISTENING)
+fn listening_socket(line: &str) -> Option<(SocketAddr, u32)> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let [_, local, _, LISTENING, _, _, _, owner, ..] = words[..] else { return None };
+    let (ip, port) = local.split_once(':')?;
+    // The address is printed as 32-bit words in the byte order of the machine.
+    let word = |at: usize| Some(u32::from_str_radix(ip.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
+    let bytes = (0..ip.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.concat();
+    let ip = <[u8; 4]>::try_from(&*bytes)
+        .map(IpAddr::from)
+        .or_else(|_| <[u8; 16]>::try_from(&*bytes).map(IpAddr::from));
+    Some((SocketAddr::new(ip.ok()?, u16::from_str_radix(port, 16).ok()?), owner.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -341,11 +361,11 @@ mod tests {
 
     #[test]
     fn the_kernels_table_of_sockets_is_read() {
-        let listening = "   0: 0100007F:1CFC 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0";
-        assert_eq!(listening_port(listening), Some(7420));
-        assert_eq!(listening_port(&listening.replace(" 0A ", " 01 ")), None, "connected, not listening");
-        assert_eq!(listening_port("nonsense"), None);
-        let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        assert!(listening_ports().contains(&socket.local_addr().unwrap().port()));
+        assert_eq!(listening_socket("nonsense"), None);
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (sockets, user) = (listening_sockets(), rustix::process::geteuid().as_raw());
+        assert!(sockets.contains(&(listener.local_addr().unwrap(), user)));
+        assert!(!sockets.contains(&(client.local_addr().unwrap(), user)), "connected, not listening");
     }
 }

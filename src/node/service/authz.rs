@@ -87,6 +87,24 @@ impl Service {
         caller
     }
 
+    /// Root on this node acts as an operator, if the request can only mean `operations` that an operator may do and a
+    /// node may not. Root could invite an operator anyway. As one, it is no second person, and needs one like any other.
+    pub(crate) fn root_as_operator(&self, mut caller: Caller, operations: &[Operation]) -> Caller {
+        let is_operators = |operation: &Operation| {
+            policy::allows(Role::Operator, *operation) && !policy::allows(Role::Node, *operation)
+        };
+        if caller.identity.role == Role::Node
+            && !operations.is_empty()
+            && operations.iter().all(is_operators)
+            && self.node.is_member(self.node_id())
+            && self.authorize_self(&caller).is_ok()
+        {
+            (caller.identity.role, caller.identity.name) =
+                (Role::Operator, format!("root-on-node-{}", self.node_id()));
+        }
+        caller
+    }
+
     /// This node, and the `address` of a client.
     pub fn source(&self, address: SocketAddr) -> Source {
         Source::new(self.node_id(), address.to_string())

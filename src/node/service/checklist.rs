@@ -25,12 +25,14 @@ const VOTERS_MIN: usize = 3;
 /// Fewest officers with whom nobody needs root as a second person.
 const OFFICERS_MIN: usize = 2;
 
-/// It also renews the certificate.
-const INSTALL_PFX: &str = "openssl pkcs12 -in portal.pfx -nodes -out /etc/strongroom/portal.pem \
-    && chown strongroom /etc/strongroom/portal.pem \
+/// It also renews the certificate. The working file is replaced only by one that the node can use.
+const INSTALL_PFX: &str = "openssl pkcs12 -in portal.pfx -nodes -out /etc/strongroom/portal.new \
+    && chown strongroom /etc/strongroom/portal.new \
+    && strongroom server --dry-run --set web.cert=/etc/strongroom/portal.new --set web.key=/etc/strongroom/portal.new >/dev/null \
+    && mv /etc/strongroom/portal.new /etc/strongroom/portal.pem \
     && sed -i -e '/ = \"portal.pem\"$/d' -e '/^\\[web\\]/a cert = \"portal.pem\"\\nkey = \"portal.pem\"' \
     /etc/strongroom/node.toml \
-    && strongroom server --dry-run && systemctl restart strongroom";
+    && systemctl restart strongroom";
 /// Follows the lines of [`DIRECTORY_SECTION`]. The service cannot read what root merely copies.
 pub(crate) const INSTALL_DIRECTORY_FILES: &str = "install -o strongroom -m 600 directory-password corp-ca.crt \
     /etc/strongroom/ && strongroom server --dry-run && systemctl restart strongroom";

@@ -21,7 +21,7 @@ use super::remedy::INVITE_EMERGENCY_DESK;
 use super::remedy::{Concern, Remedy, RemedyStep};
 use super::serving::ResponseStream;
 use super::sessions::OtherServer;
-use super::{Service, ServiceError, health, now, places, settings, wire};
+use super::{Service, ServiceError, failing, health, now, places, settings, wire};
 use crate::raft::RotationOrder;
 use crate::raft::admission::clock_skew::is_credible;
 use crate::raft::admission::feature_level::{held_back, supported_by};
@@ -50,21 +50,24 @@ impl Service {
     ) -> Result<latest::StatusResponse, ServiceError> {
         let (status, concerns, mut additions) = self.whole_status(caller).await?;
         if caller.identity.role != Role::SelfService {
+            let for_caller =
+                |step: RemedyStep| if caller.identity.role == Role::Node { step.for_root() } else { step };
             let steps = concerns.into_iter().flat_map(|Concern { warning, steps }| {
                 let step = move |RemedyStep { advice, command }| WarningStep {
                     warning: warning.clone(),
                     advice,
                     command,
                 };
-                steps.into_iter().map(step)
+                steps.into_iter().map(for_caller).map(step)
             });
             let steps = steps.collect();
             let (mut advice, wave) = (self.control_advice(caller).await, self.wave(caller).await);
-            advice.extend(self.lag_of_directory(caller).await);
             advice.append(&mut additions.advice);
             // As a warning, it would change the health of released clusters.
             let lack = self.lack_of_emergency_desk(caller, self.sessions.needs(OtherServer::Provider)).await;
-            advice.extend(lack.map(|lack| format!("{}: run `{INVITE_EMERGENCY_DESK}`", lack.warning)));
+            let invite =
+                for_caller(RemedyStep { advice: String::new(), command: INVITE_EMERGENCY_DESK.to_owned() });
+            advice.extend(lack.map(|lack| format!("{}: run `{}`", lack.warning, invite.command)));
             let additions = StatusAdditions { steps, advice, wave, ..additions };
             return Ok(latest::StatusResponse::joined(&status, additions));
         }
@@ -207,11 +210,7 @@ impl Service {
         }
         let failing_duties: Vec<_> =
             answers.iter().flatten().flat_map(|answer| answer.failing_duties.clone()).collect();
-        concerns.extend(failing_duties.iter().map(|FailingDuty { node, name, error, since_ms }| {
-            let since = Timestamp(*since_ms);
-            Remedy::Log(*node)
-                .of(format!("the duty {name} of node {node} keeps failing since {since}: {error}"))
-        }));
+        concerns.extend(failing::faults(&failing_duties));
         let mut status = StatusResponse {
             cluster: cluster.as_ref().map(|cluster| cluster.id.to_string()).unwrap_or_default(),
             cluster_name: self.tls.identity().cluster.to_string(),
@@ -226,7 +225,7 @@ impl Service {
             keyring: wire::keyring_status(&self.node.view()?)?,
             ..StatusResponse::default()
         };
-        concerns.extend(health::judge(&mut status, now().0 / 1_000));
+        concerns.extend(health::judge(&mut status, &self.node.voters_last_seen_full(), now().0 / 1_000));
         let uses_cluster_ca = self.own.file.is_some();
         let advice = match caller.identity.role {
             Role::Agent | Role::SelfService => Vec::new(),
@@ -236,9 +235,13 @@ impl Service {
         Ok((status, concerns.into_iter().map(|fault| fault.concern(uses_cluster_ca)).collect(), additions))
     }
 
+    fn last_stamp(&self) -> Option<Timestamp> {
+        Some(lookup::heads(&self.node.view().ok()?).ok()?.last_stamp)
+    }
+
     /// Says so if cluster time stands still, because a clock was ahead.
     fn time_advice(&self) -> Option<String> {
-        let stamp = lookup::heads(&self.node.view().ok()?).ok()?.last_stamp;
+        let stamp = self.last_stamp()?;
         let stands_still = !is_credible(stamp, now()) && self.node.clock_fault().is_none();
         stands_still.then(|| {
             format!(
@@ -328,6 +331,7 @@ impl Service {
             objections: self.node.membership.objections().collect(),
             failing_duties: self.failing_duties(),
             settings: Some(self.settings.as_ref().clone()),
+            last_write_ms: self.last_stamp().map(|stamp| stamp.0),
         })
     }
 

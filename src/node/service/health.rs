@@ -3,8 +3,9 @@
 //! The node that answers derives them from what all nodes report. A warning is a sentence that names the node
 //! and its fault; docs/servers/alerts.md says what to do about each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_protocol::proto::{NodeStatus, StatusResponse};
 use strongroom_protocol::tls::{CertificateKind, Urgency};
@@ -29,12 +30,13 @@ const LAG_WARNING_ENTRIES: u64 = 4_096;
 const OVERLAY_WARNING_PERCENT: u64 = 80;
 
 /// Fills in the health and the warnings of a status, as of `now` (Unix seconds). Returns the new warnings.
-pub(super) fn judge(status: &mut StatusResponse, now: u64) -> Vec<Fault> {
+/// `full` has the nodes whose disks were full when they last answered.
+pub(super) fn judge(status: &mut StatusResponse, full: &BTreeSet<NodeId>, now: u64) -> Vec<Fault> {
     // A node that waits to be added to a cluster is neither healthy nor unhealthy.
     if status.cluster.is_empty() {
         return Vec::new();
     }
-    let found = warnings(status, now);
+    let found = warnings(status, full, now);
     status.warnings.extend(found.iter().map(|concern| concern.warning.clone()));
     status.health = match () {
         () if !has_quorum(status) => "no-quorum",
@@ -63,7 +65,7 @@ fn has_quorum(status: &StatusResponse) -> bool {
     status.leader.is_some() && away <= tolerated
 }
 
-fn warnings(status: &StatusResponse, now: u64) -> Vec<Fault> {
+fn warnings(status: &StatusResponse, full: &BTreeSet<NodeId>, now: u64) -> Vec<Fault> {
     let mut warnings = Vec::new();
     if status.leader.is_none() {
         warnings.push(Remedy::Quorum.of("no leader is in contact: nothing can be written".to_owned()));
@@ -101,7 +103,11 @@ fn warnings(status: &StatusResponse, now: u64) -> Vec<Fault> {
                 || format!("not heard from since node {} started", status.answered_by),
                 |ms| format!("last heard from {} s ago", ms / 1_000),
             );
-            warnings.push(Remedy::Start(node.id).of(format!("{what} {} is away: {since}", node.id)));
+            let away = format!("{what} {} is away: {since}", node.id);
+            warnings.push(match full.contains(&node.id) {
+                true => Remedy::Room(node.id).of(format!("{away}, and its disk was full then")),
+                false => Remedy::Start(node.id).of(away),
+            });
         }
     }
     warnings
@@ -288,7 +294,7 @@ mod tests {
             nodes,
             ..StatusResponse::default()
         };
-        judge(&mut status, NOW);
+        judge(&mut status, &BTreeSet::new(), NOW);
         status
     }
 
@@ -308,8 +314,16 @@ mod tests {
         assert_eq!(status.warnings.len(), 2);
         let mut status = judged(vec![node(1), node(2), node(3)]);
         status.leader = None;
-        judge(&mut status, NOW);
+        judge(&mut status, &BTreeSet::new(), NOW);
         assert_eq!(status.health, "no-quorum", "without a leader nothing is written");
+    }
+
+    #[test]
+    fn a_voter_that_went_away_with_a_full_disk_needs_space_and_no_new_host() {
+        let mut status = judged(vec![node(1), node(2), away(3)]);
+        let concern = judge(&mut status, &BTreeSet::from([3]), NOW).remove(0).concern(true);
+        assert_eq!(concern.warning, "voter 3 is away: last heard from 61 s ago, and its disk was full then");
+        assert!(concern.steps.iter().all(|step| step.command.starts_with("df ")), "{concern:?}");
     }
 
     #[test]
@@ -425,7 +439,7 @@ mod tests {
         for (left, warnings) in [(0, 0), (2, 1)] {
             let mut status = judged(vec![node(1), node(2), node(3)]);
             status.keyring = keyring(left);
-            judge(&mut status, NOW);
+            judge(&mut status, &BTreeSet::new(), NOW);
             assert_eq!(status.warnings.len(), warnings, "{:?}", status.warnings);
         }
     }
@@ -452,7 +466,7 @@ mod tests {
     #[test]
     fn a_node_that_waits_to_be_added_has_no_health() {
         let mut status = StatusResponse { nodes: vec![node(1)], answered_by: 1, ..StatusResponse::default() };
-        judge(&mut status, NOW);
+        judge(&mut status, &BTreeSet::new(), NOW);
         assert_eq!((status.health.as_str(), status.warnings.len()), ("", 0));
     }
 }

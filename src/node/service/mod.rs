@@ -25,6 +25,7 @@ pub mod error;
 pub mod escrow;
 mod escrow_many;
 pub mod evidence;
+pub(crate) mod failing;
 mod filing;
 pub(crate) mod gate;
 pub mod health;

@@ -40,22 +40,28 @@ pub(super) enum Remedy {
     Backup(NodeId),
     Clock(NodeId),
     Custody,
+    Directory(NodeId),
+    DirectoryImport,
     Drill,
     EmergencyDesk,
     Journal(NodeId),
     LeaderLog,
     Locate,
     Log(NodeId),
+    NameServers(NodeId),
     NodeKey(NodeId),
     Paused,
     PlainIdentity,
     Plugin(NodeId),
+    PortalCertificate(NodeId),
     Quorum,
     Receiver,
     Renew(NodeId),
     Restart(NodeId),
     Revocation,
+    RevocationFile(NodeId),
     Room(NodeId),
+    SignInSettings(NodeId),
     Start(NodeId),
     StopClone,
     StopOldNode,
@@ -68,6 +74,9 @@ pub(super) enum Remedy {
 pub(super) const INVITE_EMERGENCY_DESK: &str = "strongroom access invite NAME --role helpdesk-advanced";
 const LOG: &str = "journalctl -u strongroom -n 200";
 const RESTART: &str = "systemctl restart strongroom";
+const CHECK_AND_RESTART: &str = "strongroom server --dry-run && systemctl restart strongroom";
+const START: &str = "systemctl start strongroom";
+const AT_ONE_NODE: &str = " --endpoints HOST:PORT";
 
 /// Advice about choices that the operator may accept. Unlike a warning, it does not change the health.
 pub fn advice(nodes: &[NodeStatus]) -> Vec<Concern> {
@@ -119,11 +128,21 @@ impl Remedy {
                 vec![at(
                     node,
                     "check the free space and the permissions of the backup folder; it tries again by itself",
-                    "df -h BACKUP_FOLDER",
+                    "df -h /var/backups/strongroom",
                 )]
             }
             Self::Clock(node) => vec![at(node, "synchronise the clock", "timedatectl set-ntp true")],
             Self::Custody => vec![step("Ask which nodes can open the key", "strongroom custody KEY_ID")],
+            Self::Directory(node) => {
+                vec![at(node, "check the controllers with any account", "strongroom person check NAME")]
+            }
+            Self::DirectoryImport => vec![
+                step("On the host with the import timer, read why", "journalctl -u strongroom-import -n 50"),
+                step(
+                    "If that host was replaced or restored, give the import a profile as docs/computers/import.md shows, and start its timer",
+                    "systemctl enable --now strongroom-import.timer",
+                ),
+            ],
             Self::Drill => vec![step(
                 "Fix the cause, and drill at that node again",
                 "strongroom backup drill --endpoints HOST:PORT",
@@ -145,6 +164,11 @@ impl Remedy {
                 "strongroom member locate HOST:PORT HOST:PORT",
             )],
             Self::Log(node) => vec![at(node, "read why", LOG)],
+            Self::NameServers(node) => vec![at(
+                node,
+                "check each of its name servers. Meanwhile it uses the last good addresses",
+                "grep nameserver /etc/resolv.conf",
+            )],
             Self::NodeKey(node) => {
                 let stop = at(node, "stop it", "systemctl stop strongroom");
                 let advice = "Then give it the keyring again, with the offline identity";
@@ -178,10 +202,18 @@ impl Remedy {
                     "strongroom keyring recipient remove RECIPIENT",
                 ),
             ],
-            Self::Quorum => vec![step(
-                "Start the nodes that are down. If they are lost for good, see on each survivor what is left",
-                "strongroom restore --dry-run",
+            Self::PortalCertificate(node) => vec![at(
+                node,
+                "put the renewed certificate into the files of web.cert and web.key, and check them. No restart is needed",
+                "strongroom server --dry-run",
             )],
+            Self::Quorum => vec![
+                step("On the host of each node that is down", START),
+                step(
+                    "If they are lost for good, see on each survivor what is left",
+                    "strongroom restore --dry-run",
+                ),
+            ],
             Self::Receiver => vec![
                 step(
                     "Give every node the same sections [notify.NAME], repair the receiver, and test each node",
@@ -204,12 +236,30 @@ impl Remedy {
                 "Put the newest lists of the CA into the file of tls.crl or web.checkin.device_crl on every node",
                 "cat BASE.crl DELTA.crl > FILE.new && mv FILE.new FILE",
             )],
+            Self::RevocationFile(node) => {
+                vec![at(
+                    node,
+                    "name that file as `crl` in the section [tls] of node.toml, and restart it",
+                    CHECK_AND_RESTART,
+                )]
+            }
             Self::Room(node) => vec![at(
                 node,
                 "free disk space, but delete nothing in its data directory",
                 "df -h /var/lib/strongroom",
             )],
-            Self::Start(node) => vec![at(node, "start it", "systemctl start strongroom"), replace(node)],
+            Self::SignInSettings(node) => vec![at(
+                node,
+                "copy [directory] or [web.oidc], with the files that it names, from another node or from the safe, and restart it",
+                CHECK_AND_RESTART,
+            )],
+            Self::Start(node) => {
+                vec![
+                    at(node, "start it", START),
+                    at(node, "read why it does not stay up", LOG),
+                    replace(node),
+                ]
+            }
             Self::StopClone => vec![step("On the clone, and not on the original", STOP_FOR_GOOD)],
             Self::StopOldNode => vec![step("On the host of that node", STOP_FOR_GOOD), salvage()],
             Self::StopOneCluster => vec![
@@ -227,6 +277,22 @@ impl Remedy {
             Self::Wait => {
                 vec![step("This ends by itself while a majority runs. Watch it", "strongroom status")]
             }
+        }
+    }
+}
+
+impl RemedyStep {
+    /// The step for root on a node, who has no profile and can ask only that node.
+    pub(super) fn for_root(self) -> Self {
+        let Self { advice, command } = self;
+        match command.strip_suffix(AT_ONE_NODE) {
+            Some(local) => {
+                Self { advice: advice.replace(':', ", as root on its host:"), command: local.to_owned() }
+            }
+            None if command == INVITE_EMERGENCY_DESK => {
+                Self { advice, command: format!("{command} --as-node") }
+            }
+            None => Self { advice, command },
         }
     }
 }
@@ -249,6 +315,17 @@ mod tests {
             (Remedy::Renew(1), 0, include_str!("../../../docs/reference/own-ca.md")),
         ] {
             assert!(text.contains(&remedy.steps(false)[step].command), "{remedy:?}");
+        }
+    }
+
+    #[test]
+    fn root_gets_commands_that_need_no_profile() {
+        for (remedy, expected) in [
+            (Remedy::Drill, "strongroom backup drill"),
+            (Remedy::Receiver, "strongroom notify test"),
+            (Remedy::EmergencyDesk, "strongroom access invite NAME --role helpdesk-advanced --as-node"),
+        ] {
+            assert_eq!(remedy.steps(true).remove(0).for_root().command, expected);
         }
     }
 

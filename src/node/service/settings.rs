@@ -89,19 +89,21 @@ pub(super) fn advice(summaries: &[(NodeId, &SettingsSummary)]) -> Vec<String> {
         sides.sort();
         splits.entry((sides, lacking)).or_default().push(name);
     }
-    let side = |nodes: &Vec<NodeId>| {
-        let ids: Vec<_> = nodes.iter().map(NodeId::to_string).collect();
-        format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
-    };
     let sentences = splits.iter().map(|((sides, lacking), names)| {
         format!(
             "the nodes differ in {} ({}): {}give them the same values in node.toml, and restart them one by one",
             names.join(", "),
-            sides.iter().map(side).collect::<Vec<_>>().join(" against "),
-            lacking.as_ref().map(|nodes| format!("not set at {}; ", side(nodes))).unwrap_or_default(),
+            sides.iter().map(|side| nodes_text(side)).collect::<Vec<_>>().join(" against "),
+            lacking.as_ref().map(|nodes| format!("not set at {}; ", nodes_text(nodes))).unwrap_or_default(),
         )
     });
     sentences.collect()
+}
+
+/// Such as `node 1` or `nodes 1, 3`.
+pub(super) fn nodes_text(nodes: &[NodeId]) -> String {
+    let ids: Vec<_> = nodes.iter().map(NodeId::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
 }
 
 /// `None` if a path in the settings is not UTF-8.

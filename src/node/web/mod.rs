@@ -51,6 +51,7 @@ use crate::duties::{Duties, Schedule};
 pub use crate::https;
 use crate::seal::envelope::EnvelopeKey;
 use crate::service::checkin::Checkins;
+use crate::service::failing::{DIRECTORY, IDENTITY_PROVIDER};
 use crate::service::sessions::OtherServer;
 use crate::service::{ErrorKind, Service};
 
@@ -152,10 +153,10 @@ impl WebSetup {
     pub(crate) fn watch_other_servers(&self, duties: &Duties) {
         if let Some(provider) = self.provider.clone() {
             let schedule = Schedule::every(CHECK_EVERY).first_after(CHECK_EVERY);
-            duties.start("identity-provider", async move { schedule.repeat(|| provider.check()).await });
+            duties.start(IDENTITY_PROVIDER, async move { schedule.repeat(|| provider.check()).await });
         }
         if let Some(passwords) = self.passwords.clone() {
-            duties.start("directory", async move {
+            duties.start(DIRECTORY, async move {
                 Schedule::every(CHECK_EVERY).repeat(|| passwords.check()).await
             });
         }

@@ -105,7 +105,10 @@ fn open_under_carried(path: &Path) -> Result<(Backup, String), Failure> {
 fn unknown_signer(manifest: &Signed<Manifest>, found: &str) -> String {
     let last = manifest.certificates.last().and_then(|last| CertificateFacts::parse(last).ok());
     let (ca, compare) = match carried_ca(manifest) {
-        Some(_) => (last.map(|ca| ca.subject), "the one in your safe, or that of ca.crt on any device"),
+        Some(_) => (
+            last.map(|ca| ca.subject),
+            "the one in your safe. `setup` printed it, and `cert status` shows it as the first CA",
+        ),
         None => (
             last.map(|node| format!("{}; not in this backup", node.issuer)),
             "that of the node's old certificate. Only backups of version 0.1.0 lack their CA; it is safer to give --ca \

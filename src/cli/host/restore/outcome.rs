@@ -328,6 +328,9 @@ impl Outcome {
                 );
             }
             step(AFTER_A_RESTORE, String::new());
+            if self.origin == "restored" {
+                step(SETTINGS_ARE_MISSING, String::new());
+            }
         }
         if let Some(link) = &access.sign_in_link {
             step("Sign in to the portal:", link.clone());
@@ -347,6 +350,8 @@ const AFTER_A_COPY: &str = "This copy has every key of the backup. Keep the orig
 const AFTER_A_DRILL: &str = "The node goes on by itself once the other cluster is gone. If this was a drill, stop it \
     for good, skip the other steps, and guard this disk: it has every key. Clients also trust this host, until \
     `strongroom cert rotate --roots` ends their trust in every restore of an earlier backup. They trust no drill with --copy.";
+const SETTINGS_ARE_MISSING: &str = "New hosts do not inherit settings. On each one, set up the portal's certificate, \
+    sign-in and notifications again from the node.toml in your safe. One of them also needs the import timer.";
 const AFTER_A_RESTORE: &str = "Run `strongroom salvage` on every other old disk and newer backup. Repeat the \
     revocations, and the changes of policy and recipients, that none of them has. Point devices and profiles at the \
     new hosts, unless those have the old names.";

@@ -280,7 +280,8 @@ fn missing_settings(advice: &[String]) -> String {
         return lines;
     }
     let text = "`join` copies no settings, so people may not be able to sign in here yet. The checklist under Cluster in \
-                the portal has the steps for the certificate and the sign-in.";
+                the portal has the steps for the certificate and the sign-in. If this host replaces the one that ran \
+                `import ldap`, set up its timer here too.";
     format!("\n\n{}\n{lines}", wrapped("", text))
 }
 

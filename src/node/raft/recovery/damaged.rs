@@ -29,6 +29,7 @@ impl Survivor {
             last: remains.position.unwrap_or_default(),
             committed: remains.committed(),
             applied: remains.committed(),
+            last_write: lookup::heads(&remains.state).ok().map(|heads| heads.last_stamp),
             leader: None,
             quorum_age_ms: None,
             unfit: directory.removal_mark().read()?.or(quarantine.map(|why| why.to_string())),

@@ -24,7 +24,7 @@ use strongroom_domain::command::{Action, Command, RecoverCluster, Reply};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{LogPosition, Rows};
-use strongroom_domain::values::ids::{ClusterId, NodeId};
+use strongroom_domain::values::ids::{ClusterId, NodeId, Timestamp};
 use strongroom_protocol::proto::peer::{self, DescribeResponse};
 use strongroom_protocol::tls::ExpectedPeer;
 use strongroom_store::StoreError;
@@ -38,7 +38,7 @@ use super::admission::feature_level;
 use super::consensus::Consensus;
 use super::disk_loss::terms::term_of_the_clock;
 use super::error::NodeError;
-use super::network::peers::{Peers, describe};
+use super::network::peers::{Peers, describe_at};
 use super::storage::Storage;
 use super::storage::log_store::{READ_MAX_BYTES, decode_membership, encode_membership};
 use super::types::Member;
@@ -83,7 +83,7 @@ pub async fn survey(node: NodeId, local: Survivor, running: bool, peers: &Peers)
 /// Explains why there is no answer.
 pub async fn ask(peers: &Peers, id: NodeId, address: &str) -> Result<Survivor, String> {
     let mut client = peers.stranger(address, ExpectedPeer::Node(id));
-    let described = describe(&mut client, ASK_TIMEOUT).await;
+    let described = describe_at(address, &mut client, ASK_TIMEOUT).await;
     let described = described.map_err(|status| strongroom_protocol::proto::status_text(&status))?;
     decode_survivor(described).ok_or_else(|| "its answer is invalid".to_owned())
 }
@@ -100,6 +100,7 @@ fn decode_survivor(described: DescribeResponse) -> Option<Survivor> {
         last: LogPosition { term: status.last_log_term, index: status.last_log },
         committed: status.committed,
         applied: status.applied,
+        last_write: described.last_write_ms.map(Timestamp),
         leader: described.leader,
         quorum_age_ms: described.quorum_age_ms,
         unfit: (!status.quarantine.is_empty()).then_some(status.quarantine),
@@ -191,6 +192,7 @@ impl Storage {
             last: log.last.max(applied).unwrap_or_default(),
             committed: log.committed.max(applied).map_or(0, |position| position.index),
             applied: applied.map_or(0, |position| position.index),
+            last_write: lookup::heads(&self.state_store.view()?).ok().map(|heads| heads.last_stamp),
             leader: None,
             quorum_age_ms: None,
             unfit: self.quarantine.current().map(|why| why.to_string()),

@@ -1,7 +1,7 @@
 //! Imports the accounts of a directory. A timer repeats all of them, so each message is tried on the replica first, and
 //! committed only if it changes something.
 
-use strongroom_domain::access::accounts::{self, AccountStatus, DirectoryRun, ImportedAccount, Stakes};
+use strongroom_domain::access::accounts::{self, AccountStatus, ImportedAccount, Stakes};
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Answer, AnyAction, Command};
@@ -9,10 +9,7 @@ use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
-use strongroom_domain::state::growth::AddedRow as _;
-use strongroom_domain::state::rows::ONLY_ROW;
-use strongroom_domain::values::ids::{Invalid, Role, Timestamp, UserName};
-use strongroom_domain::values::tally::HOUR_MS;
+use strongroom_domain::values::ids::{Invalid, UserName};
 use strongroom_protocol::proto::latest::{
     self, ImportAccountsRequest, ImportAccountsResponse, ListAccountsRequest, ListAccountsResponse,
 };
@@ -21,11 +18,7 @@ use strongroom_store::view::Transaction;
 use crate::raft::{Committed, NodeError, on_own_thread};
 use crate::service::authz::Caller;
 use crate::service::error::unexpected;
-use crate::service::sessions::OtherServer;
 use crate::service::{Service, ServiceError, machines, now, wire};
-
-/// After this long without a whole import of the directory, the status says so. A site may run it only once a day.
-const RUN_LATE_MS: u64 = 25 * HOUR_MS;
 
 /// What a command would do.
 struct Trial {
@@ -87,14 +80,6 @@ impl Service {
         Ok(ListAccountsResponse { accounts: page.into_iter().map(message).collect() })
     }
 
-    /// The advice that the imports of the directory have stopped, if this node knows one.
-    pub(crate) async fn lag_of_directory(&self, caller: &Caller) -> Option<String> {
-        if !self.sessions.needs(OtherServer::Directory) || caller.identity.role == Role::Agent {
-            return None;
-        }
-        lag(&self.read_state(|view| Ok(DirectoryRun::read(view, ONLY_ROW)?)).await.ok()??, now())
-    }
-
     async fn try_accounts(
         &self,
         command: Command,
@@ -118,28 +103,8 @@ impl Service {
     }
 }
 
-fn lag(DirectoryRun { at }: &DirectoryRun, now: Timestamp) -> Option<String> {
-    (now.0.saturating_sub(at.0) > RUN_LATE_MS).then(|| {
-        format!(
-            "`import ldap` has failed or held leavers back since {at}, so they still get keys: read `journalctl -u strongroom-import`"
-        )
-    })
-}
-
 fn account(message: &latest::ImportedAccount) -> Result<ImportedAccount, Invalid> {
     let names = message.names.iter().map(|name| name.parse::<UserName>()).collect::<Result<_, _>>()?;
     let status = AccountStatus { is_disabled: message.disabled, is_expired: message.expired };
     Ok(ImportedAccount { names, status, is_of_directory: message.of_directory })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_status_names_an_import_of_the_directory_that_is_over_a_day_late() {
-        let after = |hours: u64| lag(&DirectoryRun { at: Timestamp(HOUR_MS) }, Timestamp(hours * HOUR_MS));
-        assert_eq!([0, 26].map(after), [None, None]);
-        assert!(after(27).is_some_and(|advice| advice.contains("since 1970-01-01")));
-    }
 }

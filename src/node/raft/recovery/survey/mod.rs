@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use strongroom_domain::state::LogPosition;
-use strongroom_domain::values::ids::{ClusterId, NodeId};
+use strongroom_domain::values::ids::{ClusterId, NodeId, Timestamp};
 use uuid::Uuid;
 
 use crate::raft::membership::plan::{is_quorum, quorum};
@@ -23,6 +23,8 @@ pub struct Survivor {
     pub committed: u64,
     /// Index of the last entry it has applied.
     pub applied: u64,
+    /// The time of the last command it has applied, if known.
+    pub last_write: Option<Timestamp>,
     /// The leader it is in contact with.
     pub leader: Option<NodeId>,
     /// Milliseconds since it last knew of a quorum; `None` if never since it started.

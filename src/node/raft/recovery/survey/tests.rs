@@ -19,6 +19,7 @@ fn survivor(id: NodeId, voters: NodeId, last: (u64, u64)) -> Survivor {
         last: LogPosition { term: last.0, index: last.1 },
         committed: last.1,
         applied: last.1,
+        last_write: None,
         leader: None,
         quorum_age_ms: None,
         unfit: None,

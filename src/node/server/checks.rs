@@ -1,0 +1,170 @@
+//! Checks for conditions that will stop the help desk or let the wrong people in, although the node runs.
+//!
+//! Each check is a duty, so its failure reaches `status`, the metrics and the alerts. None affects readiness.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use strongroom_config::{Config, DirectorySettings};
+use strongroom_directory::address_of;
+use strongroom_domain::access::accounts::DirectoryRun;
+use strongroom_domain::access::people::Person;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::growth::AddedRow as _;
+use strongroom_domain::state::rows::ONLY_ROW;
+use strongroom_domain::values::ids::Timestamp;
+use strongroom_domain::values::tally::HOUR_MS;
+use strongroom_protocol::tls::WebCertificate;
+use strongroom_protocol::tls::ca::CRL_FILE;
+use strongroom_util::net;
+use strongroom_util::task::spawn_blocking;
+
+use crate::duties::{Duties, Failure, Schedule};
+use crate::service::failing::{
+    DIRECTORY_IMPORT, NAME_RESOLUTION, PORTAL_CERTIFICATE, REVOCATION_FILE, SIGN_IN_SETTINGS,
+};
+use crate::service::{Service, now};
+
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+/// After this long without a complete import of the directory, it has stopped. A site may run it only once a day.
+const IMPORT_LATE_MS: u64 = 25 * HOUR_MS;
+
+/// What the checks need from the settings.
+pub(super) struct Checks {
+    addresses_file: PathBuf,
+    /// `host:port` of each domain controller.
+    controllers: Vec<String>,
+    /// Where the manual puts revocation lists, if no setting names a file for them.
+    unused_list: Option<PathBuf>,
+    pub portal_certificate: Option<Arc<WebCertificate>>,
+}
+
+/// The file with the last good IP addresses of the members and the domain controllers.
+pub(super) fn addresses_file(config: &Config) -> PathBuf {
+    config.data_dir.join("addresses")
+}
+
+fn unused_list(config: &Config) -> Option<PathBuf> {
+    let path = config.tls.ca.with_file_name(CRL_FILE);
+    let is_for_check_ins =
+        config.web.as_ref().is_some_and(|web| web.checkin.device_crl.as_ref() == Some(&path));
+    (config.tls.crl.is_none() && !is_for_check_ins).then_some(path)
+}
+
+/// The warning about a file of revocation lists that no setting names.
+pub(super) fn unused_list_warning(config: &Config) -> Option<String> {
+    warning_if_present(unused_list(config))
+}
+
+fn warning_if_present(unused_list: Option<PathBuf>) -> Option<String> {
+    let path = unused_list.filter(|path| path.exists())?;
+    Some(format!("the revocation list {} is not in use, because tls.crl is not set", path.display()))
+}
+
+impl Checks {
+    pub fn new(
+        config: &Config,
+        directory: Option<&DirectorySettings>,
+        portal_certificate: Option<Arc<WebCertificate>>,
+    ) -> Arc<Self> {
+        let controllers = directory.iter().flat_map(|directory| &directory.controllers);
+        Arc::new(Self {
+            addresses_file: addresses_file(config),
+            controllers: controllers.map(|url| address_of(url).to_owned()).collect(),
+            unused_list: unused_list(config),
+            portal_certificate,
+        })
+    }
+
+    pub fn start(self: &Arc<Self>, service: &Service, duties: &Duties) {
+        let start = |name, check: for<'a> fn(&'a Self, &'a Service) -> BoxFuture<'a, Result<(), Failure>>| {
+            let (checks, service) = (self.clone(), service.clone());
+            duties.start(name, async move {
+                Schedule::every(CHECK_EVERY).repeat(|| check(&checks, &service)).await
+            });
+        };
+        start(NAME_RESOLUTION, |checks, service| Box::pin(checks.names(service)));
+        if self.unused_list.is_some() {
+            start(REVOCATION_FILE, |checks, _| Box::pin(checks.revocation_file()));
+        }
+        if self.portal_certificate.is_some() {
+            start(PORTAL_CERTIFICATE, |checks, _| Box::pin(checks.portal_certificate()));
+        }
+        if !self.controllers.is_empty() {
+            start(DIRECTORY_IMPORT, |_, service| Box::pin(directory_import(service)));
+        }
+        if service.settings.lacks_sign_in {
+            start(SIGN_IN_SETTINGS, |_, service| Box::pin(sign_in_settings(service)));
+        }
+    }
+
+    /// Looks up the members and the controllers, and saves their addresses for a start without name servers.
+    async fn names(&self, service: &Service) -> Result<(), Failure> {
+        let others = service.node.members().into_iter().filter(|(id, _)| *id != service.node_id());
+        let peers = others.map(|(_, (member, _))| member.peer_address);
+        let names: Vec<String> = self.controllers.iter().cloned().chain(peers).collect();
+        let outcomes = join_all(names.iter().map(|name| net::check(name))).await;
+        let path = self.addresses_file.clone();
+        if let Ok(Err(error)) = spawn_blocking(move || net::save(&path, &names)).await {
+            // A full or failing disk has its own warning.
+            tracing::debug!(%error, "the addresses of the other hosts are not saved");
+        }
+        outcomes.into_iter().collect::<Result<(), _>>().map_err(|error| Failure::new(error.to_string()))
+    }
+
+    async fn revocation_file(&self) -> Result<(), Failure> {
+        let path = self.unused_list.clone();
+        lasting(spawn_blocking(move || warning_if_present(path)).await.unwrap_or_default())
+    }
+
+    async fn portal_certificate(&self) -> Result<(), Failure> {
+        lasting(
+            self.portal_certificate.as_ref().and_then(|own| own.expiry_problem()).map(|problem| problem.text),
+        )
+    }
+}
+
+async fn directory_import(service: &Service) -> Result<(), Failure> {
+    let last = service.read_state(|view| Ok(DirectoryRun::read(view, ONLY_ROW)?)).await?;
+    // The replica of a node that was down or is cut off may only lack the newest run.
+    if service.node.leader_in_contact().is_none() {
+        return Err(Failure::excused("no leader is in contact"));
+    }
+    last.and_then(|last| late_import(last.at, now())).map_or(Ok(()), |text| Err(Failure::new(text)))
+}
+
+fn late_import(last: Timestamp, now: Timestamp) -> Option<String> {
+    (now.0.saturating_sub(last.0) > IMPORT_LATE_MS).then(|| {
+        format!("`import ldap` has not completed since {last}, so people who have left since then can still get keys")
+    })
+}
+
+/// For a node whose portal has no sign-in. If accounts had signed in before it was added or restored, its settings are
+/// incomplete. A site that turns sign-in off at its existing nodes gets no warning.
+async fn sign_in_settings(service: &Service) -> Result<(), Failure> {
+    let id = service.node_id();
+    let is_missing = service.read_state(move |view| match lookup::node(view, id)? {
+        Some(own) => Ok(Person::any_signed_in_before(view, own.admitted_at)?),
+        None => Ok(false),
+    });
+    let text = "domain accounts and single sign-on cannot be used, because node.toml lacks the sign-in that the cluster had";
+    lasting(is_missing.await?.then(|| text.to_owned()))
+}
+
+fn lasting(fault: Option<String>) -> Result<(), Failure> {
+    fault.map_or(Ok(()), |text| Err(Failure::lasting(text)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_import_of_the_directory_has_stopped_once_it_is_over_a_day_late() {
+        let after = |hours: u64| late_import(Timestamp(HOUR_MS), Timestamp(hours * HOUR_MS));
+        assert_eq!([0, 26].map(after), [None, None]);
+        assert!(after(27).is_some_and(|warning| warning.contains("since 1970-01-01")));
+    }
+}
