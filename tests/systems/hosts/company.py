@@ -56,6 +56,14 @@ class Domain:
             self.tool("user", "create", user, PASSWORD)
         self.tool("group", "addmembers", group, ",".join(users))
 
+    def issue_expired(self, name):
+        """Returns the path of a PEM file with a key, and a certificate for `name` that expired two days ago."""
+        sh(f"""cd {self.folder}
+            faketime '32 days ago' {NEW_KEY} -days 30 -subj /CN={name} -keyout old.key -out old.crt -CA ca.crt \\
+                -CAkey ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:{name} 2>/dev/null
+            cat old.crt old.key >{name}.expired""")
+        return self.folder / f"{name}.expired"
+
     def issue(self, name):
         """Issues a certificate for a server, and returns the path of its PFX file."""
         sh(f"""cd {self.folder}
