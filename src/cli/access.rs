@@ -133,6 +133,11 @@ impl InviteArgs {
         let client: Client =
             self.as_node.map_or_else(|| global.client(), |config| node_client(config, global))?;
         let (invitation, token) = client.invite(InviteRequest { hours: self.hours, ..request }).await?;
+        if global.acts_as_node() {
+            printer.note(
+                "There is no working profile here, so this node makes the invitation, as with --as-node.",
+            );
+        }
         if let Some(warning) = warning_of_profiles(&client, invitation.replaces).await {
             printer.note(&format!("warning: {warning}"));
         }

@@ -12,7 +12,6 @@ use strongroom_domain::values::ids::{Invalid, Role};
 use strongroom_protocol::tls::ca::{CA_CERTIFICATE_FILE, FORMER_CA_FILE};
 use strongroom_protocol::tls::{Tls, TlsPaths, TrustAnchors};
 use strongroom_util::error::chain;
-use tokio::time::timeout;
 
 use super::{Exit, Failure, OutputFormat, Printer, expiry, host, profile, system};
 
@@ -20,8 +19,6 @@ use super::{Exit, Failure, OutputFormat, Printer, expiry, host, profile, system}
 pub(super) const HEADING: &str = "Connection and output";
 /// Longest `--timeout`, in seconds.
 const TIMEOUT_MAX_SECONDS: u64 = 3_600;
-/// Longest that root on a node waits to learn whether its profile works.
-const PROFILE_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The flags of every command.
 #[derive(Debug, Args)]
@@ -87,7 +84,7 @@ pub(super) struct AsNode {
 }
 
 impl AsNode {
-    /// The one client for a command that counts as a person's word. A profile that is refused stays refused: root's
+    /// The one client for an officer's command that counts as a person's word. A profile that is refused stays refused: root's
     /// word is the second one for everything, so it must be given on purpose.
     pub(super) fn client(&self, global: &Global) -> Result<Client, Failure> {
         match &self.as_node {
@@ -105,12 +102,10 @@ impl AsNode {
     ) -> Result<T, Failure> {
         let config = match (&self.as_node, global.fallback_node()) {
             (Some(config), _) => config.clone(),
-            (None, Some(config)) if global.profile().is_ok() && global.acting_node.get().is_none() => {
+            (None, Some(config)) if global.profile().is_ok() && !global.acts_as_node() => {
                 match async { Ok::<_, Failure>(request(global.client()?).await?) }.await {
                     Err(failure) => {
-                        let note =
-                            format!("warning: the profile has failed, so this node is asked: {failure}");
-                        Printer::new(global.output).note(&note);
+                        global.note_fallback(&failure);
                         config
                     }
                     answer => return answer,
@@ -140,19 +135,24 @@ impl Global {
     pub(super) async fn act_as_node_if_needed(&self) {
         let Some(config) = self.fallback_node() else { return };
         if let Ok(client) = self.client() {
-            let why = match timeout(PROFILE_PROBE_TIMEOUT, client.status()).await {
-                Ok(Ok(_)) => return,
+            match client.status().await {
+                Ok(_) => return,
                 // The checklist revokes the profile that `setup` has left, so this is normal on the first host.
-                Ok(Err(ClientError::Denied(_))) => None,
-                Ok(Err(error)) => Some(error.to_string()),
-                Err(_) => Some("none of its endpoints answers".to_owned()),
-            };
-            if let Some(why) = why {
-                Printer::new(self.output)
-                    .note(&format!("warning: the profile has failed, so this node is asked: {why}"));
+                Err(ClientError::Denied(_)) => {}
+                Err(error) => self.note_fallback(&error.into()),
             }
         }
         self.acting_node.get_or_init(|| config);
+    }
+
+    /// Whether [`Global::act_as_node_if_needed`] has chosen the node.
+    pub(super) fn acts_as_node(&self) -> bool {
+        self.acting_node.get().is_some()
+    }
+
+    fn note_fallback(&self, failure: &Failure) {
+        Printer::new(self.output)
+            .note(&format!("warning: the profile has failed, so this node is asked: {failure}"));
     }
 
     /// A client of the cluster with the credentials of the profile.

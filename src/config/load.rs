@@ -12,6 +12,10 @@ use super::layers::{Overrides, ValueSource};
 use super::read::FieldReader;
 use super::{Config, DirectorySettings};
 
+const IGNORE: &str = "status.ignore";
+/// The checks whose warnings may describe a site's own choice.
+const IGNORABLE_CHECKS: [&str; 2] = ["directory-import", "sign-in-settings"];
+
 /// The reason why a configuration cannot be used. It does not name the file, which the caller knows.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -36,6 +40,7 @@ pub struct Loaded {
     /// The configuration.
     pub config: Config,
     pub(super) directory: Option<DirectorySettings>,
+    ignored_checks: Vec<String>,
     pub(super) sources: BTreeMap<String, ValueSource>,
 }
 
@@ -78,8 +83,12 @@ impl Loaded {
         if config.web.is_none() && directory.as_ref().is_some_and(|directory| !directory.roles.is_empty()) {
             reader.refuse("directory.roles", "only with the section [web], which turns the portal on");
         }
+        let ignored_checks = reader.texts(IGNORE);
+        if ignored_checks.iter().any(|name| !IGNORABLE_CHECKS.contains(&name.as_str())) {
+            reader.refuse(IGNORE, format!("one or more of {}", IGNORABLE_CHECKS.join(", ")));
+        }
         let (problems, sources) = reader.finish();
-        Ok((Self { config, directory, sources }, problems))
+        Ok((Self { config, directory, ignored_checks, sources }, problems))
     }
 
     /// The configuration, if there are no problems.
@@ -91,6 +100,12 @@ impl Loaded {
     #[doc(hidden)]
     pub fn directory(&self) -> Option<&DirectorySettings> {
         self.directory.as_ref()
+    }
+
+    /// The setting `status.ignore`: the checks that the node leaves out.
+    #[doc(hidden)]
+    pub fn ignored_checks(&self) -> &[String] {
+        &self.ignored_checks
     }
 
     /// The source of the value of `field`.
@@ -111,6 +126,9 @@ impl Loaded {
                 "directory".to_owned(),
                 toml::Value::try_from(directory).map_err(ConfigError::Render)?,
             );
+        }
+        if !self.ignored_checks.is_empty() {
+            table.insert(IGNORE.to_owned(), self.ignored_checks.clone().into());
         }
         Ok(flattened("", table)
             .into_iter()

@@ -10,7 +10,7 @@
 //!   blocks that ext4 keeps for it.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::StoreError;
 use super::directory::{DataDir, free_bytes};
-use super::files::{create_file, remove_durably, sync_dir};
+use super::files::{create_file, remove_durably, sync_dir, write_durably};
 
 const START_FILE: &str = "reserve";
 /// Enough to copy a chunk of the log, and to audit reveals for a long time. It is less than [`KEEP_FREE_BYTES`], so that
@@ -55,23 +55,40 @@ pub fn refill(data_dir: &Path) -> Result<(), StoreError> {
 pub(crate) struct Spares {
     directory: PathBuf,
     files: [PathBuf; 2],
+    /// The space for each.
+    bytes: u64,
 }
 
 impl Spares {
-    pub fn in_directory(directory: &Path) -> Self {
+    pub fn in_directory(directory: &Path, bytes: u64) -> Self {
         Self {
             directory: directory.to_owned(),
+            bytes,
             files: ["spare-1", "spare-2"].map(|name| directory.join(name)),
         }
     }
 
-    /// Makes two empty spares for `bytes` each, unless they exist or the disk is nearly full.
-    pub fn refill(&self, bytes: u64) -> Result<(), StoreError> {
-        refill_files(&self.directory, &self.files, bytes)
+    /// Makes two empty spares, unless they exist or the disk is nearly full.
+    pub fn refill(&self) -> Result<(), StoreError> {
+        refill_files(&self.directory, &self.files, self.bytes)
     }
 
-    /// As [`write_durably`](super::files::write_durably), without a new block. `None` if there is no spare.
-    pub fn replace(&self, path: &Path, content: &[u8]) -> Option<io::Result<()>> {
+    /// As [`write_durably`], also on a full disk.
+    pub fn write(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        // Once `path` is a former spare, a new file in its place would free its blocks for whatever fills the disk.
+        if !self.files[0].exists() && matches!(self.replace(path, content), Some(Ok(()))) {
+            return Ok(());
+        }
+        write_durably(path, content).or_else(|error| match error.kind() {
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+                self.replace(path, content).unwrap_or(Err(error))
+            }
+            _ => Err(error),
+        })
+    }
+
+    /// As [`write_durably`], without a new block. `None` if there is no spare.
+    fn replace(&self, path: &Path, content: &[u8]) -> Option<io::Result<()>> {
         let mut present = self.files.iter().filter(|spare| spare.exists());
         let (spare, is_last) = (present.next()?, present.next().is_none());
         let replace = || {
@@ -79,9 +96,10 @@ impl Spares {
             sync_dir(&self.directory)?;
             let mut file = OpenOptions::new().write(true).open(spare)?;
             file.write_all(content)?;
-            // Only if it is longer: setting the length frees the blocks behind the end.
+            // Only if it is longer: setting the length frees the blocks behind the end, which may not come back.
             if file.metadata()?.len() > content.len() as u64 {
                 file.set_len(content.len() as u64)?;
+                let _ = allocate(&file, self.bytes);
             }
             // Without this, a power loss could leave the name on a half-written file.
             file.sync_all()?;
@@ -117,7 +135,7 @@ fn allocate(file: &File, bytes: u64) -> io::Result<()> {
 
 #[cfg(not(target_os = "linux"))]
 fn allocate(_file: &File, _bytes: u64) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
+    Err(ErrorKind::Unsupported.into())
 }
 
 #[cfg(test)]
@@ -127,21 +145,27 @@ mod tests {
     #[test]
     fn the_spares_take_turns_and_are_emptied_by_a_refill() {
         let dir = tempfile::tempdir().unwrap();
-        let (spares, path) = (Spares::in_directory(dir.path()), dir.path().join("own"));
+        let (spares, path) = (Spares::in_directory(dir.path(), 4_096), dir.path().join("own"));
         assert!(spares.replace(&path, b"no spare yet").is_none());
-        spares.refill(4_096).unwrap();
+        spares.refill().unwrap();
         let inode = |path: &PathBuf| fs::metadata(path).unwrap().ino();
         let inodes = spares.files.each_ref().map(inode);
         for (turn, content) in
             ["first", "a longer second", "a still longer third", "short"].into_iter().enumerate()
         {
-            spares.replace(&path, content.as_bytes()).unwrap().unwrap();
+            // As after one write that met a full disk. The later ones stay with the spares, although there is space.
+            let written = if turn == 0 {
+                spares.replace(&path, content.as_bytes()).unwrap()
+            } else {
+                spares.write(&path, content.as_bytes())
+            };
+            written.unwrap();
             assert_eq!(
                 (fs::read_to_string(&path).unwrap().as_str(), inode(&path)),
                 (content, inodes[turn % 2])
             );
         }
-        spares.refill(4_096).unwrap();
+        spares.refill().unwrap();
         assert!(spares.files.iter().all(|spare| fs::read(spare).unwrap().is_empty()));
         assert_eq!(fs::read_to_string(&path).unwrap(), "short");
     }

@@ -48,10 +48,11 @@ impl Disk {
         run("mount", &["-t", "ext4", "-o", "loop"], &[&self.image, &self.mount])
     }
 
-    /// Uses up all free disk space.
+    /// Uses up all free disk space. Calling it again takes what has become free since.
     pub fn fill(&self) {
-        let filler = File::create(self.filler()).expect("a file takes no room yet");
-        let (mut taken, mut more) = (0, 1 << 30);
+        let filler =
+            File::options().create(true).append(true).open(self.filler()).expect("a file takes no room yet");
+        let (mut taken, mut more) = (filler.metadata().expect("its length").len(), 1 << 30);
         while more >= BLOCK_BYTES {
             match fallocate(&filler, FallocateFlags::empty(), taken, more) {
                 Ok(()) => taken += more,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use strongroom_dialog::{Answer, Outcome, Topic, Typed};
 use strongroom_domain::values::secret::Secret;
-use strongroom_util::net;
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -184,7 +184,8 @@ impl Service<'_> {
 async fn all_fail_at_once(addresses: Vec<String>) -> bool {
     let probe = async {
         for address in addresses {
-            if let Ok(stream) = net::connect(&address).await {
+            // Not at the last good address: outside the VPN that is silent, while the name fails at once.
+            if let Ok(stream) = TcpStream::connect(address).await {
                 // A node waits for the client to begin, so only a failure ends this.
                 let _ = stream.peek(&mut [0]).await;
             }

@@ -59,7 +59,7 @@ impl VerifyCommand {
             {
                 return Err(Failure::new(Exit::Invalid, "evidence is verified alone, with no flag but --ca"));
             }
-            evidence::verify(&self.files[0], &global.trust(self.ca)?, printer)
+            evidence::verify(&self.files[0], &*global.trust(self.ca)?, printer)
         } else {
             self.exported(global, printer).await
         }
@@ -70,7 +70,7 @@ impl VerifyCommand {
         // Reports missing flags before reading anything.
         let client = self.against.then(|| global.client()).transpose()?;
         let signed =
-            if self.chain_only { Vec::new() } else { checkpoints(&self.files, &global.trust(self.ca)?)? };
+            if self.chain_only { Vec::new() } else { checkpoints(&self.files, &*global.trust(self.ca)?)? };
         let nodes = nodes_of(&signed);
         let expectation = Expectation {
             after: self.after,

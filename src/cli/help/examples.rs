@@ -214,10 +214,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
         RoleFor(ChangeRecipients),
         &["keyring recipient add RECIPIENT", "keyring recipient remove RECIPIENT --identity -"],
     ),
-    (
-        RoleWithNote(ManageReceivers, ROOT_ON_A_NODE),
-        &["notify test --endpoints host-1:7420", "notify forget siem"],
-    ),
+    (RoleWithNote(ManageReceivers, ROOT_ON_A_NODE), &["notify test", "notify forget siem"]),
     (
         Other("no role, only the directory of your own CA"),
         &[

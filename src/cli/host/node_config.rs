@@ -113,7 +113,10 @@ impl NodeConfig {
     /// Prints the configuration with the source of each value, if a node can run with it.
     pub(super) fn check(&self, printer: Printer) -> Result<(), Failure> {
         let (loaded, mut findings) = self.load(ServiceUser::of)?;
-        if let Err(SealError::IdentityCommand { program, reason }) = identity::from_command(&loaded.config) {
+        let unseal = || identity::from_command(&loaded.config).map(drop);
+        let unsealed =
+            ServiceUser::of(&loaded.config).map_or_else(unseal, |user| user.run_identity_command(unseal));
+        if let Err(SealError::IdentityCommand { program, reason }) = unsealed {
             let problem = Invalid::new("identity.command", format!("{program}: {reason}"));
             return Err(refused(&self.config, ConfigError::Invalid(vec![sourced(&loaded, &problem)])));
         }

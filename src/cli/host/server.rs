@@ -63,7 +63,8 @@ impl ServerCommand {
             stop_without_parent(parent, stop.gently.clone());
         }
         loop {
-            let server = Server::start_with(config, loaded.directory()).await?;
+            let server =
+                Server::start_with(config, loaded.directory()).await?.ignoring(loaded.ignored_checks());
             let _joining = auto_join::begin(config, &server);
             match server.run(stop.clone()).await {
                 Err(ServerError::Node(error @ NodeError::Stopped(StopReason::Forked)))

@@ -79,6 +79,14 @@ impl ServiceUser {
         found
     }
 
+    /// Runs `identity.command` through `work` as the service would. With a TPM, the unit has a command of its own, and
+    /// the configured one is for root.
+    pub fn run_identity_command<T: Send>(&self, work: impl Fn() -> T + Sync) -> T {
+        let is_ours = unit_property("Environment")
+            .is_some_and(|all| !all.contains("STRONGROOM_NODE__IDENTITY__COMMAND"));
+        is_ours.then(|| self.run_as(&work)).flatten().unwrap_or_else(&work)
+    }
+
     /// Runs `work` on a thread with the ids of this user; `None` if they cannot be set.
     #[cfg(target_os = "linux")]
     fn run_as<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Option<T> {

@@ -82,7 +82,7 @@ impl ImportRun {
         (record, written): &mut (impl Record, Label),
         answer: &JoinedRow,
     ) {
-        let Some(source) = &mut label.source else { return };
+        let Some(source) = &label.source else { return };
         if source.names_owner && answer.has_primary_user && record.drop_users() {
             self.state().owners_left_out += 1;
         }
@@ -90,10 +90,11 @@ impl ImportRun {
             written.notes.is_retired = None;
             if record.drop_users() && self.purpose != Purpose::Verify {
                 let remark = "a newer device of this name has named the users, or the key is not in use, so this row assigns nobody";
-                self.remark(&label, None, Some(remark.to_owned()));
+                self.remark(label, None, Some(remark.to_owned()));
             }
         }
         self.state().shares_numbers |= answer.is_shared;
+        let Some(source) = &mut label.source else { return };
         if source.left_name.is_some() || !answer.machine.is_empty() {
             // The row does not go to the machine that it names, so it neither makes nor confirms a rename.
             written.notes.rename = Renaming::Never;
@@ -106,7 +107,7 @@ impl ImportRun {
             let remark = format!(
                 "another device has the name {name}, so this one is the computer {machine}; an officer can merge them"
             );
-            self.remark(&label, None, Some(remark));
+            self.remark(label, None, Some(remark));
         }
         record.move_to(machine, Some(name.as_str()).filter(|_| !has_only_id), written);
     }

@@ -197,7 +197,7 @@ impl<'a> StatusReport<'a> {
                 if warning.contains(command) {
                     continue;
                 }
-                if self.shows_all_steps || (place == 0 && given.insert(command)) {
+                if self.shows_all_steps || (place == 0 && given.insert((advice, command))) {
                     lines.push(format!("{}\n           {command}", wrapped("         ", advice)));
                 }
                 has_more |= place > 0 && !self.shows_all_steps;

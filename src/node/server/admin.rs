@@ -288,13 +288,16 @@ impl AdminView {
         let ends = authorities.iter().map(|(subject, (not_after, _))| (subject, *not_after as f64));
         let starts = authorities.iter().map(|(subject, (_, not_before))| (subject, *not_before as f64));
         let own = (tls.not_before(), tls.expires_at());
-        let portal = self.portal_certificate.as_ref().and_then(|portal| portal.validity());
+        let portal = self
+            .portal_certificate
+            .as_ref()
+            .and_then(|portal| portal.expiry_problem().and(portal.validity()));
         let urgency = |&(from, until): &(u64, u64)| {
             (Urgency::of(CertificateKind::Own, from, until, now().0 / 1_000), Reverse(until))
         };
         let (not_before, not_after) = std::cmp::max_by_key(own, portal.unwrap_or(own), urgency);
         metric_list! {
-            /// When this node's certificate or its portal's expires, whichever is due first, in seconds since the Unix epoch.
+            /// When this node's certificate expires, or its portal's if that is due and more urgent, in seconds since the Unix epoch.
             strongroom_certificate_expiry_timestamp_seconds = not_after;
             /// When each CA of the bundle expires, in seconds since the Unix epoch.
             strongroom_ca_certificate_expiry_timestamp_seconds = MetricValues::gauges("subject", ends);

@@ -39,6 +39,8 @@ pub(super) struct Checks {
     /// Where the manual puts revocation lists, if no setting names a file for them.
     unused_list: Option<PathBuf>,
     pub portal_certificate: Option<Arc<WebCertificate>>,
+    /// The names in `status.ignore`.
+    pub ignored: Vec<String>,
 }
 
 /// The file with the last good IP addresses of the members and the domain controllers.
@@ -68,23 +70,28 @@ impl Checks {
         config: &Config,
         directory: Option<&DirectorySettings>,
         portal_certificate: Option<Arc<WebCertificate>>,
-    ) -> Arc<Self> {
+    ) -> Self {
         let controllers = directory.iter().flat_map(|directory| &directory.controllers);
-        Arc::new(Self {
+        Self {
             addresses_file: addresses_file(config),
             controllers: controllers.map(|url| address_of(url).to_owned()).collect(),
             unused_list: unused_list(config),
             portal_certificate,
-        })
+            ignored: Vec::new(),
+        }
     }
 
     pub fn start(self: &Arc<Self>, service: &Service, duties: &Duties) {
-        let start = |name, check: for<'a> fn(&'a Self, &'a Service) -> BoxFuture<'a, Result<(), Failure>>| {
-            let (checks, service) = (self.clone(), service.clone());
-            duties.start(name, async move {
-                Schedule::every(CHECK_EVERY).repeat(|| check(&checks, &service)).await
-            });
-        };
+        let start =
+            |name: &str, check: for<'a> fn(&'a Self, &'a Service) -> BoxFuture<'a, Result<(), Failure>>| {
+                if self.ignored.iter().any(|ignored| ignored == name) {
+                    return;
+                }
+                let (checks, service) = (self.clone(), service.clone());
+                duties.start(name, async move {
+                    Schedule::every(CHECK_EVERY).repeat(|| check(&checks, &service)).await
+                });
+            };
         start(NAME_RESOLUTION, |checks, service| Box::pin(checks.names(service)));
         if self.unused_list.is_some() {
             start(REVOCATION_FILE, |checks, _| Box::pin(checks.revocation_file()));

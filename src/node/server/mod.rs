@@ -292,7 +292,7 @@ pub struct Server {
     peer: TcpListener,
     admin: TcpListener,
     web: Option<(TcpListener, WebSetup)>,
-    checks: Arc<Checks>,
+    checks: Checks,
     limits: NodeLimits,
     proxies: TrustedProxies,
 }
@@ -361,6 +361,14 @@ impl Server {
         Ok(Self { service, api, peer, admin, web, checks, limits: config.limits.clone(), proxies })
     }
 
+    /// Leaves out the checks that `status.ignore` names.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ignoring(mut self, checks: &[String]) -> Self {
+        self.checks.ignored = checks.to_vec();
+        self
+    }
+
     /// The node's credentials. They follow its renewals.
     pub fn tls(&self) -> Tls {
         self.service.tls.clone()
@@ -397,7 +405,7 @@ impl Server {
             Port::serve(admin, Access::Anyone, PortLimits::of(ADMIN_CONNECTIONS_MAX), metrics, runner, pages);
         // A node that was removed or replaced while it was down must not take keys, or reveal those it has.
         tokio::join!(removed::ask_whether_removed(&service.node), kin::look_around(&service.node));
-        duties::start_for_clients(&service, &checks);
+        duties::start_for_clients(&service, &Arc::new(checks));
         let (services, health) = api::api(&service, bound(limits.max_in_flight)).await;
         let clients = PortLimits { proxies, ..PortLimits::of(bound(limits.max_connections)) };
         let devices = clients.clone().with_waiting_room();

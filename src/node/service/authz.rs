@@ -87,15 +87,16 @@ impl Service {
         caller
     }
 
-    /// Root on this node acts as an operator, if the request can only mean `operations` that an operator may do and a
-    /// node may not. Root could invite an operator anyway. As one, it is no second person, and needs one like any other.
+    /// Root on this node acts as an operator, if the request may mean `operations` that an operator may do, and none that
+    /// root does as the node. Root could invite an operator anyway. As one, it is no second person, and needs one like any other.
     pub(crate) fn root_as_operator(&self, mut caller: Caller, operations: &[Operation]) -> Caller {
-        let is_operators = |operation: &Operation| {
-            policy::allows(Role::Operator, *operation) && !policy::allows(Role::Node, *operation)
+        let is_of_node = |operation: &Operation| {
+            policy::allows(Role::Node, *operation)
+                || matches!(operation, Operation::Approve | Operation::ManageAccess)
         };
         if caller.identity.role == Role::Node
-            && !operations.is_empty()
-            && operations.iter().all(is_operators)
+            && operations.iter().any(|operation| policy::allows(Role::Operator, *operation))
+            && !operations.iter().any(is_of_node)
             && self.node.is_member(self.node_id())
             && self.authorize_self(&caller).is_ok()
         {

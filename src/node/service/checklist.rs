@@ -30,9 +30,9 @@ const INSTALL_PFX: &str = "openssl pkcs12 -in portal.pfx -nodes -out /etc/strong
     && chown strongroom /etc/strongroom/portal.new \
     && strongroom server --dry-run --set web.cert=/etc/strongroom/portal.new --set web.key=/etc/strongroom/portal.new >/dev/null \
     && mv /etc/strongroom/portal.new /etc/strongroom/portal.pem \
-    && sed -i -e '/ = \"portal.pem\"$/d' -e '/^\\[web\\]/a cert = \"portal.pem\"\\nkey = \"portal.pem\"' \
+    && sed -i -E -e '/^(cert|key) = \"portal[.]/d' -e '/^\\[web\\]/a cert = \"portal.pem\"\\nkey = \"portal.pem\"' \
     /etc/strongroom/node.toml \
-    && systemctl restart strongroom";
+    && strongroom server --dry-run >/dev/null && systemctl restart strongroom";
 /// Follows the lines of [`DIRECTORY_SECTION`]. The service cannot read what root merely copies.
 pub(crate) const INSTALL_DIRECTORY_FILES: &str = "install -o strongroom -m 600 directory-password corp-ca.crt \
     /etc/strongroom/ && strongroom server --dry-run && systemctl restart strongroom";

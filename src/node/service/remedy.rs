@@ -6,6 +6,7 @@ use strongroom_protocol::proto::NodeStatus;
 pub use strongroom_protocol::proto::plain_identity;
 use utoipa::ToSchema;
 
+use super::failing::{DIRECTORY_IMPORT, SIGN_IN_SETTINGS};
 use crate::raft::admission::strays::{SALVAGE, STOP_FOR_GOOD};
 
 /// A warning with its next steps.
@@ -97,6 +98,12 @@ impl Remedy {
         let stop_at = |node, advice, command| {
             step(&format!("Only while all other nodes run: on the host of node {node}, {advice}"), command)
         };
+        let ignore = |check| {
+            step(
+                "Or, if this is on purpose, add this to the section [status] of each node.toml",
+                &format!("ignore = [\"{check}\"]"),
+            )
+        };
         let salvage = || {
             step("Then copy its data directory to a host of the cluster that stays, and there run", SALVAGE)
         };
@@ -127,8 +134,8 @@ impl Remedy {
             Self::Backup(node) => {
                 vec![at(
                     node,
-                    "check the free space and the permissions of the backup folder; it tries again by itself",
-                    "df -h /var/backups/strongroom",
+                    "check the free space and the permissions of its backup.folder; it tries again by itself",
+                    "df -h",
                 )]
             }
             Self::Clock(node) => vec![at(node, "synchronise the clock", "timedatectl set-ntp true")],
@@ -142,6 +149,7 @@ impl Remedy {
                     "If that host was replaced or restored, give the import a profile as docs/computers/import.md shows, and start its timer",
                     "systemctl enable --now strongroom-import.timer",
                 ),
+                ignore(DIRECTORY_IMPORT),
             ],
             Self::Drill => vec![step(
                 "Fix the cause, and drill at that node again",
@@ -248,11 +256,10 @@ impl Remedy {
                 "free disk space, but delete nothing in its data directory",
                 "df -h /var/lib/strongroom",
             )],
-            Self::SignInSettings(node) => vec![at(
-                node,
-                "copy [directory] or [web.oidc], with the files that it names, from another node or from the safe, and restart it",
-                CHECK_AND_RESTART,
-            )],
+            Self::SignInSettings(node) => {
+                let copy = "copy [directory] or [web.oidc], with the files that it names, from another node or from the safe";
+                vec![at(node, copy, CHECK_AND_RESTART), ignore(SIGN_IN_SETTINGS)]
+            }
             Self::Start(node) => {
                 vec![
                     at(node, "start it", START),

@@ -88,7 +88,9 @@ impl WebCertificate {
         let (not_before, not_after) = self.validity()?;
         let urgency = Urgency::of(CertificateKind::Own, not_before, not_after, unix_now());
         let verb = if urgency == Urgency::Over { "expired" } else { "expires" };
-        (urgency > Urgency::None).then(|| CredentialsProblem {
+        // ACME clients renew with a third of the validity left, and must not cause a warning each time.
+        let is_due = not_after.saturating_sub(unix_now()) <= not_after.saturating_sub(not_before) / 4;
+        (urgency > Urgency::None && is_due).then(|| CredentialsProblem {
             urgent: urgency > Urgency::Soon,
             text: format!(
                 "the portal's certificate {} {verb} at {}: replace it",

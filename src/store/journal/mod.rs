@@ -27,7 +27,6 @@
 
 mod peers;
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -370,7 +369,7 @@ impl Journal {
     #[doc(hidden)]
     pub fn refill_reserve(&self) -> Result<(), StoreError> {
         let _turn = self.turn();
-        Spares::in_directory(&self.0.directory).refill(FILE_MAX_BYTES as u64)
+        self.spares().refill()
     }
 
     /// The place of the newest entry ever written; number 0 if there is none.
@@ -426,6 +425,10 @@ impl Journal {
         lock(&self.0.writing)
     }
 
+    fn spares(&self) -> Spares {
+        Spares::in_directory(&self.0.directory, FILE_MAX_BYTES as u64)
+    }
+
     fn look(&self) -> Arc<JournalContent> {
         lock(&self.0.content).clone()
     }
@@ -450,13 +453,9 @@ impl Journal {
             return Err(JournalError::Full { what: "bytes", limit });
         }
         let path = self.0.directory.join(name);
-        let written = write_durably(&path, &bytes).or_else(|error| match error.kind() {
-            // No reveal waits for the entries of other nodes.
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded if name == OWN_FILE => {
-                Spares::in_directory(&self.0.directory).replace(&path, &bytes).unwrap_or(Err(error))
-            }
-            _ => Err(error),
-        });
+        // No reveal waits for the entries of other nodes, so those have no reserve.
+        let written =
+            if name == OWN_FILE { self.spares().write(&path, &bytes) } else { write_durably(&path, &bytes) };
         written.map_err(StoreError::io("writing", &path))?;
         Ok(bytes.len())
     }

@@ -122,6 +122,8 @@ async fn with_all_disks_full_audited_reveals_continue_also_after_a_restart() {
     let mut answers = futures_util::stream::iter(reveals).buffered(10);
     while let Some(answer) = answers.next().await {
         answer.expect("the survivor shows it");
+        // As a program does that keeps writing its log.
+        trial.disks[&1].fill();
     }
 
     trial.disks.values().for_each(|disk| disk.free_space());

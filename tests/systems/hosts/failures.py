@@ -145,6 +145,7 @@ class Failures(FirstHour):
             if cold:
                 self.one.run("strongroom notify test")
                 self.one.run("strongroom person check hanna")
+                self.three.run(f"{CURL} --insecure --head --request GET https://localhost:7443/signin/oidc | grep login.corp")
             yield
 
     @contextmanager
@@ -251,6 +252,8 @@ class Failures(FirstHour):
                 "cert status",
                 "access list",
                 "notify test",
+                "report enterprise",
+                "machine list",
                 "member transfer --dry-run",
                 f"custody {LATE_KEY_ID}",
                 "status",
@@ -289,6 +292,10 @@ class Failures(FirstHour):
         self.four.run(f"apt install -y ./strongroom_*.deb && {join}")
         wait_for("status names the missing sign-in", lambda: "node 4, domain accounts" in self.warnings())
         self.four.run(f"{CURL} --fail --insecure https://localhost:7443/health/quorum")
+        self.four.write(CONFIG, self.four.path(CONFIG).read_text() + '[status]\nignore = ["sign-in-settings"]\n')
+        self.four.run(f"{DRY_RUN} && {RESTART} && strongroom health --wait 120")
+        self.nodes = [self.one, self.three, self.four]
+        self.wait_until_healthy()
 
     def follows(self, section):
         return False

@@ -41,7 +41,7 @@ impl ExpectedCa {
     /// Opens a backup that is signed under the CA of the flags, or else under that of the profile.
     pub(super) fn open(&self, path: &Path, global: &Global) -> Result<Backup, Failure> {
         let Some(expected) = &self.fingerprint else {
-            return Ok(Backup::open(path, Some(&global.trust(self.ca.clone())?))?);
+            return Ok(Backup::open(path, Some(&*global.trust(self.ca.clone())?))?);
         };
         let (backup, found) = open_under_carried(path)?;
         if found != *expected {
@@ -65,7 +65,7 @@ impl ExpectedCa {
             return self.open(path, global);
         }
         if let Some(node) = node {
-            match Backup::open(path, Some(&global.trust(Some(node.to_owned()))?)) {
+            match Backup::open(path, Some(&*global.trust(Some(node.to_owned()))?)) {
                 Err(BackupError::Signature(_)) => {}
                 opened => return Ok(opened?),
             }

@@ -133,7 +133,7 @@ impl ShowCommand {
 
     fn open(&self, path: &Path, global: &Global) -> Result<Backup, Failure> {
         let trust = self.ca.is_some().then(|| global.trust(self.ca.clone())).transpose()?;
-        Ok(Backup::open(path, trust.as_ref())?)
+        Ok(Backup::open(path, trust.as_deref())?)
     }
 }
 
