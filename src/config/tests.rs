@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 
 use super::*;
@@ -308,9 +308,10 @@ fn flags_override_the_environment_which_overrides_the_file() {
 
 #[test]
 fn every_field_can_be_set_by_its_variable_and_by_a_flag() {
-    let config = parse(&with("tls", r#"crl = "crl.pem""#)).unwrap();
-    let fields =
-        Loaded { config: config.clone(), directory: None, sources: BTreeMap::new() }.fields().unwrap();
+    let mut loaded = overridden(&[], &[]).unwrap();
+    loaded.config = parse(&with("tls", r#"crl = "crl.pem""#)).unwrap();
+    let config = loaded.config.clone();
+    let fields = loaded.fields().unwrap();
     assert!(fields.len() > 20, "{fields:?}");
     let said = |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let variables: Vec<(String, String)> =

@@ -597,12 +597,17 @@ async fn an_expired_portal_certificate_is_in_the_status_and_the_metrics_and_the_
         std::fs::write(file.path(), pem).expect("written");
     };
     install(2020);
-    let test = three_nodes_with(&format!("[web]\ncert = {0:?}\nkey = {0:?}\n", file.path())).await;
+    let mut test = three_nodes().await;
+    let config = test.cluster.layout().node(2).expect("a node").config_path();
+    let web = format!("[web]\ncert = {0:?}\nkey = {0:?}\n", file.path());
+    let settings = std::fs::read_to_string(&config).expect("its settings").replace("[web]\n", &web);
+    std::fs::write(&config, settings).expect("written");
+    test.cluster.stop(2).await.expect("stopped");
+    test.cluster.start(2).await.expect("it starts with an expired certificate");
     let path = file.path().display();
-    let expected = format!(
-        "at nodes 1, 2, 3, the portal's certificate {path} expired at 2020-01-01T00:00:00Z: replace it"
-    );
-    wait_status(&test, 1, "one warning names all nodes", |status| warnings(status) == [expected.as_str()])
+    let expected =
+        format!("at node 2, the portal's certificate {path} expired at 2020-01-01T00:00:00Z: replace it");
+    wait_status(&test, 1, "another node has the warning", |status| warnings(status) == [expected.as_str()])
         .await;
     let scrape = Scrape::parse(&test.page(2, "/metrics").await.1);
     assert_eq!(scrape.sum("strongroom_certificate_expiry_timestamp_seconds", &[]), 1_577_836_800.0);

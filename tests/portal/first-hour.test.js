@@ -196,7 +196,7 @@ test("the checklist's command installs a PFX file, and a setting counts once eve
   const controller = `127.0.0.1:${await listen(net.createServer((socket) => socket.destroy()))}`;
   const section = (await step("sign-in")).command.replace("dc1.corp.example", controller);
   // Without the parts that need an installed host.
-  const parts = (await step("certificate")).command.split(" && ").filter((part) => /^(openssl|sed) /.test(part));
+  const parts = (await step("certificate")).command.split(" && ").filter((part) => /^(openssl|mv|sed) /.test(part));
 
   for (const { id, config } of cluster.nodes) {
     const home = `${dir}/node-${id}`;

@@ -206,7 +206,7 @@ impl ImportRun {
             for ((label, _), verified) in labels.iter().zip(answers) {
                 self.state().counts.already_escrowed += u64::from(verified.is_there);
                 if verified.is_there || self.purpose == Purpose::Compare {
-                    self.remark(&label, None, Some(verified.remark).filter(|remark| !remark.is_empty()));
+                    self.remark(label, None, Some(verified.remark).filter(|remark| !remark.is_empty()));
                 } else {
                     self.refused(
                         label,

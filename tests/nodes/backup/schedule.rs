@@ -62,7 +62,7 @@ async fn a_schedule_keeps_the_configured_number_of_backups() {
     let index = escrow(&test, &[1], 10, 1).await[0].1.index;
     backup_after(&test, index).await;
     small.resize("1m");
-    until(&test, "a warning", |status| warns(status, "the last backup of node 1 failed: it takes")).await;
+    until(&test, "a warning", |status| warns(status, "the last backup of node 1 failed: it needs")).await;
     assert_eq!(metric(&test.page(1, "/metrics").await.1, "strongroom_backup_failed"), Some(1.0));
     done(&test, &format!("backup verify {}", backups_in(&folder)[0].display()));
     let index = escrow(&test, &[1], 20, 1).await[0].1.index;
