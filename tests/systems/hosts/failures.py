@@ -24,6 +24,7 @@ from servers import EXPIRED, REFUSED, SILENT, WORKING, Controller, IdentityProvi
 DATA, BACKUPS, SETTINGS = "/var/lib/strongroom", "/var/backups/strongroom", "/etc/strongroom"
 # Large enough for no warning about free space.
 DISK_SIZE = "2G"
+MOUNT = f"mount -t tmpfs tmpfs -o size={DISK_SIZE},mode=700"
 RESTART = "systemctl restart strongroom"
 DRY_RUN = "strongroom server --dry-run"
 MORE_SETTINGS = """
@@ -95,7 +96,7 @@ class Failures(FirstHour):
 
     def rows(self):
         one, nodes, dns, (dc1, _) = self.one, self.nodes, self.name_servers, self.controllers
-        slow, unresolved = "name server is probably not answering", "did not resolve"
+        slow, unresolved = "name server is probably not answering", "since .*, the name .* did not resolve"
         other_works, no_sign_in = "still works through ldaps://dc2.*dc1.*", "domain accounts cannot sign in.*"
         no_sso, no_mail, expired = "single sign-on fails.*", "receiver mail.*", "certificate expired at"
         return [
@@ -127,7 +128,9 @@ class Failures(FirstHour):
                 False,
             ),
             Row("client secret: unreadable", lambda: unreadable(f"{SETTINGS}/oidc-secret", one), "oidc-secret.*denied"),
-            Row("mail secret: unreadable", lambda: unreadable(f"{SETTINGS}/mail.secret", *nodes), "mail.secret.*denied"),
+            Row(
+                "mail secret: unreadable", lambda: unreadable(f"{SETTINGS}/mail.secret", *nodes), "mail.secret.*denied"
+            ),
         ]
 
     @contextmanager
@@ -145,7 +148,9 @@ class Failures(FirstHour):
             if cold:
                 self.one.run("strongroom notify test")
                 self.one.run("strongroom person check hanna")
-                self.three.run(f"{CURL} --insecure --head --request GET https://localhost:7443/signin/oidc | grep login.corp")
+                self.three.run(
+                    f"{CURL} --insecure --head --request GET https://localhost:7443/signin/oidc | grep login.corp"
+                )
             yield
 
     @contextmanager
@@ -174,10 +179,10 @@ class Failures(FirstHour):
     def buy(self, *hosts, tpm=False):
         super().buy(*hosts, tpm=tpm)
         for host in hosts:
-            host.write("/etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {host.dns_name} {host.name}\n")
+            host.write("/etc/hosts", f"127.0.0.1 localhost\n{host.address} {host.dns_name} {host.name}\n")
             host.write("/etc/resolv.conf", "".join(f"nameserver {server.address}\n" for server in self.name_servers))
-            for folder in (DATA, BACKUPS) if host in self.nodes else ():
-                host.run(f"mkdir -p {folder} && mount -t tmpfs -o size={DISK_SIZE},mode=700 tmpfs {folder}")
+            if host in self.nodes:
+                host.run(f"mkdir {DATA} && {MOUNT} {DATA}")
 
     def warnings(self):
         return "\n".join(ask(self.one, "status")["warnings"])
@@ -211,6 +216,7 @@ class Failures(FirstHour):
             node.write("mail.secret", f"keys:{PASSWORD}")
             # The CA in DER, as Windows exports it.
             node.run(f"""openssl x509 -in corp-ca.crt -outform DER -out {SETTINGS}/corp-ca.crt
+                {MOUNT} {BACKUPS} && chown strongroom {BACKUPS}
                 install -o strongroom -m 600 oidc-secret mail.secret {SETTINGS}/
                 {DRY_RUN} && {RESTART} && strongroom health --wait 120""")
         self.wait_until_healthy()
@@ -233,7 +239,9 @@ class Failures(FirstHour):
     def a_pfx_file_that_cannot_be_used_leaves_the_certificate_alone(self):
         before = self.one.path(f"{SETTINGS}/portal.pem").read_text()
         for flags in "-legacy", "-nokeys":
-            export = f"openssl pkcs12 -export {flags} -in {SETTINGS}/portal.pem -passout pass:{PASSWORD} -out portal.pfx"
+            export = (
+                f"openssl pkcs12 -export {flags} -in {SETTINGS}/portal.pem -passout pass:{PASSWORD} -out portal.pfx"
+            )
             self.one.run(export)
             code, said = self.one.attempt(self.install_pfx, lambda shown: PASSWORD if shown.endswith("word:") else None)
             expect(code != 0 and self.one.path(f"{SETTINGS}/portal.pem").read_text() == before, said)
@@ -294,8 +302,7 @@ class Failures(FirstHour):
         self.four.run(f"{CURL} --fail --insecure https://localhost:7443/health/quorum")
         self.four.write(CONFIG, self.four.path(CONFIG).read_text() + '[status]\nignore = ["sign-in-settings"]\n')
         self.four.run(f"{DRY_RUN} && {RESTART} && strongroom health --wait 120")
-        self.nodes = [self.one, self.three, self.four]
-        self.wait_until_healthy()
+        expect("node 4, domain accounts" not in (said := self.warnings()), f"the warning cannot be accepted: {said}")
 
     def follows(self, section):
         return False

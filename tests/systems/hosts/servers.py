@@ -121,7 +121,9 @@ class IdentityProvider(TlsServer):
     def converse(self, connection):
         issuer = f"https://{self.name}"
         endpoints = {"authorization_endpoint": "authorize", "token_endpoint": "token", "jwks_uri": "keys"}
-        body = json.dumps({"issuer": issuer, "keys": [], **{key: f"{issuer}/{path}" for key, path in endpoints.items()}})
+        body = json.dumps(
+            {"issuer": issuer, "keys": [], **{key: f"{issuer}/{path}" for key, path in endpoints.items()}}
+        )
         with self.encrypt(connection) as stream:
             stream.recv(65536)
             stream.sendall(f"HTTP/1.1 200 OK\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode())
