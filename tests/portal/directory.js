@@ -159,5 +159,7 @@ test("a frozen controller costs seconds, stops no reveal, and shows in the statu
   await says(await signIn("user1"), "PC-0001");
   // A duty is reported once it has failed for a minute.
   await sleep(60_000);
-  await eventually(async () => assert.match(await status(), new RegExp(`sign-in still works through .*${silent} did not answer`)));
+  await eventually(async () =>
+    assert.match(await status(), new RegExp(`sign-in still works through .*${silent} did not answer`)),
+  );
 });
