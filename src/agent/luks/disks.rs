@@ -10,7 +10,12 @@ use super::program;
 use crate::error::AgentError;
 use crate::error::AgentErrorKind::Failed;
 
-/// A LUKS volume with something mounted inside it, or a mounted file system outside of any.
+/// File systems that span devices by themselves. `lsblk` shows their mount points on only one of those.
+const SPANNING_FILE_SYSTEMS: [&str; 2] = ["btrfs", "bcachefs"];
+/// Parts of a volume group or an array, which may not start without a part even if nothing on it is mounted.
+const MEMBER_TYPES: [&str; 2] = ["LVM2_member", "linux_raid_member"];
+
+/// A LUKS volume that the system uses, or a mounted file system outside of any.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct UsedVolume {
     pub device: PathBuf,
@@ -64,8 +69,9 @@ fn parse(json: &[u8]) -> Result<Vec<UsedVolume>, AgentError> {
     let mut found = Vec::new();
     // Without any device, as in a container, there is no output.
     if !json.is_empty() {
-        let all: BlockDevice = serde_json::from_slice(json)
+        let mut all: BlockDevice = serde_json::from_slice(json)
             .map_err(|error| Failed.because(format!("lsblk is not understood: {error}")))?;
+        all.share_mounts(&all.file_systems());
         all.collect(false, &mut found);
         // A logical volume or a Btrfs may span an encrypted disk and a plain one.
         let plain = all.plain_uuids();
@@ -78,6 +84,15 @@ fn parse(json: &[u8]) -> Result<Vec<UsedVolume>, AgentError> {
 }
 
 impl BlockDevice {
+    /// Gives each part of a file system that spans devices the mount points of the whole.
+    fn share_mounts(&mut self, mounted: &[(String, PathBuf)]) {
+        if self.has_type(&SPANNING_FILE_SYSTEMS) && self.mountpoints.iter().all(Option::is_none) {
+            let own = mounted.iter().filter(|(uuid, _)| Some(uuid) == self.uuid.as_ref());
+            self.mountpoints = own.map(|(_, mount)| Some(mount.display().to_string())).collect();
+        }
+        self.children.iter_mut().for_each(|child| child.share_mounts(mounted));
+    }
+
     fn collect(&self, is_removable: bool, found: &mut Vec<UsedVolume>) {
         // `crypt` outside of LUKS is swap under a random key, or has its header elsewhere.
         if matches!(self.r#type.as_deref(), Some("loop" | "rom" | "crypt"))
@@ -93,8 +108,9 @@ impl BlockDevice {
         let mounts = self.mounts();
         let is_for_booting =
             |mount: &&str| !is_luks && (["/boot", "/efi"].contains(mount) || mount.starts_with("/boot/"));
+        let is_open_member = self.children.iter().any(|inside| inside.has_type(&MEMBER_TYPES));
         let kind = match mounts.as_slice() {
-            mounts if mounts.iter().all(is_for_booting) => return,
+            mounts if mounts.iter().all(is_for_booting) && !is_open_member => return,
             mounts if mounts.contains(&"/") || mounts.contains(&"/sysroot") => VolumeKind::Os,
             _ if is_removable => VolumeKind::Removable,
             _ => VolumeKind::Fixed,
@@ -104,7 +120,11 @@ impl BlockDevice {
     }
 
     fn is_luks(&self) -> bool {
-        self.fstype.as_deref() == Some("crypto_LUKS")
+        self.has_type(&["crypto_LUKS"])
+    }
+
+    fn has_type(&self, types: &[&str]) -> bool {
+        self.fstype.as_deref().is_some_and(|own| types.contains(&own))
     }
 
     fn file_systems(&self) -> Vec<(String, PathBuf)> {
@@ -170,5 +190,42 @@ mod tests {
         ]});
         let found = parse(listed.to_string().as_bytes()).unwrap();
         assert_eq!(found[0].inside, [("/home".to_owned(), "/home".into())]);
+    }
+
+    #[test]
+    fn every_disk_that_the_system_needs_is_found() {
+        let luks = |name: &str, mut inside: serde_json::Value| {
+            inside["type"] = json!("crypt");
+            json!({"name": name, "fstype": "crypto_LUKS", "children": [inside]})
+        };
+        let part =
+            |fstype: &str, at: Option<&str>| json!({"fstype": fstype, "uuid": "1", "mountpoints": [at]});
+        let below_root = |fstype: &str| json!({"fstype": fstype, "children": [part("ext4", Some("/"))]});
+        let plain = |fstype: &str| json!({"name": "b", "fstype": fstype, "uuid": "1", "mountpoints": [null]});
+        for (first, second, expected) in [
+            (part("btrfs", Some("/")), luks("b", part("btrfs", None)), "a os true, b os true"),
+            (part("btrfs", None), luks("b", part("btrfs", Some("/"))), "a os true, b os true"),
+            (part("btrfs", Some("/")), plain("btrfs"), "a os true, b os false"),
+            (
+                below_root("linux_raid_member"),
+                luks("b", below_root("linux_raid_member")),
+                "a os true, b os true",
+            ),
+            (below_root("LVM2_member"), luks("b", below_root("LVM2_member")), "a os true, b os true"),
+            // A physical volume that has no extent in use yet.
+            (
+                below_root("LVM2_member"),
+                luks("b", json!({"fstype": "LVM2_member"})),
+                "a os true, b fixed true",
+            ),
+            // A copy of a disk has the same UUID, and is no part of it.
+            (part("ext4", Some("/")), plain("ext4"), "a os true"),
+        ] {
+            let listed = json!({"blockdevices": [luks("a", first), second]}).to_string();
+            let found = parse(listed.as_bytes()).unwrap();
+            let found =
+                found.iter().map(|used| format!("{} {} {}", used.device.display(), used.kind, used.is_luks));
+            assert_eq!(Vec::from_iter(found).join(", "), expected, "{listed}");
+        }
     }
 }
