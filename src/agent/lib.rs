@@ -45,8 +45,6 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 pub use self::error::{AgentError, AgentErrorKind};
-#[cfg(unix)]
-use self::luks::host_name;
 pub use self::luks::state::LuksVolume;
 #[cfg(unix)]
 pub use self::luks::{Asking, UsersKey, has_cryptsetup};
@@ -54,8 +52,6 @@ pub use self::recovery::Recovery;
 pub use self::round::RoundOutcome;
 pub use self::state::{AgentKey, AgentState, EncryptOrder, KeyStep, ManagedVolume, OtherKey};
 pub use self::uplink::{ENROLMENT_KEY_FILE, KeyStanding, Uplink};
-#[cfg(windows)]
-use self::windows::host_name;
 
 /// The longest pause after the first round that failed. It doubles with each further one.
 const RETRY_FIRST: Duration = Duration::from_secs(8);

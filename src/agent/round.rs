@@ -1,6 +1,6 @@
 //! One round: work on each volume, and report. A problem with one volume does not hold up the others.
 
-use super::AgentErrorKind::{Away, NeedsPerson};
+use super::AgentErrorKind::{Away, Denied, NeedsPerson};
 use super::report::{self, Description};
 use super::state::{AgentState, ManagedVolume, StateDir};
 use super::uplink::Cluster;
@@ -57,8 +57,11 @@ pub(crate) async fn run(
         Err(error) if problems.iter().any(|known| known.message.ends_with(&error.message)) => {}
         Err(error) => problems.push(error),
     }
-    // During an outage, problems that need a person come last, so that the status does not call for one.
-    if problems.iter().any(|problem| problem.kind == Away) {
+    state.enrolment_problem = cluster.enrolment_problem();
+    // The user cannot help while the cluster is away or refuses the device, so the status must not call for the user.
+    if state.enrolment_problem.is_some()
+        || problems.iter().any(|problem| matches!(problem.kind, Away | Denied))
+    {
         problems.order_by_key(|problem| problem.kind == NeedsPerson);
     }
     if let Some(members) = Box::pin(cluster.members()).await {

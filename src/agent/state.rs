@@ -60,6 +60,9 @@ pub struct AgentState {
     /// The cluster and the device have refused each other, and no round has succeeded since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_refused: bool,
+    /// Why the device has no certificate yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) enrolment_problem: Option<String>,
     /// What only the Linux agent has.
     #[serde(default, skip_serializing_if = "LuksNotes::is_empty")]
     pub(crate) luks: LuksNotes,
@@ -191,6 +194,7 @@ impl AgentState {
                     hardware: None,
                     is_on_other_hardware: false,
                     is_refused: false,
+                    enrolment_problem: None,
                     luks: LuksNotes::default(),
                     may_change: None,
                     changed_at: None,
@@ -211,6 +215,12 @@ impl AgentState {
     #[doc(hidden)]
     pub fn may_change(&self) -> Option<MayChange> {
         self.may_change
+    }
+
+    /// Why the device is not enrolled; `None` if it is, or if the agent has not tried yet.
+    #[doc(hidden)]
+    pub fn enrolment_problem(&self) -> Option<&str> {
+        self.enrolment_problem.as_deref()
     }
 
     /// Whether an exemption keeps the Linux agent from encrypting.

@@ -41,7 +41,7 @@ use uuid::Uuid;
 pub use self::asking::Asking;
 pub use self::cryptsetup::has_cryptsetup;
 pub(crate) use self::plain::PlainContent;
-pub(crate) use self::report::host_name;
+pub(crate) use self::report::{host_name, os_release};
 use self::round::{AgentRound, Order};
 use self::volume::VolumeWork;
 use crate::{Agent, AgentError, AgentErrorKind, KeyStep, RoundOutcome, error};

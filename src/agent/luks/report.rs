@@ -54,15 +54,13 @@ impl AgentRound<'_> {
                 .await;
             volumes.extend(report.filter(|new| volumes.iter().all(|known| known.volume != new.volume)));
         }
-        let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
-        let os = release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME=")).unwrap_or("Linux");
         Description {
             facts: MachineFacts {
                 name: host_name(),
                 make: fact("/sys/class/dmi/id/sys_vendor"),
                 model: fact("/sys/class/dmi/id/product_name"),
                 machine_type: machine_type(),
-                os: os.trim_matches(['"', '\'']).to_owned(),
+                os: os_release("PRETTY_NAME").unwrap_or_else(|| "Linux".to_owned()),
                 serial: serial_number(),
                 users: self.users.clone(),
             },
@@ -127,6 +125,13 @@ impl AgentRound<'_> {
 
 pub(crate) fn host_name() -> String {
     fact("/proc/sys/kernel/hostname")
+}
+
+/// A value of the file that describes the distribution.
+pub(crate) fn os_release(name: &str) -> Option<String> {
+    let release = fs::read_to_string("/etc/os-release").ok()?;
+    let value = release.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))?;
+    Some(value.trim_matches(['"', '\'']).to_owned())
 }
 
 /// A digest of the UUID in the firmware, which only root may read. `None` if there is none.

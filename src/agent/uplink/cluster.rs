@@ -7,10 +7,12 @@ use strongroom_domain::machines::reported::ComplianceDocument;
 use strongroom_domain::values::ids::{KeyId, MachineId, Timestamp, VolumeId};
 use strongroom_protocol::proto::RotationKey;
 use strongroom_protocol::signed::receipt::Receipt;
+use strongroom_protocol::tls::TlsPaths;
 use strongroom_util::mutex::lock;
 
 use super::{KeyStanding, LastReport, Uplink, check_receipt};
 use crate::AgentError;
+use crate::AgentErrorKind::Away;
 use crate::state::AgentState;
 
 /// The cluster, for one round of one device.
@@ -43,6 +45,11 @@ pub trait Cluster {
 
     /// Whether no known node has answered in this round, not even a call that needs no quorum.
     fn is_cut_off(&self) -> bool;
+
+    /// Why this round has left the device without a certificate.
+    fn enrolment_problem(&self) -> Option<String> {
+        None
+    }
 
     /// Takes the report as it is before the work. If it is the same as the last one, the round begins with it.
     fn offer(&self, _state: &AgentState, _document: &ComplianceDocument, _agent_report: &AgentReport) {}
@@ -163,6 +170,15 @@ impl Cluster for Uplink<'_> {
 
     fn is_cut_off(&self) -> bool {
         matches!(self.directory.get(), Some(None))
+    }
+
+    fn enrolment_problem(&self) -> Option<String> {
+        let error = self.connection.get()?.as_ref().err()?;
+        let is_enrolled = TlsPaths::profile(&self.agent.settings.profile).cert.exists();
+        (!is_enrolled).then(|| match error.kind {
+            Away => format!("no node has answered yet, and the agent keeps trying: {error}"),
+            _ => error.to_string(),
+        })
     }
 
     fn offer(&self, state: &AgentState, document: &ComplianceDocument, agent_report: &AgentReport) {

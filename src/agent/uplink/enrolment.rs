@@ -7,13 +7,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use strongroom_client::ClientError;
+#[cfg(windows)]
 use strongroom_domain::values::ids::MachineId;
 use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::clock::unix_now;
 use strongroom_protocol::tls::{DeviceKey, EnrolmentKey, Tls, TlsPaths};
+use zeroize::Zeroizing;
 
 use super::{Uplink, credentials};
-use crate::error::AgentErrorKind::{Denied, Invalid};
+use crate::error::AgentErrorKind::{Away, Denied, Invalid};
 use crate::error::{AgentError, at};
 use crate::route::Route;
 
@@ -33,15 +35,18 @@ pub(crate) enum Proof {
 
 impl Uplink<'_> {
     /// Enrols now, with the key in `key_file` or else as a round would. Returns the device's name once a node has accepted
-    /// its certificate. A device that is enrolled already stays as it is, and does not use the key up.
+    /// its certificate. If that fails, a new device keeps the key for its next rounds. A device that is enrolled already stays
+    /// as it is, and does not use the key up.
     #[cfg(windows)]
     pub(crate) async fn enrol(&self, key_file: Option<&Path>) -> Result<MachineId, AgentError> {
         let profile = &self.agent.settings.profile;
-        if let Some(key) = key_file.map(read_enrolment_key).transpose()? {
-            let has_certificate = TlsPaths::profile(profile).cert.exists();
-            let old = if has_certificate { Some(self.open_profile(true).await?) } else { None };
-            if old.as_ref().is_none_or(|(_, old)| old.is_enrolled()) {
-                Box::pin(self.request_certificate(profile, old.as_ref(), Some(Proof::Key(Box::new(key)))))
+        if let Some(key_file) = key_file {
+            if !TlsPaths::profile(profile).cert.exists() {
+                keep_enrolment_key(key_file, profile)?;
+            } else if let (key, old) = (read_enrolment_key(key_file)?, self.open_profile(true).await?)
+                && old.1.is_enrolled()
+            {
+                Box::pin(self.request_certificate(profile, Some(&old), Some(Proof::Key(Box::new(key)))))
                     .await?;
             }
         }
@@ -57,14 +62,26 @@ impl Uplink<'_> {
     ) -> Result<bool, AgentError> {
         let key_file = profile.join(ENROLMENT_KEY_FILE);
         let has_key = key_file.exists();
-        let proof = match old {
-            Some((_, old)) if !old.is_enrolled() => return Ok(false),
-            _ if has_key => Some(Proof::Key(Box::new(read_enrolment_key(&key_file)?))),
-            Some((_, old)) if self.is_renewal_due(old) => None,
-            Some(_) => return Ok(false),
-            None => Some(credentials::first_proof(profile)?),
+        let by_key = async || {
+            let proof = Proof::Key(Box::new(read_enrolment_key(&key_file)?));
+            Box::pin(self.request_certificate(profile, old, Some(proof))).await
         };
-        self.request_certificate(profile, old, proof).await?;
+        let otherwise = async |proof| Box::pin(self.request_certificate(profile, old, proof)).await;
+        match old {
+            Some((_, old)) if !old.is_enrolled() => return Ok(false),
+            Some(_) if has_key => by_key().await?,
+            Some((_, old)) if self.is_renewal_due(old) => otherwise(None).await?,
+            Some(_) => return Ok(false),
+            None if has_key => match by_key().await {
+                // The key may have expired while the device was offline, and must not hide a proof that came since.
+                Err(refusal) if refusal.kind != Away => {
+                    let proof = credentials::first_proof(profile).map_err(|_| refusal.clone())?;
+                    otherwise(Some(proof)).await?;
+                }
+                outcome => outcome?,
+            },
+            None => otherwise(Some(credentials::first_proof(profile)?)).await?,
+        }
         if has_key {
             fs::remove_file(&key_file).map_err(at(&key_file))?;
         }
@@ -94,7 +111,7 @@ impl Uplink<'_> {
         let machine = match (old.map(|(_, old)| old).or(computer), &self.agent.settings.machine) {
             (Some(own), _) => own.identity().name.parse()?,
             (None, Some(machine)) => machine.clone(),
-            (None, None) => MachineId::called(&crate::host_name())?,
+            (None, None) => credentials::name_to_enrol()?,
         };
         let held = credentials::held_key(profile)?;
         let request =
@@ -134,10 +151,27 @@ impl Uplink<'_> {
 }
 
 pub(crate) fn read_enrolment_key(path: &Path) -> Result<EnrolmentKey, AgentError> {
-    let mut text = zeroize::Zeroizing::new(Vec::new());
+    parse_key(&read_text(path)?, path)
+}
+
+/// Copies the enrolment key at `path` into `profile`, which only the system and administrators can read. An installer's folder
+/// is often gone by the time that the computer reaches a node.
+#[cfg(windows)]
+pub(crate) fn keep_enrolment_key(path: &Path, profile: &Path) -> Result<(), AgentError> {
+    let (text, kept) = (read_text(path)?, profile.join(ENROLMENT_KEY_FILE));
+    parse_key(&text, path)?;
+    strongroom_util::private_file::write(&kept, &text, 0o600, true).map_err(at(&kept))
+}
+
+fn read_text(path: &Path) -> Result<Zeroizing<Vec<u8>>, AgentError> {
+    let mut text = Zeroizing::new(Vec::new());
     File::open(path)
         .and_then(|file| Utf8::new(file).take(ENROLMENT_KEY_MAX_BYTES).read_to_end(&mut text))
         .map_err(at(path))?;
-    EnrolmentKey::parse(&text)
+    Ok(text)
+}
+
+fn parse_key(text: &[u8], path: &Path) -> Result<EnrolmentKey, AgentError> {
+    EnrolmentKey::parse(text)
         .map_err(|invalid| Invalid.because(format!("{} must hold {}", path.display(), invalid.expected)))
 }

@@ -26,7 +26,7 @@ pub use self::cluster::{Cluster, KnownKey};
 pub use self::enrolment::ENROLMENT_KEY_FILE;
 pub(crate) use self::enrolment::Proof;
 #[cfg(windows)]
-pub(crate) use self::enrolment::read_enrolment_key;
+pub(crate) use self::enrolment::{keep_enrolment_key, read_enrolment_key};
 pub use self::quiet::LastReport;
 use self::quiet::Quiet;
 use super::Agent;

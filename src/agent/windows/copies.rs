@@ -51,7 +51,10 @@ impl Origin {
         };
         if is_copy {
             let TlsPaths { cert, key, .. } = TlsPaths::profile(profile);
-            [cert, key, profile.join(STATE_FILE)].iter().try_for_each(|file| super::remove_file(file))?;
+            // An enrolment key that still waits stays, so that the copy can enrol under its own name.
+            [cert, key, profile.join(STATE_FILE), profile.join(super::ENROLMENT_NAME_FILE)]
+                .iter()
+                .try_for_each(|file| super::remove_file(file))?;
         }
         // Write the record last, so that a crash does not leave the old key under the new record.
         let text = serde_json::to_vec_pretty(self).map_err(io::Error::other);

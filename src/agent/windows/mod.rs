@@ -24,10 +24,13 @@ use std::path::Path;
 use std::{fs, io};
 
 #[cfg(windows)]
-pub use self::system::{Computer, Installation, run_service, self_test, serve, start_logging};
+pub(crate) use self::system::credentials;
 #[cfg(windows)]
-pub(crate) use self::system::{credentials, host_name};
+pub use self::system::{Computer, Installation, run_service, self_test, serve, start_logging};
 use crate::error::{AgentError, at};
+
+/// The name that `agent enrol --machine` was given. It waits in the profile beside the enrolment key.
+const ENROLMENT_NAME_FILE: &str = "enrolment.name";
 
 /// Removes a file, if it exists.
 fn remove_file(path: &Path) -> Result<(), AgentError> {

@@ -115,7 +115,17 @@ impl AgentCommand {
             telemetry::init(level).map_err(|error| Failure::new(Exit::Invalid, chain(&error)))?;
         }
         match self.action {
-            AgentAction::Answer => answer(&socket).await,
+            AgentAction::Answer => {
+                answer(&socket).await?;
+                let state = agent.ok().and_then(|agent| AgentState::read(agent.settings.state_dir()).ok());
+                if let Some(problem) = state.as_ref().and_then(AgentState::enrolment_problem) {
+                    printer.note(&wrapped(
+                        "note: ",
+                        &format!("no key is escrowed until this computer is enrolled: {problem}"),
+                    ));
+                }
+                Ok(())
+            }
             AgentAction::Dialog { notice: true } => match strongroom_dialog::notice(&socket).await {
                 Some(notice) => printer.result(&json!({ "notice": notice }), || notice.clone()),
                 None => Ok(()),

@@ -65,9 +65,11 @@ impl VolumeCondition {
             Conversion::Decrypted => Self::NotEncrypted,
             Conversion::Decrypting | Conversion::DecryptionPaused => Self::Decrypting,
             Conversion::Encrypting | Conversion::EncryptionPaused => of_key.max(Self::Encrypting),
-            Conversion::Encrypted if bitlocker.protection == Protection::Off => {
-                of_key.max(Self::ProtectionOff)
-            }
+            // A drive with only a clear key needs no key in escrow, and then the round has no problem with it.
+            Conversion::Encrypted if bitlocker.protection == Protection::Off => match of_key {
+                Self::NotEscrowed if volume.problem.is_none() => Self::ProtectionOff,
+                _ => of_key.max(Self::ProtectionOff),
+            },
             Conversion::Encrypted => of_key,
         }
     }
@@ -125,6 +127,7 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
             "volumes": volumes,
             "reported_at": reported_at,
             "problem": state.problem,
+            "enrolment_problem": state.enrolment_problem(),
             "members": state.members,
             "may_change": state.may_change(),
         }),
@@ -139,11 +142,16 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
             let warnings = [state.other_hardware_warning().map(str::to_owned), state.other_keys_warning()];
             let is_asked = present().any(|volume| volume.luks.question.is_some() && volume.encrypt.is_none());
             let to_do = match (state.problem_kind, problem) {
+                (Some(AgentErrorKind::Away), _) if state.enrolment_problem().is_some() => {
+                    "connect this computer to your company's network or VPN; the agent then enrols by itself"
+                }
+                _ if state.enrolment_problem().is_some() => "tell your help desk that this computer is not enrolled",
                 (Some(AgentErrorKind::Away), Some(problem)) if state.is_cut_off => &format!(
                     "no known server answers, and the agent keeps trying; if this lasts on your company's network, \
                      tell your help desk: {problem}"
                 ),
                 (Some(AgentErrorKind::Away), _) => "nothing; a server is away, and the agent keeps trying",
+                (Some(AgentErrorKind::Denied), Some(problem)) => &format!("tell your help desk: {problem}"),
                 _ if is_asked => {
                     "run `strongroom agent answer`, or else `sudo strongroom agent rotate`; it asks you to unlock the disk"
                 }
@@ -169,6 +177,12 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
             let drives = Vec::from_iter(volumes.iter().filter(|_| cfg!(windows)).map(VolumeSummary::line));
             let lines = lines.into_iter().skip(if drives.is_empty() { 0 } else { 2 });
             let lines = drives.iter().map(|drive| ("drive", drive.as_str())).chain(lines);
+            // Without an enrolment no key is escrowed, whatever the other lines say.
+            let enrolment = match state.enrolment_problem() {
+                Some(problem) => Some(format!("no; {problem}")),
+                None => state.is_refused().then(|| "refused by the cluster".to_owned()),
+            };
+            let lines = enrolment.iter().map(|text| ("enrolled", text.as_str())).chain(lines);
             let lines = lines.chain(allowed(state).map(|text| ("allowed", text))).chain([("to do", to_do)]);
             let lines = lines.chain(warnings.iter().flatten().map(|warning| ("warning", warning.as_str())));
             Vec::from_iter(lines.map(|(name, text)| wrapped(&format!("{name:10}"), text))).join("\n")

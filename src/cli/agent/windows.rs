@@ -31,7 +31,7 @@ enum AgentAction {
         #[arg(long)]
         cancel: bool,
     },
-    /// Enrol this computer now, and wait for the result.
+    /// Enrol this computer now. If no node answers, the service keeps the key and enrols later.
     Enrol {
         /// The file that `enrolment create` wrote; by default the agent's settings say how to enrol.
         #[arg(long, value_name = "FILE")]
@@ -63,8 +63,7 @@ enum AgentAction {
     /// Run as the service. Only Windows can start this.
     #[command(hide = true)]
     Service,
-    /// Wait for the service's questions, and show them.
-    #[command(hide = true)]
+    /// Wait for the service's questions, and show them. Windows starts this at each sign-in.
     Dialog,
     /// Show the window in which a user changes the PIN.
     #[command(hide = true)]
@@ -97,9 +96,19 @@ impl AgentCommand {
             AgentAction::Enrol { key_file, machine } => {
                 windows::start_logging(printer.is_watched());
                 let machine = machine.as_deref().map(MachineId::called).transpose()?;
-                let machine = Box::pin(installation.enrol(key_file.as_deref(), machine)).await?;
+                let enrolled = Box::pin(installation.enrol(key_file.as_deref(), machine)).await;
+                let machine = enrolled.map_err(|error| match error.kind {
+                    AgentErrorKind::Away => Failure::from(error).with_hint(
+                        "the agent keeps trying, and enrols a new computer as soon as it reaches a node",
+                    ),
+                    _ => error.into(),
+                })?;
                 printer.result(&json!({ "machine": machine }), || {
-                    format!("this computer is enrolled as {machine}")
+                    format!(
+                        "this computer is enrolled as {machine}\n\
+                         A user who is signed in gets the agent's questions after the next sign-in,\n\
+                         or after running `strongroom agent dialog`."
+                    )
                 })
             }
             AgentAction::RemoveOtherKeys { drive } => {

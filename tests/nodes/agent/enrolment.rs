@@ -69,6 +69,38 @@ async fn an_enrolment_key_only_enrols_devices_until_it_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_status_begins_with_a_missing_enrolment_even_if_the_user_has_a_question() {
+    needs!("cryptsetup");
+    let mut test = one_node().await;
+    let [device, late] = ["LNX-1", "LNX-2"].map(|name| Device::new(&test, name, "").encrypted());
+    let status = |device: &Device| device.agent("status", 0).split_whitespace().collect::<Vec<_>>().join(" ");
+    device.agent("run --once", 2);
+    assert!(status(&device).starts_with("enrolled no; profile: this device has no certificate"));
+
+    let key = device.path("profile/enrolment.key");
+    officer(&test, &format!("create --devices 1 --out {}", key.display()));
+    fs::copy(key, late.path("profile/enrolment.key")).expect("copied");
+    test.cluster.kill(1).await.expect("killed");
+    device.agent("run --once --timeout 1", 75);
+    let said = status(&device);
+    assert!(said.starts_with("enrolled no; no node has answered") && said.contains("VPN"), "{said}");
+
+    test.cluster.start(1).await.expect("started");
+    test.cluster.wait_settled(&[1]).await.expect("settled");
+    for (device, first_word, to_do) in
+        [(&device, "state", "agent answer"), (&late, "enrolled no;", "not enrolled")]
+    {
+        device.agent("run --once", 4);
+        let said = status(device);
+        assert!(
+            said.starts_with(first_word) && said.split("to do").any(|part| part.contains(to_do)),
+            "{said}"
+        );
+    }
+    assert!(status(&late).contains("used up"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_renews_itself_before_and_after_its_end() {
     needs!("cryptsetup");
     let mut test = laid_out_for(&ClusterPlan { nodes: 1, members: 1, ..plan("") }, program_with_faults());

@@ -55,6 +55,9 @@ class Cluster:
         """The code of the error in the machine's last report, if it has one."""
         return (self._compliance(machine)["document"]["error"] or {}).get("code")
 
+    def status(self, machine):
+        return self._compliance(machine)["compliance"]["status"]
+
     def findings(self, machine):
         return self._compliance(machine)["compliance"]["findings"]
 

@@ -14,7 +14,7 @@ from guest import Guest
 
 from cluster import Cluster
 
-SCENES = ["laptop", "tokens", "grub", "boot", "node"]
+SCENES = ["laptop", "disks", "tokens", "grub", "boot", "node"]
 
 
 def play(name, options):

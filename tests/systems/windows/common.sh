@@ -43,8 +43,14 @@ as() { "$linux" --endpoints "$endpoints" --profile "$work/cluster/profiles/$1" "
 # Wine shows a file as readable for everybody exactly if its mode allows that.
 is_private() { [[ $(stat -c %a "$1") == ??0 ]] || fail "$1 is not private"; }
 
-"$linux" dev --dir cluster >cluster.log 2>&1 &
-cluster=$!
-trap 'kill "$cluster"; wait "$cluster"' EXIT
-await grep -q STRONGROOM_ENDPOINTS= cluster.log
+# The cluster keeps its data and its ports when it is started again.
+start_cluster() {
+    "$linux" dev --dir cluster >cluster.log 2>&1 &
+    cluster=$!
+    await grep -q STRONGROOM_ENDPOINTS= cluster.log
+}
+stop_cluster() { kill "$cluster" && wait "$cluster"; }
+
+trap stop_cluster EXIT
+start_cluster
 endpoints=$(sed -n 's/.*STRONGROOM_ENDPOINTS=//p' cluster.log)

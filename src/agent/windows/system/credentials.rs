@@ -60,6 +60,11 @@ pub(super) fn reference(profile: &Path) -> Result<Option<(String, String)>, Agen
     Ok(parts.map(|(store, fingerprint)| (store.to_owned(), fingerprint.to_owned())))
 }
 
+/// The name to enrol under, if none was given.
+pub(crate) fn name_to_enrol() -> Result<MachineId, AgentError> {
+    Ok(MachineId::called(&registry::host_name())?)
+}
+
 /// What the settings offer for the first enrolment.
 pub(crate) fn first_proof(_profile: &Path) -> Result<Proof, AgentError> {
     let settings = registry::settings()?;
@@ -88,7 +93,7 @@ fn computer(ca: &ClusterCa, issuer: Option<&str>) -> Result<Tls, AgentError> {
             .map_err(|error| Invalid.because(format!("ClusterCa: {}: {error}", path.display())))?
             .into_bytes(),
     };
-    let (host, all) = (MachineId::called(&registry::host_name())?, Stored::all(PERSONAL)?);
+    let (host, all) = (name_to_enrol()?, Stored::all(PERSONAL)?);
     let certificates: Vec<_> = all.iter().map(|stored| stored.context.as_der()).collect();
     let mut first_error = None;
     for place in computer_certificates(&certificates, &host, issuer, unix_now()) {

@@ -27,7 +27,6 @@ use std::time::{Duration, Instant};
 
 pub use self::computer::Computer;
 pub use self::event_log::start_logging;
-pub(crate) use self::registry::host_name;
 pub use self::scratch::self_test;
 pub use self::service::{run_service, serve};
 pub use self::setup::Installation;

@@ -26,7 +26,7 @@ pub(super) fn program_files() -> Result<PathBuf, AgentError> {
 }
 
 /// The DNS name that is in effect. A new name counts from the next restart.
-pub(crate) fn host_name() -> String {
+pub(super) fn host_name() -> String {
     let part = |name| text(r"SYSTEM\CurrentControlSet\Services\Tcpip\Parameters", name);
     let host = part("Hostname").or_else(|| winsafe::GetComputerName().ok());
     dns_name(&host.unwrap_or_default(), &part("Domain").unwrap_or_default())

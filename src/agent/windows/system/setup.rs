@@ -1,6 +1,6 @@
 //! What comes before each round: the settings, the folder, and the device's identity.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use strongroom_client::EndpointAddress;
 use strongroom_config::AgentSettings;
 use strongroom_domain::values::ids::MachineId;
-use strongroom_protocol::tls::Tls;
+use strongroom_protocol::tls::{Tls, TlsPaths};
 use strongroom_util::private_file;
 
 use super::computer::{Computer, origin};
@@ -18,10 +18,11 @@ use crate::bitlocker::{Setup, mbam_interval};
 use crate::error::AgentErrorKind::{Away, Invalid};
 use crate::error::{AgentError, at};
 use crate::state::{AgentState, StateDir};
-use crate::windows::events;
+use crate::uplink::{Cluster as _, keep_enrolment_key};
 use crate::windows::module::ModuleConfig;
 use crate::windows::settings::{KEYS, Settings};
-use crate::{Agent, Uplink};
+use crate::windows::{ENROLMENT_NAME_FILE, events, remove_file};
+use crate::{Agent, ENROLMENT_KEY_FILE, Uplink};
 
 /// Held while the identity in the profile may be replaced.
 const LOCK_FILE: &str = "setup.lock";
@@ -46,12 +47,14 @@ impl Installation {
         let mut setup = self.setup(profile)?;
         take_over(&setup.agent)?;
         let settings = &mut setup.agent.settings;
+        settings.machine = prepare_enrolment(&settings.profile)?;
         let inherited = ModuleConfig::inherited(&settings.profile)?.rotate_days;
         settings.rotate_days = settings.rotate_days.or(inherited).filter(|days| *days > 0);
         Ok(setup)
     }
 
-    /// Enrols now, unless the device is enrolled, and returns its name. `machine` takes the place of the host name.
+    /// Enrols now, unless the device is enrolled, and returns its name. `machine` takes the place of the host name. If no node
+    /// answers, the service goes on trying with the same key and name.
     pub async fn enrol(
         &self,
         key_file: Option<&Path>,
@@ -66,12 +69,21 @@ impl Installation {
             outcome => outcome?,
         }
         let dir = StateDir::lock(agent.settings.state_dir()).await?;
-        let machine = Uplink::new(&agent).enrol(key_file).await?;
+        let name_file = agent.settings.profile.join(ENROLMENT_NAME_FILE);
+        match &agent.settings.machine {
+            Some(name) => fs::write(&name_file, name.as_str()).map_err(at(&name_file))?,
+            None => remove_file(&name_file)?,
+        }
+        let uplink = Uplink::new(&agent);
+        let enrolled = uplink.enrol(key_file).await;
         let mut state = AgentState::read(&dir.path)?;
-        (state.problem, state.problem_kind) = (None, None);
-        // The service begins a round when the state is written.
+        state.enrolment_problem = uplink.enrolment_problem();
+        if enrolled.is_ok() {
+            (state.problem, state.problem_kind) = (None, None);
+        }
+        // The service begins a round when the state is written. After a failure, it then retries at short intervals.
         dir.save(&state)?;
-        Ok(machine)
+        enrolled
     }
 
     /// The state, with the reason if no round can begin. Changes nothing, and asks no node.
@@ -117,6 +129,21 @@ impl Installation {
         }
         Ok(settings)
     }
+}
+
+/// Keeps what a device needs for its enrolment until it has a certificate. Returns the name that was chosen for it.
+fn prepare_enrolment(profile: &Path) -> Result<Option<MachineId>, AgentError> {
+    let name_file = profile.join(ENROLMENT_NAME_FILE);
+    if TlsPaths::profile(profile).cert.exists() {
+        return remove_file(&name_file).map(|()| None);
+    }
+    if let Some(key_file) = registry::settings()?.enrolment_key_file
+        && !profile.join(ENROLMENT_KEY_FILE).exists()
+    {
+        // The round reports a file that cannot be read.
+        let _ = keep_enrolment_key(&key_file, profile);
+    }
+    Ok(fs::read_to_string(name_file).ok().and_then(|name| name.parse().ok()))
 }
 
 /// The agent's folder. It is not under ProgramData, where any user could create it first and own it.

@@ -78,6 +78,7 @@ fn act(windows: &FakeWindows, command: &[&str]) -> String {
             .disks
             .borrow_mut()
             .push(Disk::encrypted(letter(drive), &[fake::PASSPHRASE, fake::RECOVERY])),
+        ["replace"] => *windows.disks.borrow_mut() = vec![Disk::encrypted('C', &[fake::TPM, fake::RECOVERY])],
         ["learn", secret] => windows.learn(secret),
         ["forget"] => windows.user.secrets.borrow_mut().clear(),
         ["restart"] => return if windows.restart() { "opens" } else { "locked out" }.to_owned(),
