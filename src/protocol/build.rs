@@ -105,7 +105,15 @@ const PRINTED_MESSAGES: &[(&str, &[(&str, &str)])] = &[
     ("ListLapsedResponse", &[("next", TEXT_OR_NULL)]),
     ("ListRefusalsResponse", &[]),
     ("ListRequestsResponse", &[]),
-    ("MachineFacts", &[("serial", TEXT_OR_NULL), ("tpm", TEXT_OR_NULL)]),
+    (
+        "MachineFacts",
+        &[
+            ("renamed_from", TEXT_OR_NULL),
+            ("renamed_to", TEXT_OR_NULL),
+            ("serial", TEXT_OR_NULL),
+            ("tpm", TEXT_OR_NULL),
+        ],
+    ),
     (
         "MachineRequirements",
         &[

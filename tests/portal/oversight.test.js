@@ -387,18 +387,18 @@ test("only an officer changes the users and devices of a computer, and releases 
   assert.equal(await secretFor("CORP\\claimed", 130), undefined, BROKEN);
 });
 
-test("an officer enforces the rules for a group, and a later change keeps the group", async () => {
+test("an officer gives a group other settings, and a later change keeps the group", async () => {
   const { machine } = key(1);
   await cluster.setPolicy({ groups: { pilot: [machine] } });
   await report(1, 0, { protectors: ["recovery-password"] }, { tpm: "off" });
   const page = await signedIn(cluster, "officer");
   await page.goto("/rules/compliance");
-  await page.getByLabel("Other settings for groups of computers").fill("pilots: enforce=true");
+  await page.getByLabel("Other settings for groups of computers").fill("pilots: grace_days=9");
   await press(page, "Preview");
   assert.match(await page.locator(".problem").innerText(), /the group pilots in the policy of reveals/);
-  await page.getByLabel("Other settings for groups of computers").fill("pilot: enforce=true, os_protectors=tpm-pin");
+  await page.getByLabel("Other settings for groups of computers").fill("pilot: grace_days=9, os_protectors=tpm-pin");
   await press(page, "Preview");
-  await says(page, "The agent enforces the rules", "The rules for the group pilot apply");
+  await says(page, "The rules for the group pilot apply");
   await press(page, "Save");
   await page.goto("/rules/compliance");
   await page.getByLabel("Organisation that users see in dialogs").fill("Example");
@@ -406,7 +406,7 @@ test("an officer enforces the rules for a group, and a later change keeps the gr
   await press(page, "Save");
   await eventually(async () => {
     const told = await cluster.ok("auditor", `/api/v1/machines/${machine}/requirements`);
-    assert.deepEqual([told.enforce, told.os_protectors, told.organisation], [true, ["tpm-pin"], "Example"]);
+    assert.deepEqual([told.grace_days, told.os_protectors, told.organisation], [9, ["tpm-pin"], "Example"]);
   });
   await page.goto(`/computer?name=${machine}`);
   await says(page, "TPM\nTurned off", "Will ask for recovery at the next start");

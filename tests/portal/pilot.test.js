@@ -1,4 +1,4 @@
-// A pilot of the agents in the portal: what an agent reports, an unusual recovery, and the setting that stops a group.
+// A pilot of the agents in the portal: what an agent reports, and an unusual recovery.
 // Slow: this file runs only by name, or in `tests/long portal`.
 
 import assert from "node:assert/strict";
@@ -6,12 +6,11 @@ import { once } from "node:events";
 import fs from "node:fs";
 import http2 from "node:http2";
 import { after, before, test } from "node:test";
-import { inspect, press, says, signedIn } from "./browser.js";
+import { inspect, says, signedIn } from "./browser.js";
 import { Cluster, eventually, key } from "./cluster.js";
 
 const cluster = new Cluster();
 const { machine, key_id } = key(1);
-const GROUPS = "Other settings for groups of computers";
 
 /** Reports as an agent does, over gRPC: the JSON API takes no report on an agent's own work.
  * @param {object} own */
@@ -36,7 +35,6 @@ async function report(own) {
 before(async () => {
   await cluster.start(1);
   await cluster.escrow(key(1), key(2));
-  await cluster.setPolicy({ groups: { pilot: [machine] } });
 });
 after(() => cluster.stop());
 
@@ -69,33 +67,4 @@ test("a computer shows what its agent reports, and an unusual recovery needs att
   await inspect(page, "pilot-computer");
   const shown = await cluster.cli("auditor", "compliance", "get", machine);
   assert.match(shown, /hardware test +failed.*error 0xA0530002: D: a person.*would do: D: encrypt/s);
-});
-
-test("an officer stops a group, another change keeps that, and the form can remove it", async () => {
-  const page = await signedIn(cluster, "officer");
-  /** @param {() => Promise<unknown>} edit
-   * @param {string[]} effects */
-  const change = async (edit, ...effects) => {
-    await page.goto("/rules/compliance");
-    await edit();
-    await press(page, "Preview");
-    await says(page, ...effects);
-    await press(page, "Save");
-    const told = [1, 2].map((n) => cluster.ok("auditor", `/api/v1/machines/${key(n).machine}/requirements`));
-    return (await Promise.all(told)).map(({ may_change }) => may_change);
-  };
-  const forAll = (/** @type {string} */ label) => () =>
-    page.getByLabel("What agents may change").selectOption({ label });
-  const forPilot = (/** @type {string} */ line) => () => page.getByLabel(GROUPS).fill(line);
-
-  assert.deepEqual(await change(forAll("Everything"), "may start to encrypt"), ["everything", "everything"]);
-  const stopped = ["nothing", "everything"];
-  assert.deepEqual(await change(forPilot("pilot: may_change=nothing"), "The agent changes nothing"), stopped);
-  assert.deepEqual(await change(() => page.getByLabel("Organisation that users see").fill("Example")), stopped);
-  await page.goto("/rules/compliance");
-  await inspect(page, "pilot-form");
-  const shown = await cluster.cli("auditor", "compliance", "policy", "show");
-  assert.match(shown, /agents may change +everything.*pilot\nagents may change +nothing/s);
-  assert.deepEqual(await change(forAll("Not set"), "follows its own settings"), ["nothing", null]);
-  assert.deepEqual(await change(forPilot(""), "follows its own settings"), [null, null]);
 });

@@ -1,4 +1,4 @@
-// Working off problems: the list and its causes, actions on many computers, the page of one, and the modes of groups.
+// Working off problems: the list and its causes, actions on many computers, and the page of one.
 
 import assert from "node:assert/strict";
 import fs from "node:fs";
@@ -232,55 +232,4 @@ test("the evidence lists the failing computers and the role holders", async () =
   await page.goto("/evidence");
   assert.match(await page.getByRole("table", { name: "did not comply" }).innerText(), /PC-0401\s+Not encrypted/);
   assert.match(await page.getByRole("region", { name: "Role holders" }).innerText(), /ada Auditor/);
-});
-
-test("a group is made on the policy page, and gets one of three modes after a count of its effect", async () => {
-  const page = await signedIn(cluster, "officer");
-  await page.goto("/rules");
-  assert.equal(await page.locator("main h2").first().innerText(), "What the agents do");
-  await page.getByText("New group").click();
-  await page.getByLabel("Name of the group").fill("pilot");
-  await press(page, "Preview");
-  assert.match(await page.getByRole("alert").innerText(), /names of computers/);
-  await page.getByLabel("names begin with").fill("PC-000");
-  await page.getByLabel("Single computers").fill(`${name(11)}\n`);
-  await inspect(page, "policy-new-group");
-  await press(page, "Preview");
-  await says(page, "3\nIn the new group pilot");
-  await press(page, "Save");
-
-  /** Returns what the agent of a computer in the group is told, and that of another.
-   * @param {string} row
-   * @param {string} mode
-   * @param {string[]} effects */
-  const choose = async (row, mode, ...effects) => {
-    const button = page.getByRole("form", { name: row }).getByRole("button", { name: mode, exact: true });
-    await Promise.all([page.waitForEvent("load"), button.click()]);
-    await says(page, ...effects);
-    if (effects.length > 1) await inspect(page, "policy-mode-preview");
-    await press(page, "Save");
-    assert.equal(await button.getAttribute("aria-pressed"), "true");
-    const told = [1, 401].map((n) => cluster.ok("auditor", `/api/v1/machines/${name(n)}/requirements`));
-    return (await Promise.all(told)).map(({ may_change, os_protectors }) => `${may_change} ${os_protectors}`.trim());
-  };
-  assert.deepEqual(await choose("All computers", "Report only", "The agent changes nothing"), ["nothing", "nothing"]);
-  const pin = ["3\nThe agent asks the user for a PIN", "Require additional authentication at startup"];
-  assert.deepEqual(await choose("pilot", "Encrypt with PIN", ...pin), ["everything tpm-pin", "nothing"]);
-  assert.deepEqual(await choose("pilot", "Encrypt", "3\nThe agent no longer asks"), ["everything", "nothing"]);
-  assert.deepEqual(await choose("All computers", "Encrypt with PIN"), ["everything", "everything tpm-pin"]);
-  await says(page, "Computers: 3 · Encrypt");
-  await inspect(page, "policy-modes");
-});
-
-test("with two-person control, a new group waits for a second person", async () => {
-  await cluster.cli("officer", "approval", "require", "on");
-  const page = await signedIn(cluster, "officer");
-  await page.goto("/rules");
-  await page.getByText("New group").click();
-  await page.getByLabel("Name of the group").fill("berlin");
-  await page.getByLabel("organisational unit").fill("corp.example/Sites/Berlin Mitte");
-  await press(page, "Preview");
-  await press(page, "Save");
-  await says(page, "A second person must approve");
-  assert.equal((await cluster.ok("auditor", "/api/v1/policies/reveals")).policy.groups.berlin, undefined, BROKEN);
 });

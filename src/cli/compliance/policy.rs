@@ -147,11 +147,13 @@ fn requirements_text(shown: &proto::MachineRequirements) -> String {
     let required = drives.clone().filter(|(_, drive)| drive.required).map(|(kind, _)| kind);
     let ciphers =
         drives.map(|(kind, drive)| format!("{kind}: {}", known(&drive.minimum_cipher).unwrap_or("any")));
+    let no_drives =
+        if shown.waits_for_unit { "nothing, until an import has named its OU" } else { "nothing" };
     facts(&[
         ("machine", shown.machine.clone()),
         ("version", shown.policy_version.to_string()),
         ("group", known(&shown.group).unwrap_or("none").to_owned()),
-        ("must be encrypted", listed(required, "nothing")),
+        ("must be encrypted", listed(required, no_drives)),
         ("weakest cipher", listed(ciphers, "any")),
         ("os drive needs one of", listed(shown.os_protectors.iter(), "any protector")),
         ("time of grace", format!("{} days", shown.grace_days)),

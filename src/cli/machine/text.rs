@@ -47,6 +47,12 @@ fn text(machine: &MachineFacts) -> String {
             machine.keys.iter().map(key_row).collect(),
         ));
     }
+    parts.extend(machine.split_names().map(|(old, new)| {
+        format!(
+            "The agent of {old} reports the name {new}, which has a record of its own.\nIf that computer was renamed, join \
+             the records:\n  strongroom machine merge {old} --into {new}"
+        )
+    }));
     parts.extend(device_advice(machine));
     parts.extend(machine.keys.iter().filter_map(|key| advice(&machine.machine, key)));
     parts.join("\n\n")

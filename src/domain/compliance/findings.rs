@@ -38,7 +38,7 @@ pub(crate) fn findings_with_errors(evidence: &Evidence<'_>, errors: &[DeviceErro
     let error = evidence.state().and_then(|state| state.error);
     let has_error = |code| error == Some(code) || errors.iter().any(|other| other.code == code);
     let failed_test = has_error(DeviceError::KEY_DOES_NOT_OPEN);
-    for volume in volumes.iter().filter(|volume| volume.is_encrypted()) {
+    for volume in volumes.iter().filter(|volume| volume.needs_recovery_key()) {
         let about = |kind, key_id| Finding { kind, volume: Some(volume.volume.clone()), key_id, since: None };
         if !evidence.is_recoverable(volume) {
             findings.push(about(FindingKind::RecoveryKeyMissing, None));

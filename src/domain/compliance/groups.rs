@@ -86,20 +86,7 @@ impl CompliancePolicy {
         if self.groups.is_empty() {
             return None;
         }
-        self.first_group(&targets())
-    }
-
-    fn first_group(&self, targets: &PatternTargets) -> Option<&GroupSettings> {
-        self.groups.iter().find(|settings| settings.members.matches(targets))
-    }
-
-    /// The first value of `may_change` among the groups of a machine. An entry that is about something else releases no agent.
-    pub(crate) fn may_change_by_group(&self, targets: &PatternTargets) -> Option<MayChange> {
-        self.deciding_group(targets)?.may_change
-    }
-
-    fn deciding_group(&self, targets: &PatternTargets) -> Option<&GroupSettings> {
-        self.groups.iter().find(|settings| settings.may_change.is_some() && settings.members.matches(targets))
+        self.groups_of(&targets()).first().copied()
     }
 
     /// The policy for a machine, with the settings of its group. Reports and agents both get it here.
@@ -107,6 +94,16 @@ impl CompliancePolicy {
         if self.groups.is_empty() {
             return Cow::Borrowed(self);
         }
+        Cow::Owned(self.for_groups(&self.groups_of(&targets())))
+    }
+
+    /// The listed groups that contain a machine, in their order.
+    pub(super) fn groups_of(&self, targets: &PatternTargets) -> Vec<&GroupSettings> {
+        self.groups.iter().filter(|settings| settings.members.matches(targets)).collect()
+    }
+
+    /// The policy for a machine that is in exactly these `groups`.
+    pub(super) fn for_groups(&self, groups: &[&GroupSettings]) -> Self {
         let mut policy = Self {
             os_protectors: self.os_protectors.clone(),
             device_reasons: self.device_reasons.clone(),
@@ -114,21 +111,24 @@ impl CompliancePolicy {
             groups: Vec::new(),
             ..*self
         };
-        let targets = targets();
-        if let Some(first) = self.first_group(&targets) {
+        if let Some(first) = groups.first() {
             first.write_into(&mut policy);
-            // An earlier entry must not drop the PIN of the one that lets an agent encrypt.
-            let deciding =
-                self.deciding_group(&targets).filter(|own| own.may_change == Some(MayChange::Everything));
-            if let Some(own) = deciding.and_then(|own| own.os_protectors.as_ref())
-                && asks_for_pin(own)
-                && !asks_for_pin(&policy.os_protectors)
-            {
-                policy.os_protectors.clone_from(own);
-            }
         }
-        Cow::Owned(policy)
+        // An earlier entry must not drop the PIN of the one that lets an agent encrypt.
+        let deciding = deciding_group(groups).filter(|own| own.may_change == Some(MayChange::Everything));
+        if let Some(own) = deciding.and_then(|own| own.os_protectors.as_ref())
+            && asks_for_pin(own)
+            && !asks_for_pin(&policy.os_protectors)
+        {
+            policy.os_protectors.clone_from(own);
+        }
+        policy
     }
+}
+
+/// The first of a machine's groups that sets `may_change`. An entry that is about something else releases no agent.
+pub(super) fn deciding_group<'a>(groups: &[&'a GroupSettings]) -> Option<&'a GroupSettings> {
+    groups.iter().copied().find(|settings| settings.may_change.is_some())
 }
 
 impl GroupSettings {
@@ -136,6 +136,11 @@ impl GroupSettings {
     #[doc(hidden)]
     pub fn may_change(&self) -> Option<MayChange> {
         self.may_change
+    }
+
+    /// Whether a pattern of the group is an organisational unit.
+    pub(super) fn depends_on_units(&self) -> bool {
+        self.members.names_units()
     }
 
     fn write_into(&self, policy: &mut CompliancePolicy) {

@@ -76,7 +76,17 @@ impl latest::Requirements {
         machine: &MachineId,
         at: Timestamp,
     ) -> Result<(Self, Option<String>), StateError> {
-        let policy = latest::CompliancePolicy::in_force(rows)?;
+        Self::by_policy(&latest::CompliancePolicy::in_force(rows)?, rows, machine, at)
+    }
+
+    /// The same, for a caller that has read the `policy` in force.
+    #[doc(hidden)]
+    pub fn by_policy<R: Rows>(
+        policy: &latest::CompliancePolicy,
+        rows: &R,
+        machine: &MachineId,
+        at: Timestamp,
+    ) -> Result<(Self, Option<String>), StateError> {
         let targets = match policy.groups.is_empty() {
             true => PatternTargets::default(),
             false => PatternTargets::read_without_reports(rows, machine)?,

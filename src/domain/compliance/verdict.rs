@@ -18,7 +18,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::exemption::Exemption;
-use super::policy::CompliancePolicy;
+use super::policy::{CompliancePolicy, asks_for_pin};
 use crate::keys::{KeyRecord, KeyState};
 use crate::machines::reported::codes::Code;
 use crate::machines::reported::state::{MachineState, VolumeState};
@@ -237,7 +237,7 @@ fn add_volume_reasons(evidence: &Evidence<'_>, volume: &VolumeState, reasons: &m
                 add(ReasonKind::ProtectorMissing, none_of(wanted));
             }
         }
-        if policy.recovery_key && volume.is_encrypted() && !evidence.is_recoverable(volume) {
+        if policy.recovery_key && volume.needs_recovery_key() && !evidence.is_recoverable(volume) {
             add(ReasonKind::RecoveryKeyMissing, None);
         }
     }
@@ -259,7 +259,10 @@ fn weaker_than(minimum: Cipher) -> Option<Code> {
 /// MBAM's code for a volume without any of these protectors, if one of MBAM's policies demands them.
 fn none_of(wanted: &[Protector]) -> Option<Code> {
     let only = |some: &[Protector]| wanted.iter().all(|one| some.contains(one));
-    if only(&[Protector::TpmPin, Protector::TpmPinStartupKey]) {
+    // The portal's mode with a PIN also accepts the passphrase of other systems.
+    if only(&[Protector::TpmPin, Protector::TpmPinStartupKey])
+        || (asks_for_pin(wanted) && only(&[Protector::TpmPin, Protector::Password]))
+    {
         Some(Code::NoTpmPin)
     } else if only(&[
         Protector::Tpm,

@@ -6,6 +6,7 @@ pub use crate::access::enrolment::Namesakes;
 pub use crate::access::installations::is_data_drive;
 pub use crate::access::latest::{Credential, Source};
 pub use crate::access::listings::{DeviceFact, Listing, Stated, Tie};
+pub use crate::access::names::renamed::SplitRecord;
 pub use crate::access::reason::Reason;
 pub use crate::access::rights::Rights;
 pub use crate::access::sources::{FLEET_INFIX, JAMF_INFIX, RowDetails, SourceLink};
@@ -15,8 +16,8 @@ pub use crate::command::latest::{AddedAction, Answer, AnyAction, Command, NodePl
 pub use crate::command::requests::RequestFields;
 pub(crate) use crate::compliance::latest::Noted;
 pub use crate::compliance::latest::{
-    AgentRecord, AgentReport, CompliancePolicy, Doubt, HardwareTest, MayChange, OtherReport, Recovery,
-    RecoveryCause, Requirements, SecureBootBinding,
+    AgentMode, AgentRecord, AgentReport, CompliancePolicy, Doubt, HardwareTest, MayChange, ModeDecision,
+    ModeSubject, OtherReport, Recovery, RecoveryCause, Requirements, SecureBootBinding,
 };
 pub use crate::policy::latest::Policy;
 pub use crate::reports::latest::{Bundle, Figures, Finding, FindingKind, MachineLine, MachinePortrait};

@@ -96,6 +96,10 @@ impl MachinePatterns {
         Self(Arc::new(PatternSet::new(patterns.filter(|text| !is_of_people(text)))))
     }
 
+    pub fn names_units(&self) -> bool {
+        !self.0.units.is_empty()
+    }
+
     /// Whether one of them matches a name or a unit of the machine.
     pub fn matches(&self, targets: &PatternTargets) -> bool {
         self.0.matches(targets)

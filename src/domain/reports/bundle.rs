@@ -15,6 +15,8 @@ use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
 use crate::values::ids::UserName;
 use crate::values::sealed::{Fingerprint, Sealed};
+use crate::values::secrets::SecretKind;
+use crate::values::typed::letters;
 
 /// Everything known of one machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,6 +74,13 @@ impl Bundle {
     /// Every name by which its users are found.
     pub(crate) fn user_names(&self) -> Vec<UserName> {
         self.machine.user_names(self.access.as_ref())
+    }
+
+    /// Whether it is a Mac, by its keys or by its report.
+    #[doc(hidden)]
+    pub fn is_mac(&self) -> bool {
+        self.keys.iter().any(|known| known.key.kind == SecretKind::FilevaultRecovery)
+            || self.compliance.as_ref().is_some_and(|record| letters(&record.report.os).starts_with("macos"))
     }
 
     /// What decides about the groups of the machine.

@@ -6,6 +6,7 @@ use super::row::Cell;
 use crate::compliance::devices;
 use crate::compliance::findings::{findings_of_keys, findings_with_errors};
 use crate::compliance::latest::AgentRecord;
+use crate::compliance::policy::asks_for_pin;
 use crate::compliance::{
     CompliancePolicy, Evidence, Exemption, ExemptionGrant, KeyFacts, Reason, Verdict, verdict,
 };
@@ -48,7 +49,11 @@ impl<'a> JudgedMachine<'a> {
         let facts = |known: &MachineKeyState| KeyFacts::of(&known.key, query.key_state(known)?);
         let keys: Vec<KeyFacts> = bundle.keys.iter().filter_map(facts).collect();
         let rotation_owed_since = machine.rotation_owed_since.filter(|since| *since <= at);
-        let policy = policy.for_machine(|| bundle.targets());
+        let mut policy = policy.for_machine(|| bundle.targets());
+        // A Mac has no TPM, and FileVault always asks for a password at the start.
+        if asks_for_pin(&policy.os_protectors) && bundle.is_mac() {
+            policy.to_mut().os_protectors.clear();
+        }
         let evidence = Evidence {
             at,
             policy: &policy,

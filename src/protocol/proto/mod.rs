@@ -100,6 +100,15 @@ impl latest::RecoverResponse {
 }
 
 impl latest::MachineFacts {
+    /// The former and the new name, if this is one of the two records of a renamed computer.
+    pub fn split_names(&self) -> Option<(&str, &str)> {
+        match (self.renamed_from.as_str(), self.renamed_to.as_str()) {
+            ("", "") => None,
+            ("", new) => Some((&self.machine, new)),
+            (old, _) => Some((old, &self.machine)),
+        }
+    }
+
     /// The assignments, without those that only repeat one under another name of the person.
     pub fn assignments_by_person(&self) -> Vec<&AssignmentFacts> {
         let mut shown_names = std::collections::BTreeMap::new();

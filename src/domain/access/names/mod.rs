@@ -22,6 +22,8 @@
 //!
 //! Most machines have ids such as `PC-0001`, which are found without a row here.
 
+pub(crate) mod renamed;
+
 use data_encoding::{HEXLOWER, HEXUPPER};
 use serde::{Deserialize, Serialize};
 

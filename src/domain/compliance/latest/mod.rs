@@ -2,13 +2,15 @@
 
 mod agent;
 mod agent_record;
+mod mode;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::agent::{AgentReport, HardwareTest, MayChange, Requirements, SecureBootBinding};
 pub(crate) use self::agent_record::Noted;
 pub use self::agent_record::{AgentRecord, Doubt, OtherReport, Recovery, RecoveryCause};
-use super::groups::GroupSettings;
+pub use self::mode::{AgentMode, ModeDecision, ModeSubject};
+use super::groups::{GroupSettings, deciding_group};
 use super::lookup;
 use crate::compliance;
 use crate::policy::patterns::PatternTargets;
@@ -64,15 +66,11 @@ impl CompliancePolicy {
 
     /// What the agent of a machine may change.
     pub fn may_change(&self, targets: &PatternTargets) -> Option<MayChange> {
-        self.may_change_by_group(targets).or(self.added.may_change)
+        self.may_change_in(&self.groups_of(targets))
     }
 
-    /// Whether the agent of a machine makes it comply. That is all that an agent of 0.2.0 understands.
-    pub fn enforces(&self, targets: &PatternTargets) -> bool {
-        match self.may_change(targets) {
-            Some(may_change) => may_change == MayChange::Everything,
-            None => self.for_machine(|| targets.clone()).enforce,
-        }
+    fn may_change_in(&self, groups: &[&GroupSettings]) -> Option<MayChange> {
+        deciding_group(groups).and_then(GroupSettings::may_change).or(self.added.may_change)
     }
 
     /// Whether both policies have the same values of `may_change`, for the same groups.

@@ -95,6 +95,17 @@ impl VolumeState {
         }
     }
 
+    /// Whether somebody could be locked out of it. That is not so after Windows' automatic device encryption, which leaves a
+    /// clear key and no protector, except perhaps the certificate of a data recovery agent.
+    #[doc(hidden)]
+    pub fn needs_recovery_key(&self) -> bool {
+        // A device that lists the recovery keys also lists the protectors.
+        let has_only_clear_key = self.protection == Protection::Off
+            && self.recovery_keys.as_ref().is_some_and(Vec::is_empty)
+            && self.protectors.iter().all(|protector| *protector == Protector::PublicKey);
+        self.is_encrypted() && !has_only_clear_key
+    }
+
     /// Whether the machine cannot start without a recovery key. An empty list of protectors says nothing: the
     /// device may not report them.
     pub(crate) fn asks_for_recovery(&self) -> bool {

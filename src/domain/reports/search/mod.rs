@@ -23,6 +23,7 @@ use self::summary::{MachineSummary, NoKey};
 use self::term::{Field, Needle, Term};
 use super::kept::KeptCensus;
 use super::lookup::{self, FIND_LIMIT_MAX, FoundKey, LookupError, Query};
+use crate::access::names::renamed::SplitRecord;
 use crate::access::names::{find_by_name, is_same_domain};
 use crate::access::people::{Person, UserNames};
 use crate::access::rights::Rights;
@@ -196,6 +197,10 @@ impl<S: Rows> Search<'_, S> {
     fn by_exact_names(&mut self) -> Result<(), LookupError> {
         for name in self.term.machines() {
             for id in find_by_name(self.rows, &name)? {
+                // The current keys of a renamed computer are in the record of its former name.
+                if let Some(renamed) = SplitRecord::with_new(self.rows, &id)? {
+                    self.offer(&renamed.old.row_key(), Clue::ExactName)?;
+                }
                 self.offer(&id.row_key(), Clue::ExactName)?;
             }
         }

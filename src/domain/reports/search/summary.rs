@@ -37,7 +37,7 @@ pub enum NoKey {
     /// It has never reported, and no key is stored.
     #[default]
     NoReport,
-    /// It reports that no volume is encrypted.
+    /// It reports that no volume is encrypted, or only with a clear key.
     NotEncrypted,
     /// It reports an encrypted volume, but no key is stored.
     NotStored,
@@ -91,7 +91,7 @@ impl MachineSummary {
         };
         let volumes = evidence.state().map_or(&[][..], |state| &state.volumes);
         let locked =
-            volumes.iter().filter(|volume| volume.is_encrypted() && !evidence.is_recoverable(volume));
+            volumes.iter().filter(|volume| volume.needs_recovery_key() && !evidence.is_recoverable(volume));
         let volumes_without_key: Vec<_> = locked.map(|volume| volume.volume.clone()).collect();
         let reason_for_no_key = if !stored.is_empty() {
             NoKey::NotForUser
@@ -100,7 +100,9 @@ impl MachineSummary {
         } else if !volumes_without_key.is_empty() {
             NoKey::NotStored
         } else if !volumes.is_empty()
-            && volumes.iter().all(|volume| volume.conversion == Conversion::Decrypted)
+            && volumes
+                .iter()
+                .all(|volume| volume.conversion != Conversion::Unknown && !volume.needs_recovery_key())
         {
             NoKey::NotEncrypted
         } else {

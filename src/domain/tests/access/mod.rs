@@ -14,6 +14,7 @@ mod lost_changes;
 mod lost_cluster_changes;
 mod lost_renames;
 mod lost_users;
+mod modes;
 mod moved_reveals;
 mod names;
 mod oracle;

@@ -24,7 +24,7 @@ impl Fleet {
     }
 
     /// The error is the refusal.
-    fn set_compliance(&mut self, policy: &str) -> Result<(), String> {
+    pub(super) fn set_compliance(&mut self, policy: &str) -> Result<(), String> {
         let replaces =
             lookup::compliance_policy_record(&self.replica.state).unwrap().map_or(0, |record| record.version);
         self.try_setting(Action::SetCompliancePolicy(SetPolicy { policy: policy.to_owned(), replaces }))
@@ -46,7 +46,7 @@ impl Fleet {
     }
 
     /// Reports an unencrypted system volume, after `change` has changed the report.
-    fn report_plain(&mut self, machine: &str, change: impl FnOnce(&mut MachineReport)) {
+    pub(super) fn report_plain(&mut self, machine: &str, change: impl FnOnce(&mut MachineReport)) {
         let mut report = self.document(machine, &[], &[]);
         (report.volumes[0].conversion, report.volumes[0].protection) =
             (Conversion::Decrypted, Protection::Off);
@@ -55,7 +55,7 @@ impl Fleet {
     }
 
     /// The machine as a report judges it. The census must agree.
-    fn judged(&self, machine: &str) -> MachineLine {
+    pub(super) fn judged(&self, machine: &str) -> MachineLine {
         let state = &self.replica.state;
         let bundle = Bundle::read(state, lookup::machine(state, &id(machine)).unwrap().unwrap()).unwrap();
         let (query, policy) =

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::access::scope::{Members, Scope};
+use crate::latest::SplitRecord;
 use crate::policy::must_name_user;
 use crate::reports::search::summary::NoKey;
 use crate::reports::search::{FoundBy, FoundMachine, SearchResult, search};
@@ -181,4 +182,24 @@ fn a_limited_desk_gets_neither_matches_nor_suggestions_of_other_groups() {
         assert_ne!(fleet.search_as(&advanced(), text), SearchResult::default(), "{text}");
         assert_eq!(limited(text), SearchResult::default(), "{text}");
     }
+}
+
+#[test]
+fn a_renamed_computer_is_found_before_the_record_that_an_import_has_made_for_its_new_name() {
+    let mut fleet = office();
+    let pair = |fleet: &Fleet, machine| SplitRecord::find(&fleet.replica.state, &id(machine)).unwrap();
+    fleet.rename(&named(LONDON), "PAR-0142", &[ANNA], &[ANNAS_KEY]);
+    assert_eq!(pair(&fleet, LONDON), None);
+    let new = "PAR-0142.corp.example";
+    fleet.import_users(new, &[BEN]);
+    let split = Some(SplitRecord { old: id(LONDON), new: id(new) });
+    assert_eq!([pair(&fleet, LONDON), pair(&fleet, new)], [split.clone(), split]);
+    for text in ["par-0142", new] {
+        assert_eq!(ids(&fleet.search_as(&advanced(), text).machines), [LONDON, new], "{text}");
+    }
+    assert_eq!(fleet.keys_for(BEN, [ANNAS_KEY]), [0_u128; 0], "a reported name gives no right");
+
+    // A record with an agent of its own is another computer.
+    fleet.report(&named(new), &[BEN], &[]);
+    assert_eq!([pair(&fleet, LONDON), pair(&fleet, new)], [None, None]);
 }

@@ -13,7 +13,7 @@ use strongroom_domain::access::people::{Person, UserNames};
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyRecord, KeyState};
-use strongroom_domain::latest::{Reason, Rights};
+use strongroom_domain::latest::{Reason, Rights, SplitRecord};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::document::Policy;
@@ -77,7 +77,11 @@ pub(in crate::service) fn machine<R: Rows>(
     };
     let oldest_key = access.current_keys(&keys).map(|known| known.key.escrowed_at).min();
     let guarded = PatternSet::new(policy.approval_patterns());
+    let split = SplitRecord::find(rows, id)?;
+    let other_name = |name: Option<&MachineId>| name.filter(|name| *name != id).map(ToString::to_string);
     Ok(Some(MachineFacts {
+        renamed_from: other_name(split.as_ref().map(|split| &split.old)).unwrap_or_default(),
+        renamed_to: other_name(split.as_ref().map(|split| &split.new)).unwrap_or_default(),
         machine: id.to_string(),
         names: access.all_names(rows)?,
         serial: access.serial.clone().map(String::from).unwrap_or_default(),

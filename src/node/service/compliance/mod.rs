@@ -2,6 +2,7 @@
 
 mod agent;
 mod exemption;
+pub(crate) mod modes;
 mod requirements;
 mod round;
 mod upload;
@@ -167,23 +168,34 @@ impl Service {
         request: SetCompliancePolicyRequest,
     ) -> Result<SetCompliancePolicyResponse, ServiceError> {
         self.authorize(caller, Operation::SetCompliancePolicy)?;
+        // Apply refuses the change unless the version `replaces` is in force, so that is the one to compare with.
+        let in_force = || self.read_state(|view| Ok(lookup::compliance_policy_record(view)?));
+        let mut replaced = in_force().await?;
+        if replaced.as_ref().map_or(0, |record| record.version) < request.replaces {
+            self.fresh(Consistency::Quorum.into()).await?;
+            replaced = in_force().await?;
+        }
+        if let Some(replaced) = replaced.filter(|record| record.version == request.replaces) {
+            CompliancePolicy::stored(&replaced.policy)?.check_successor(&request.policy)?;
+        }
+        self.save_edited_compliance_policy(caller, request).await
+    }
+
+    /// Replaces the compliance policy by an edited copy of it. Unlike a file, which may be outdated, that omits a setting only
+    /// on purpose.
+    pub(crate) async fn save_edited_compliance_policy(
+        &self,
+        caller: &Caller,
+        request: SetCompliancePolicyRequest,
+    ) -> Result<SetCompliancePolicyResponse, ServiceError> {
+        self.authorize(caller, Operation::SetCompliancePolicy)?;
         let SetCompliancePolicyRequest { request_id, policy, replaces } = request;
-        let (text, policy) = (&policy, CompliancePolicy::from_json(&policy)?);
+        let policy = CompliancePolicy::from_json(&policy)?;
         CompliancePolicy::required_level(&policy.to_json())
             .map_or(Ok(()), |level| self.require_level(level))?;
         if !policy.is_released() {
             // An older leader would accept the policy, but older members could not read it.
             self.require_level(FeatureLevel::VERSION_0_2)?;
-        }
-        // Apply refuses the change unless the version `replaces` is in force, so that is the one to compare with.
-        let in_force = || self.read_state(|view| Ok(lookup::compliance_policy_record(view)?));
-        let mut replaced = in_force().await?;
-        if replaced.as_ref().map_or(0, |record| record.version) < replaces {
-            self.fresh(Consistency::Quorum.into()).await?;
-            replaced = in_force().await?;
-        }
-        if let Some(replaced) = replaced.filter(|record| record.version == replaces) {
-            CompliancePolicy::stored(&replaced.policy)?.check_successor(text)?;
         }
         let action = Action::SetCompliancePolicy(SetPolicy { policy: policy.to_json(), replaces });
         match self.commit_decision(&request_id, caller, action).await? {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::compliance::Requirements;
-use strongroom_domain::latest::{self, MayChange};
+use strongroom_domain::latest::{self, MayChange, ModeSubject};
 use strongroom_domain::machines::reported::words::{Cipher, VolumeKind};
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::reports::lookup;
@@ -20,6 +20,15 @@ use crate::service::{Service, ServiceError, now};
 
 /// Longest wait for a quorum before an agent is allowed more. Without one, the agent asks again in its next round.
 const QUORUM_WAIT: Duration = Duration::from_secs(1);
+
+/// What this replica says about one machine.
+struct Answer {
+    machine: MachineId,
+    told: latest::Requirements,
+    group: Option<String>,
+    policy_version: u64,
+    waits_for_unit: bool,
+}
 
 impl Service {
     /// Returns what the compliance policy demands of a machine, which need not be known yet. It answers from
@@ -43,40 +52,50 @@ impl Service {
         // A node that has not joined yet would answer with the default policy.
         self.node.cluster()?.ok_or(NodeError::NoCluster)?;
         let read = |named: MachineId| {
+            let called = MachineId::called(&request.machine).unwrap_or_else(|_| named.clone());
             self.node.read_briefly(move |node| {
                 let view = &node.view()?;
                 // A person means the machine that `report computer` shows for this name.
                 let found = if is_reader { find_by_name(view, &named)?.into_iter().next() } else { None };
-                let machine = found.unwrap_or(named);
-                let (told, group) = latest::Requirements::read(view, &machine, now())?;
-                let version = lookup::compliance_policy_record(view)?.map_or(0, |record| record.version);
-                Ok((machine, told, group, version))
+                let (machine, policy) = (found.unwrap_or(named), latest::CompliancePolicy::in_force(view)?);
+                let (told, group) = latest::Requirements::by_policy(&policy, view, &machine, now())?;
+                let waits_for_unit = policy.depends_on_units()
+                    && policy.decide(&ModeSubject::read(view, &machine, &called)?).awaited_group.is_some();
+                let policy_version =
+                    lookup::compliance_policy_record(view)?.map_or(0, |record| record.version);
+                Ok(Answer { machine, told, group, policy_version, waits_for_unit })
             })
         };
-        let (mut machine, mut told, mut group, mut policy_version) = read(named.clone()).await?;
+        let mut answer = read(named.clone()).await?;
         let is_older_agent = !is_reader && request.known_may_change.is_empty();
         if !is_reader
             && request.known_may_change == MayChange::UNSET
-            && told.may_change > Some(MayChange::Nothing)
+            && answer.told.may_change > Some(MayChange::Nothing)
         {
             // The first value of an agent must be current too, and there is no last one to repeat.
             self.fresh(Consistency::Quorum.into()).await?;
-            (machine, told, group, policy_version) = read(named).await?;
+            answer = read(named).await?;
         } else if let Ok(known) = request.known_may_change.parse::<MayChange>()
-            && told.may_change.is_none_or(|own| own > known)
+            && answer.told.may_change.is_none_or(|own| own > known)
         {
             if matches!(timeout(QUORUM_WAIT, self.fresh(Consistency::Quorum.into())).await, Ok(Ok(_))) {
-                (machine, told, group, policy_version) = read(named).await?;
+                answer = read(named).await?;
             } else {
-                (told.may_change, told.released.enforce) = (Some(known), known == MayChange::Everything);
+                (answer.told.may_change, answer.told.released.enforce) =
+                    (Some(known), known == MayChange::Everything);
             }
         }
+        let Answer { machine, mut told, group, policy_version, waits_for_unit } = answer;
+        if waits_for_unit {
+            told.postpone_encryption();
+        }
         // An agent of 0.2.0 follows MBAM's policy whatever `enforce` says. Only an exemption stops it.
-        told.released.is_exempt |=
-            is_older_agent && told.may_change.is_some_and(|own| own < MayChange::Everything);
+        told.released.is_exempt |= is_older_agent
+            && (waits_for_unit || told.may_change.is_some_and(|own| own < MayChange::Everything));
         Ok(MachineRequirements {
             group: group.filter(|_| is_reader).unwrap_or_default(),
             policy_version,
+            waits_for_unit,
             may_change: told.may_change.map_or("", MayChange::as_str).to_owned(),
             knows_may_change: true,
             ..message(machine, Requirements { help_contact: self.help_contact.clone(), ..told.released })

@@ -11,7 +11,7 @@ use strongroom_domain::access::approval::DecideApproval;
 use strongroom_domain::access::control::{self, Control, Request, second};
 use strongroom_domain::access::invitations::InvitationRecord;
 use strongroom_domain::command::Reply;
-use strongroom_domain::latest::AddedAction;
+use strongroom_domain::latest::{AddedAction, Policy};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -28,6 +28,7 @@ use strongroom_protocol::proto::latest::{
 
 use super::authz::Caller;
 use super::error::unexpected;
+use super::report::preview::PolicyEffect;
 use super::{Service, ServiceError, now, wire};
 
 /// Longest name of a person whose block is lifted.
@@ -88,12 +89,36 @@ impl Service {
             return Err(gone());
         }
         let reader = caller.clone();
-        if let Some(page) = self.read_state(move |view| Ok(queue::page(view, &reader, id, after)?)).await? {
+        if let Some(mut page) =
+            self.read_state(move |view| Ok(queue::page(view, &reader, id, after)?)).await?
+        {
+            if let Some(request) = &mut page.request {
+                request.details.extend(self.encryption_by(id).await);
+            }
             return Ok(page);
         }
         let id = id.to_string();
         let other = self.whole_queue(caller).await?.into_iter().find(|other| other.id == id);
         Ok(ShowRequestResponse { request: Some(other.ok_or_else(gone)?), ..ShowRequestResponse::default() })
+    }
+
+    /// The policy of reveals that the open request `id` would set. A node that cannot read its state has none.
+    pub(crate) async fn requested_policy(&self, id: RequestId) -> Option<String> {
+        let open = self.read_state(|view| Ok(Request::queue(view, now())?)).await.ok()?;
+        match open.into_iter().find(|own| own.has_had_id(id))?.deed {
+            control::Deed::SetPolicy { policy, .. } => Some(policy),
+            _ => None,
+        }
+    }
+
+    /// A line for the approver, if the request `id` changes groups so that agents are told to encrypt.
+    async fn encryption_by(&self, id: RequestId) -> Option<String> {
+        let policy = Policy::stored(&self.requested_policy(id).await?).ok()?;
+        let counted = match self.effects_of_reveals(policy.released).await {
+            Ok(effects) => effects.0.get(&PolicyEffect::StartsEncrypting)?.0.to_string(),
+            Err(why) => format!("unknown ({})", why.message()),
+        };
+        Some(format!("computers that will start encrypting: {counted}"))
     }
 
     /// Switches the control on or off.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use strongroom_domain::access::MachineAccess;
-use strongroom_domain::compliance::policy::asks_for_pin;
-use strongroom_domain::compliance::{self, FindingKind};
-use strongroom_domain::latest::{CompliancePolicy, MachineLine, MayChange};
+use strongroom_domain::compliance::{self, Exemption, FindingKind};
+use strongroom_domain::latest::{AgentMode, CompliancePolicy, MachineLine, MayChange, ModeSubject};
 use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::machines::reported::ComplianceRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::policy::patterns::{PatternSet, PatternTargets, is_of_people};
@@ -24,11 +24,17 @@ use crate::service::{Service, ServiceError, now};
 /// Most machines that are named for one effect.
 const EXAMPLES_MAX: usize = 5;
 /// Machines that are read through one view.
-const PAGE_MACHINES: usize = 512;
+pub(in crate::service) const PAGE_MACHINES: usize = 512;
 
 /// An effect of a new policy on a machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PolicyEffect {
+    /// Its last report has an unprotected drive that its agent is now told to encrypt.
+    StartsEncrypting,
+    /// It is still in this group, whose mode it had, but an earlier group now decides.
+    Overrules(String),
+    /// Its encryption waits from now on until an import names its OU.
+    WaitsForUnit,
     /// Its status changes from the first to the second.
     Status(compliance::Status, compliance::Status),
     /// It gets a finding, or loses it.
@@ -58,16 +64,32 @@ impl PolicyEffects {
     fn count_settings(
         &mut self,
         policies: [&CompliancePolicy; 2],
-        machine: &MachineId,
-        targets: &PatternTargets,
+        (machine, subject): (&MachineId, &ModeSubject),
+        (record, exemption): (Option<&ComplianceRecord>, Option<&Exemption>),
     ) {
-        let [was, is] = policies.map(|policy| policy.enforces(targets));
-        if was != is {
-            self.count(PolicyEffect::Enforcement(is), machine);
+        let (targets, [before, after]) = (&subject.targets, policies.map(|policy| policy.decide(subject)));
+        if before.is_enforced() != after.is_enforced() {
+            self.count(PolicyEffect::Enforcement(after.is_enforced()), machine);
         }
-        let [was, is] = policies.map(|policy| {
-            policy.enforces(targets) && asks_for_pin(&policy.for_machine(|| targets.clone()).os_protectors)
-        });
+        if !before.is_enforced() && after.is_enforced() {
+            // Here a zero is worth knowing too.
+            self.0.entry(PolicyEffect::StartsEncrypting).or_default();
+        }
+        if record.is_some_and(|record| after.starts_encrypting(&before, &record.report))
+            && exemption.is_none_or(|exemption| exemption.in_force(now()).is_none())
+        {
+            self.count(PolicyEffect::StartsEncrypting, machine);
+        }
+        if before.awaited_group.is_none() && after.awaited_group.is_some() {
+            self.count(PolicyEffect::WaitsForUnit, machine);
+        }
+        if let Some(group) =
+            before.group.as_ref().filter(|_| before.mode != after.mode && before.group != after.group)
+            && policies[1].has_mode_for(group, targets)
+        {
+            self.count(PolicyEffect::Overrules(group.clone()), machine);
+        }
+        let [was, is] = [&before, &after].map(|own| own.is_enforced() && own.mode == AgentMode::Pin);
         if was != is {
             self.count(PolicyEffect::Pin(is), machine);
         }
@@ -117,7 +139,12 @@ impl Service {
                 let bundle = bundle?;
                 let lines = [&old, &request].map(|policy| MachineLine::judge(&bundle, &query, policy));
                 let [Some(before), Some(after)] = lines else { continue };
-                effects.count_settings([&old, &request], &after.machine, &bundle.targets());
+                let reported = (bundle.compliance.as_ref(), bundle.exemption.as_ref());
+                effects.count_settings(
+                    [&old, &request],
+                    (&after.machine, &ModeSubject::of(&bundle)),
+                    reported,
+                );
                 if before.verdict.status != after.verdict.status {
                     effects.count(
                         PolicyEffect::Status(before.verdict.status, after.verdict.status),
@@ -145,7 +172,15 @@ impl Service {
         request: Policy,
     ) -> Result<PolicyEffects, ServiceError> {
         self.authorize(caller, Operation::SetPolicy)?;
-        let (old, new) = (lookup::policy(&self.node.view()?)?, request);
+        self.effects_of_reveals(request).await
+    }
+
+    /// As [`Service::preview_reveals`], for a caller who was authorised.
+    pub(in crate::service) async fn effects_of_reveals(
+        &self,
+        new: Policy,
+    ) -> Result<PolicyEffects, ServiceError> {
+        let old = lookup::policy(&self.node.view()?)?;
         let (mut effects, mut after) = (PolicyEffects::default(), None::<Vec<u8>>);
         if (&old.approval, &old.groups) == (&new.approval, &new.groups) {
             return Ok(effects);
@@ -180,14 +215,17 @@ impl Service {
                     if was != is {
                         effects.count(PolicyEffect::Approval(is), &machine.id);
                     }
-                    if !compliance[0].groups.is_empty() || !added.is_empty() {
-                        let targets = PatternTargets::read_without_reports(view, &machine.id)?;
-                        effects.count_settings(compliance.each_ref(), &machine.id, &targets);
-                        let is_in_use = access.life.retirement().is_none();
+                    let is_in_use = access.life.retirement().is_none() && !machine.id.is_stand_in();
+                    if is_in_use && !(compliance[0].groups.is_empty() && added.is_empty()) {
+                        let (id, subject) = (&machine.id, ModeSubject::read(view, &machine.id, &machine.id)?);
+                        let (record, exemption) =
+                            (lookup::compliance(view, id)?, lookup::exemption(view, id)?);
+                        let reported = (record.as_ref(), exemption.as_ref());
+                        effects.count_settings(compliance.each_ref(), (id, &subject), reported);
                         for (group, _) in
-                            added.iter().filter(|(_, members)| is_in_use && members.matches(&targets))
+                            added.iter().filter(|(_, members)| members.matches(&subject.targets))
                         {
-                            effects.count(PolicyEffect::InNewGroup(group.clone()), &machine.id);
+                            effects.count(PolicyEffect::InNewGroup(group.clone()), id);
                         }
                     }
                 }

@@ -77,6 +77,11 @@ impl Deployment {
         ]
     }
 
+    /// The file that an enrolled Windows computer has. Intune installs again until it finds it.
+    pub fn certificate_file(&self) -> &'static str {
+        r"%ProgramFiles%\Strongroom Agent\data\client.crt"
+    }
+
     /// For Debian's packages, and for RPM.
     pub fn linux_lines(&self) -> [String; 2] {
         ["apt install -y ./strongroom-agent_*.deb", "dnf install -y ./strongroom-agent-*.rpm"]

@@ -7,7 +7,7 @@ use serde::Serialize;
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::compliance::FindingKind;
 use strongroom_domain::keys::{KeyRecord, KeyState};
-use strongroom_domain::latest::{MachineLine, MachinePortrait};
+use strongroom_domain::latest::{MachineLine, MachinePortrait, ModeDecision};
 use strongroom_domain::machines::reported::VolumeState;
 use strongroom_domain::machines::reported::words::Protector;
 use strongroom_domain::order::Order as _;
@@ -47,6 +47,9 @@ pub struct MachineAnswer {
     /// It is lost or retired, so its last report says nothing about its present state. False for the past.
     #[serde(skip)]
     pub has_left: bool,
+    /// What its agent is told to do; `None` for the past, for a retired computer, and for a Mac, which has no agent.
+    #[serde(skip)]
+    pub mode: Option<ModeDecision>,
     pub volumes: Vec<VolumeAnswer>,
     /// Up to 100: those that are not replaced first, and then the newest.
     pub keys: Vec<KeptKeyAnswer>,
@@ -68,7 +71,7 @@ pub struct VolumeAnswer {
     pub cipher: &'static str,
     #[schema(value_type = Vec<String>)]
     pub protectors: Vec<Protector>,
-    /// Whether a key in escrow opens it; null if it is not encrypted.
+    /// Whether a key in escrow opens it; null if it is not encrypted, or has only a clear key.
     pub recoverable: Option<bool>,
 }
 
@@ -107,7 +110,9 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
     let keys: Vec<_> =
         keys.map(|(place, (key, state))| describe_key(by, &line, key, *state, place < PROVED_MAX)).collect();
     let life = bundle.access.as_ref().filter(|_| past.is_none()).map(|access| &access.life);
+    let has_mode = past.is_none() && !bundle.is_mac() && life.is_none_or(|life| life.retirement().is_none());
     Ok(MachineAnswer {
+        mode: if has_mode { Some(by.service().agent_mode(line.machine.clone()).await?) } else { None },
         keys: join_all(keys).await,
         summary: MachineSummary::of(&line, by.reader),
         as_of: past.map(UtcTime),
@@ -173,7 +178,7 @@ fn describe_volume(volume: &VolumeState, line: &MachineLine) -> VolumeAnswer {
         cipher: volume.method.as_str(),
         protectors: volume.protectors.clone(),
         recoverable: volume
-            .is_encrypted()
+            .needs_recovery_key()
             .then(|| missing.all(|finding| finding.volume.as_ref() != Some(&volume.volume))),
     }
 }

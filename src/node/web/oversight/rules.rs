@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};
 use super::{Overseer, UtcTime, given, moment};
+use crate::service::compliance::modes::ModeCounts;
 use crate::service::report::preview::PolicyEffect;
 use crate::service::{ServiceError, now};
 
@@ -103,6 +104,9 @@ impl PolicyKind {
         };
         let reader = by.reader;
         let in_words = |effect| match effect {
+            PolicyEffect::StartsEncrypting => reader.phrase("starts-encrypting", &[]),
+            PolicyEffect::Overrules(group) => reader.phrase("overrules", &[("group", &group)]),
+            PolicyEffect::WaitsForUnit => reader.phrase("waits-for-unit", &[]),
             PolicyEffect::Status(before, after) => {
                 let (before, after) = (reader.inner_word("status", before), reader.word("status", after));
                 reader.phrase("other-status", &[("before", &before), ("after", &after)])
@@ -152,6 +156,24 @@ impl PolicyKind {
             }
         })
     }
+}
+
+pub(crate) async fn count_modes(by: Overseer<'_>) -> Result<ModeCounts, ServiceError> {
+    by.service().count_modes(&by.caller(Operation::ReadCompliance)).await
+}
+
+/// Saves the compliance policy as a form has edited its version `replaces`.
+pub async fn save_edited_compliance(
+    by: Overseer<'_>,
+    request_id: String,
+    policy: String,
+    replaces: u64,
+) -> Result<u64, ServiceError> {
+    let (caller, request) = (
+        by.caller(Operation::SetCompliancePolicy),
+        SetCompliancePolicyRequest { request_id, policy, replaces },
+    );
+    Ok(by.service().save_edited_compliance_policy(&caller, request).await?.version)
 }
 
 /// The exemptions of one machine, or of about a hundred after the machine `after`.

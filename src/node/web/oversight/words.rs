@@ -229,7 +229,6 @@ mod tests {
         check("status", &Status::ALL);
         check("finding", &Vec::from_iter(FindingKind::by_urgency()));
         check("finding_why", &Vec::from_iter(FindingKind::by_urgency()));
-        check("may_change", &MayChange::ALL);
         check("phrase", &MayChange::ALL.map(|what| format!("may-change-{what}")));
         // The first of each is not shown.
         check("secure_boot_binding", &SecureBootBinding::ALL[1..]);

@@ -9,7 +9,7 @@ use data_encoding::BASE64;
 use qrcodegen::{QrCode, QrCodeEcc};
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::command::Reveal;
-use strongroom_domain::latest::{Denial, Reason};
+use strongroom_domain::latest::{AgentMode, Denial, Reason};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
 use strongroom_domain::values::secret::Secret;
@@ -49,6 +49,8 @@ struct KeyPage<'a> {
     kind: SecretKind,
     secret: &'a str,
     has_package: bool,
+    /// The computer's agent may change nothing, so it neither replaces the key nor asks for a new PIN or passphrase.
+    is_report_only: bool,
 }
 
 #[derive(Template)]
@@ -92,7 +94,9 @@ pub(super) async fn reveal(v: &PageRequest, to: &Identity, asked: Reveal) -> Pag
     let secret = str::from_utf8(&key.secret).map_err(|_| ServiceError::internal("the secret is not text"))?;
     let kind = key.kind.parse()?;
     let has_package = kind == SecretKind::BitlockerPackage || stores_package(v, to, asked.key_id).await;
-    let page = KeyPage { v, to, asked: &asked, key: &key, warning, kind, secret, has_package };
+    let is_report_only = kind != SecretKind::FilevaultRecovery && is_report_only(v, &key.machine).await;
+    let page =
+        KeyPage { v, to, asked: &asked, key: &key, warning, kind, secret, has_package, is_report_only };
     match v.field("save") {
         "" => page.show(),
         "package" if page.kind == SecretKind::BitlockerPackage => {
@@ -106,6 +110,12 @@ pub(super) async fn reveal(v: &PageRequest, to: &Identity, asked: Reveal) -> Pag
         // The secret alone, as `cryptsetup --key-file` takes it.
         _ => Ok(page.file("txt", key.secret.clone())),
     }
+}
+
+/// The reveal is recorded already, so a failure here must not keep the key from its user.
+async fn is_report_only(v: &PageRequest, machine: &str) -> bool {
+    let Ok(machine) = machine.parse() else { return false };
+    v.service().agent_mode(machine).await.is_ok_and(|decision| decision.mode == AgentMode::Report)
 }
 
 /// Whether a package is stored with a key. If this replica lacks the key, another node has revealed it.

@@ -7,7 +7,7 @@ use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::search::FoundBy;
 use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::{Shape, TERM_MAX_CHARS, Term, fold, is_recovery_key};
-use strongroom_domain::values::ids::{Identity, Timestamp};
+use strongroom_domain::values::ids::{Identity, MachineId, Timestamp};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::latest::FindResponse;
 use strongroom_protocol::proto::{FindRequest, FoundMachine, Key, SearchRequest};
@@ -45,6 +45,8 @@ struct FoundComputer {
     older: Vec<KeyCandidate>,
     /// Why the user by whom it was found gets none of its keys.
     reason: Option<Reason>,
+    /// Another result whose agent reports this computer's name, if this one has never reported.
+    renamed_from: Option<String>,
 }
 
 /// A key that the caller may mean.
@@ -100,7 +102,16 @@ pub(super) async fn page(v: &PageRequest) -> PageResult {
     }
     let listed = |machine| FoundComputer::new(machine, search);
     page.computers = found.machines.into_iter().map(listed).collect();
+    let host = |name: &str| Some(fold(MachineId::called(name).ok()?.parts().0));
+    let reporting = page.computers.iter().filter(|own| own.about.reported_at_ms.is_some());
+    let reported_names =
+        Vec::from_iter(reporting.filter_map(|own| Some((host(&own.about.name)?, own.about.machine.clone()))));
     for computer in &mut page.computers {
+        if computer.about.no_key == NoKey::NoReport.as_str() {
+            let own = host(&computer.about.machine);
+            let former = reported_names.iter().find(|(name, _)| Some(name) == own.as_ref());
+            computer.renamed_from = former.map(|(_, machine)| machine.clone());
+        }
         let FoundMachine { machine, found_as, no_key, .. } = &computer.about;
         if no_key == NoKey::NotForUser.as_str()
             && let (Ok(machine), Ok(user)) = (machine.parse(), found_as.parse())
@@ -159,7 +170,7 @@ impl FoundComputer {
         });
         let (older, mut current): (_, Vec<_>) = candidates.partition(|candidate| candidate.key.is_older());
         current.order_by_key(|candidate| candidate.key.is_unconfirmed());
-        Self { about, current, older, reason: None }
+        Self { about, current, older, reason: None, renamed_from: None }
     }
 
     /// The id of a Mac is its serial number, so the name comes first.
@@ -203,6 +214,9 @@ impl FoundComputer {
             let order = reason.is_decided().then(|| v.t("denied.do_not_give"));
             return [v.why(&self.about.found_as, false, reason.code())].into_iter().chain(order).collect();
         }
+        if let Some(former) = &self.renamed_from {
+            return vec![v.t("found.renamed").code("name", former)];
+        }
         let reason = match NoKey::ALL.into_iter().find(|reason| reason.as_str() == self.about.no_key) {
             _ if self.about.no_key.is_empty() => {
                 let missing = |disk| v.t("found.current_missing").with("disk", disk);
@@ -220,6 +234,7 @@ impl FoundComputer {
     /// Whether the help desk can do no more for a locked disk.
     fn lacks_key(&self) -> bool {
         !self.about.no_key.is_empty()
+            && self.renamed_from.is_none()
             && self.about.no_key != NoKey::NotEncrypted.as_str()
             && !self.reason.is_some_and(Reason::is_decided)
     }

@@ -40,6 +40,7 @@ const ACTIONS: &[FormAction] = &[
     asks("/computer/access", "reject-device", "confirm.reject_device", "done.reject_device"),
     asks("/computer/access", "release", "confirm.release", "done.release"),
     asks("/computer/access", "withdraw-key", "confirm.withdraw_key", "done.withdraw_key"),
+    asks("/computer/access", "merge", "confirm.merge", "done.merge"),
     asks("/computer/access", "retire", "confirm.retire", "done.retire"),
     asks("/computer/access", "purge", "confirm.purge", "done.purge"),
     asks("/enrolment", "revoke", "confirm.revoke_key", "done.revoke_key"),
@@ -65,6 +66,7 @@ pub(super) fn ask(v: &PageRequest, button: &str) -> Option<PageResult> {
         .t(question)
         .with("name", v.echo("name"))
         .with("person", v.echo("person").replace('/', r"\"))
+        .with("other", v.echo("target"))
         .code("user", v.echo("target"))
         .code("id", v.short(["target", "key", "invitation"].map(|name| v.echo(name)).concat()));
     let back = match v.path() {

@@ -1,24 +1,33 @@
 //! The requests on the page of approvals that are neither reveals nor exemptions, and the page of one of them.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use askama::Template;
 use strongroom_domain::access::control::{self as rules, Deed, Request};
-use strongroom_domain::values::ids::{Identity, Timestamp};
+use strongroom_domain::values::ids::{Identity, RequestId, Timestamp};
 use strongroom_protocol::proto::latest::{GuardedRequest, RequestedMachine};
+use tokio::time::timeout;
 
 use super::answer;
 use crate::service::{ErrorKind, ServiceError, now};
-use crate::web::oversight::rules::PolicyKind;
+use crate::web::oversight::rules::{EffectAnswer, PolicyKind};
 use crate::web::oversight::{control, words};
 use crate::web::pages::frame::{error_page_titled, unrendered};
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
 use crate::web::pages::{APPROVERS, OFFICERS, PageResult, redirect};
 
+/// Longest wait for a preview on the list of all requests, where callers wait for their keys too.
+const LIST_PATIENCE: Duration = Duration::from_secs(2);
+
 #[derive(Template)]
 #[template(path = "oversight/guarded_requests.html", config = "web/askama.toml")]
 struct GuardedRequests<'a> {
     v: &'a PageRequest,
     requests: Vec<GuardedRequest>,
+    /// For each request to change the policy, the preview that its author has seen, counted again.
+    previews: BTreeMap<String, Result<Vec<EffectAnswer>, ServiceError>>,
 }
 
 #[derive(Template)]
@@ -44,7 +53,10 @@ pub(in crate::web::pages) async fn beside_approvals(v: &PageRequest) -> Result<O
     let mut requests = queue(v).await?;
     // An exemption has a card of its own, with the state of its computer.
     requests.retain(|request| request.kind != "exemption");
-    (!requests.is_empty()).then(|| GuardedRequests { v, requests }.render().map_err(unrendered)).transpose()
+    if requests.is_empty() {
+        return Ok(None);
+    }
+    GuardedRequests::of(v, requests).await?.render().map(Some).map_err(unrendered)
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
@@ -61,7 +73,7 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
         return Ok(redirect(&path));
     }
     let next = (!shown.next.is_empty()).then(|| v.link(&path, &[], ("after", &shown.next)));
-    let card = GuardedRequests { v, requests: vec![request] };
+    let card = GuardedRequests::of(v, vec![request]).await?;
     answer(&GuardedPage { v, card, machines: shown.machines, next }, None)
 }
 
@@ -85,7 +97,23 @@ pub(super) fn closed(v: &PageRequest) -> PageResult {
     Ok(error_page_titled(v, &ServiceError::not_found("no such request"), v.t("wait.unknown")))
 }
 
-impl GuardedRequests<'_> {
+impl<'a> GuardedRequests<'a> {
+    async fn of(v: &'a PageRequest, requests: Vec<GuardedRequest>) -> Result<Self, ServiceError> {
+        let mut previews = BTreeMap::new();
+        for request in requests.iter().filter(|own| own.kind == "set-policy" && own.granted_by.is_empty()) {
+            if let Ok(id) = request.id.parse().map(RequestId)
+                && let Some(policy) = v.service().requested_policy(id).await
+            {
+                let preview = PolicyKind::Reveals.preview(v.overseer()?, &policy);
+                let patience = if v.http.id.is_empty() { LIST_PATIENCE } else { Duration::MAX };
+                let too_slow = |_| Err(ServiceError::unavailable("the fleet is large, so open the request"));
+                previews
+                    .insert(request.id.clone(), timeout(patience, preview).await.unwrap_or_else(too_slow));
+            }
+        }
+        Ok(Self { v, requests, previews })
+    }
+
     fn times(&self, request: &GuardedRequest) -> Text {
         let ago = self.v.ago(&Timestamp(request.asked_at_ms));
         match request.expires_at_ms {

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use strongroom_domain::compliance::{ReasonKind, Status};
+use strongroom_domain::latest::ModeDecision;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::latest::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
@@ -144,9 +145,23 @@ impl MachinePage<'_> {
             ("machine.users", said(&summary.users.join(", "))),
             ("machine.last_contact", machine.last_contact.map(|at| at.shown())),
             ("control.last_report", summary.reported_at.map(|at| at.shown())),
+            ("machine.mode", machine.mode.as_ref().map(|decision| self.mode_of(decision))),
             ("machine.approval", approval),
         ];
         facts.into_iter().filter_map(|(label, value)| Some((v.t(label), value?))).collect()
+    }
+
+    /// The mode of its agent, and the row of the Policy page that it comes from.
+    fn mode_of(&self, ModeDecision { mode, group, awaited_group, .. }: &ModeDecision) -> Text {
+        let v = self.v;
+        let text = v.t(if awaited_group.is_some() { "machine.mode_waits" } else { "machine.mode_from" });
+        text.nested("mode", &v.mode_title(Some(*mode)))
+            .nested("row", &v.group_label(group.as_deref().unwrap_or_default()))
+    }
+
+    /// The group that its OU may put it into, if its encryption waits for that.
+    fn awaited_group<'m>(&self, machine: &'m MachineAnswer) -> Option<&'m str> {
+        machine.mode.as_ref()?.awaited_group.as_deref()
     }
 
     /// Whether the page begins with what is wrong.
@@ -175,10 +190,19 @@ impl MachinePage<'_> {
             return Vec::new();
         }
         let has_errors = !self.errors(machine).is_empty();
+        let waits = self.awaited_group(machine).is_some();
+        let has_only_clear_key = machine
+            .volumes
+            .iter()
+            .any(|volume| volume.conversion == "encrypted" && volume.recoverable.is_none());
         let of_reasons = summary.reason_kinds.iter().filter_map(|kind| match kind {
             NoReport | Stale => Some("problems.fix_silent"),
             NotEnforced | ExemptByDevice => Some("problems.fix_not_enforced"),
-            NotEncrypted | ProtectorMissing => (!has_errors).then_some("problems.fix_not_encrypted"),
+            NotEncrypted | ProtectorMissing => {
+                (!has_errors && !waits).then_some("problems.fix_not_encrypted")
+            }
+            // Without a protector, Windows refuses to resume protection.
+            ProtectionOff if has_only_clear_key => Some("problems.fix_clear_key"),
             ProtectionOff => Some("problems.fix_protection_off"),
             WeakCipher => Some("problems.fix_weak_cipher"),
             NoOsVolume | StateUnknown => Some("problems.fix_unknown"),

@@ -1,161 +1,225 @@
-//! The short way through both policies: what the agents of each group do, and a new group.
+//! The top of the Policy page: the mode of all computers and of each group, the order of the groups, and a new group.
 //!
-//! A mode is no setting of its own. It stands for values of `may_change`, `required.os` and `os_protectors`.
+//! This file writes a mode into the compliance policy. Reading it back is left to the domain, which also answers the agents.
 
+use std::borrow::Borrow;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use strongroom_domain::compliance::policy::asks_for_pin;
+use strongroom_domain::latest::{AgentMode, CompliancePolicy};
 use strongroom_domain::machines::reported::words::Protector;
 use strongroom_domain::policy::patterns::{is_of_people, is_of_units};
 use strongroom_domain::values::ids::Invalid;
+use tokio::time::timeout;
 
 use crate::service::ServiceError;
-use crate::web::oversight::fleet;
-use crate::web::oversight::rules::PolicyKind;
+use crate::service::compliance::modes::ModeCounts;
+use crate::web::oversight::rules::{PolicyKind, count_modes};
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
 
 /// Longest wait for the numbers of computers. The page does without them.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// The value in a form for a group that has no mode of its own.
+const SAME_AS_ALL: &str = "same";
 
-/// What the agents of some computers do.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum EncryptionMode {
-    Report,
-    Encrypt,
-    Pin,
+/// All computers, then the groups with settings in the order in which they count, then the other groups of computers.
+pub(super) struct ModeTable {
+    pub rows: Vec<ModeRow>,
+    /// The number of groups with settings.
+    pub ordered: usize,
+    /// The computers that wait for their OU.
+    pub waiting: u64,
 }
 
 /// A group, or all computers.
 pub(super) struct ModeRow {
     /// Empty for all computers.
     pub group: String,
-    pub computers: Option<u64>,
-    /// `None` if the settings are those of no mode.
-    pub mode: Option<EncryptionMode>,
-    /// The group does not say what its agents may change.
-    pub follows_all: bool,
+    /// Its place among the groups with settings, from 1.
+    pub priority: Option<usize>,
+    /// `None` for a group that follows all computers.
+    pub mode: Option<AgentMode>,
+    /// How many computers it has, and how many of them follow it.
+    pub counts: Vec<Text>,
 }
 
-impl EncryptionMode {
-    pub const ALL: [Self; 3] = [Self::Report, Self::Encrypt, Self::Pin];
-
-    /// Its value in forms.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Report => "report",
-            Self::Encrypt => "encrypt",
-            Self::Pin => "pin",
-        }
-    }
-
-    /// The key of its name.
-    pub fn title(self) -> &'static str {
-        match self {
-            Self::Report => "modes.report",
-            Self::Encrypt => "modes.encrypt",
-            Self::Pin => "modes.pin",
-        }
-    }
-
-    /// The key of the sentence that says what it does.
-    pub fn effect(self) -> &'static str {
-        match self {
-            Self::Report => "modes.report_effect",
-            Self::Encrypt => "modes.encrypt_effect",
-            Self::Pin => "modes.pin_effect",
-        }
-    }
-
-    /// The mode of `group` in a compliance policy. An empty group stands for all computers.
-    pub fn of(policy: &Value, group: &str) -> Option<Self> {
-        let value = |path| setting(policy, group, path);
-        let encrypts = match value("/may_change").as_str() {
-            Some("nothing") => return Some(Self::Report),
-            Some(may_change) => may_change == "everything",
-            None => value("/enforce") == true,
+impl ModeTable {
+    pub async fn read(v: &PageRequest, reveals: &Value, compliance: &Value) -> Result<Self, ServiceError> {
+        let policy = parsed(compliance)?;
+        let counted = timeout(PATIENCE, count_modes(v.overseer()?)).await.ok().and_then(Result::ok);
+        let row = |group: &str, priority, mode| ModeRow {
+            group: group.to_owned(),
+            priority,
+            mode,
+            counts: counted.as_ref().map(|counted| counts_of(v, counted, group, mode)).unwrap_or_default(),
         };
-        let protectors = protectors_in(&value("/os_protectors"));
-        let mode = if asks_for_pin(&protectors) { Self::Pin } else { Self::Encrypt };
-        (encrypts && value("/required/os") == true).then_some(mode)
+        let mut rows = vec![row("", None, Some(policy.default_mode()))];
+        rows.extend(
+            policy
+                .groups
+                .iter()
+                .zip(1..)
+                .map(|(own, place)| row(&own.group, Some(place), policy.own_mode(own))),
+        );
+        let others = reveals["groups"].as_object().into_iter().flatten().filter(|(group, patterns)| {
+            place_of(compliance, group).is_none()
+                && !items(patterns).filter_map(Value::as_str).any(is_of_people)
+        });
+        rows.extend(others.map(|(group, _)| row(group, None, None)));
+        Ok(Self { rows, ordered: policy.groups.len(), waiting: counted.map_or(0, |counted| counted.waiting) })
     }
 
-    /// Gives `group` this mode. It gets protectors of its own, so that a later PIN for all computers does not change it.
-    fn write(self, policy: &mut Value, group: &str) {
-        let (protectors, is_required) =
-            (setting(policy, group, "/os_protectors"), setting(policy, group, "/required/os") == true);
-        if group.is_empty() && self != Self::Report {
-            // `may_change` for all would overrule the older way to spare a group.
-            let groups = policy.get_mut("groups").and_then(Value::as_array_mut).into_iter().flatten();
-            for spared in groups.filter(|own| own["enforce"] == false && own["may_change"].is_null()) {
-                spared["may_change"] = json!("passwords");
-            }
-        }
-        let own = settings_to_change(policy, group);
-        if self == Self::Report {
-            own["may_change"] = json!("nothing");
-            return;
-        }
-        own["may_change"] = json!("everything");
-        own["os_protectors"] = match (self == Self::Pin, asks_for_pin(&protectors_in(&protectors))) {
-            (true, false) => {
-                let others = items(&protectors).filter(|own| *own != "tpm" && *own != "tpm-pin").cloned();
-                [json!("tpm-pin")].into_iter().chain(others).collect()
-            }
-            (false, true) => json!([]),
-            _ => protectors,
-        };
-        if !is_required {
-            own["required"]["os"] = json!(true);
-        }
+    /// The priorities that `row` can get.
+    pub fn priorities(&self, row: &ModeRow) -> Vec<usize> {
+        let places = self.ordered + usize::from(row.priority.is_none());
+        if row.group.is_empty() || places < 2 { Vec::new() } else { (1..=places).collect() }
     }
 }
 
-/// All computers, then the groups with settings in the order in which they count, then the other groups of computers.
-pub(super) async fn rows(
-    v: &PageRequest,
-    reveals: &Value,
-    compliance: &Value,
-) -> Result<Vec<ModeRow>, ServiceError> {
-    let counted = fleet::list(v.overseer()?, Default::default(), "", "", PATIENCE).await.ok().flatten();
-    let with_settings = items(&compliance["groups"]).filter_map(|own| own["group"].as_str());
-    let others = reveals["groups"].as_object().into_iter().flatten().filter(|(group, patterns)| {
-        entry(compliance, group).is_none() && !items(patterns).filter_map(Value::as_str).any(is_of_people)
+impl ModeRow {
+    pub fn has_priority(&self, priority: impl Borrow<usize>) -> bool {
+        self.priority == Some(*priority.borrow())
+    }
+
+    /// The entries of its list: value, label, and whether it is the present one.
+    pub fn choices(&self, v: &PageRequest) -> Vec<(&'static str, Text, bool)> {
+        let same = (!self.group.is_empty()).then_some(None);
+        // Only older settings leave a group without a choice while all computers have one.
+        let is_offered = |mode: &Option<AgentMode>| {
+            *mode != Some(AgentMode::Unset) || self.group.is_empty() || *mode == self.mode
+        };
+        let modes = same.into_iter().chain(AgentMode::ALL.map(Some)).filter(is_offered);
+        modes
+            .map(|mode| (mode.map_or(SAME_AS_ALL, AgentMode::as_str), v.mode_title(mode), mode == self.mode))
+            .collect()
+    }
+}
+
+fn counts_of(v: &PageRequest, counted: &ModeCounts, group: &str, mode: Option<AgentMode>) -> Vec<Text> {
+    let members = v.count(counted.members.get(group).unwrap_or(&0));
+    let Some(mode) = mode else { return vec![v.t("lists.count").with("count", members)] };
+    let mut followers = counted.followers.get(group).cloned().unwrap_or_default();
+    let own = v.t("modes.followers").with("count", v.count(followers.remove(&mode).unwrap_or(0)));
+    // An earlier group without a mode can add or remove the PIN.
+    let mixed = followers.into_iter().map(|(other, count)| {
+        v.t("modes.mixed").with("count", v.count(count)).nested("mode", &v.mode_title(Some(other)))
     });
-    let row = |group: &str| ModeRow {
-        group: group.to_owned(),
-        computers: counted.as_ref().map(|fleet| match group {
-            "" => fleet.total,
-            _ => fleet.groups.iter().find(|own| own.group == group).map_or(0, |own| own.total),
-        }),
-        mode: EncryptionMode::of(compliance, group),
-        follows_all: !group.is_empty()
-            && entry(compliance, group)
-                .is_none_or(|own| own["may_change"].is_null() && own["enforce"].is_null()),
-    };
-    Ok([""]
-        .into_iter()
-        .chain(with_settings)
-        .chain(others.map(|(group, _)| group.as_str()))
-        .map(row)
-        .collect())
+    [own.with("total", members)].into_iter().chain(mixed).collect()
 }
 
-/// Changes `policy` as the short form of its kind says. Returns the label, the old value and the new one.
-pub(super) fn change(v: &PageRequest, kind: PolicyKind, policy: &mut Value) -> Result<[Text; 3], Invalid> {
+/// Changes `policy` as the short form of its kind says. Returns the label, the old value and the new one of each change.
+pub(super) fn change(
+    v: &PageRequest,
+    kind: PolicyKind,
+    policy: &mut Value,
+) -> Result<Vec<[Text; 3]>, ServiceError> {
     let group = v.field("group");
     let label = v.group_label(group);
     if kind == PolicyKind::Reveals {
         let patterns = add_group(policy, group, ["prefix", "unit", "names"].map(|name| v.field(name)))?;
-        return Ok([label, v.t("setting.none"), Text::quote(patterns.join(", "))]);
+        return Ok(vec![[label, v.t("setting.none"), Text::quote(patterns.join(", "))]]);
     }
-    let mode = EncryptionMode::ALL.into_iter().find(|mode| mode.name() == v.field("mode"));
-    let mode = mode.ok_or_else(|| Invalid::new("mode", "report, encrypt or pin"))?;
-    let old = EncryptionMode::of(policy, group).map_or("modes.other", EncryptionMode::title);
-    mode.write(policy, group);
-    Ok([label, v.t(old), v.t(mode.title())])
+    let mode = match v.field("mode") {
+        SAME_AS_ALL if !group.is_empty() => None,
+        name => Some(name.parse()?),
+    };
+    let priority = Some(v.field("priority")).filter(|text| !text.is_empty()).map(str::parse).transpose();
+    let priority = priority.map_err(|_| Invalid::new("priority", "a whole number"))?;
+    let (old_mode, old_order) = (mode_of(policy, group)?, order_of(policy));
+    choose(policy, group, mode, priority)?;
+    let mut changes = vec![[label, v.mode_title(old_mode), v.mode_title(mode_of(policy, group)?)]];
+    let order = order_of(policy);
+    if order != old_order && order.len() > 1 {
+        changes.push([
+            v.t("modes.order_title"),
+            Text::quote(old_order.join(", ")),
+            Text::quote(order.join(", ")),
+        ]);
+    }
+    Ok(changes)
 }
+
+/// Gives `group` a mode and a priority. A group that had no mode of its own comes first, unless it is moved elsewhere.
+fn choose(
+    policy: &mut Value,
+    group: &str,
+    mode: Option<AgentMode>,
+    priority: Option<usize>,
+) -> Result<(), ServiceError> {
+    if group.is_empty() {
+        mode.into_iter().for_each(|mode| choose_for_all(policy, mode));
+        return Ok(());
+    }
+    let (old_mode, old_place) = (mode_of(policy, group)?, place_of(policy, group));
+    let moved_to =
+        priority.map(|priority| priority.saturating_sub(1)).filter(|place| Some(*place) != old_place);
+    let mut groups: Vec<Value> = items(&policy["groups"]).cloned().collect();
+    let mut entry = old_place.map_or_else(|| json!({ "group": group }), |place| groups.remove(place));
+    match mode {
+        _ if mode == old_mode && (moved_to.is_some() || mode.is_none()) => {}
+        Some(AgentMode::Unset) => {}
+        Some(mode) => write_mode(&mut entry, policy, mode),
+        None => remove(&mut entry, &["may_change", "enforce", "os_protectors"]),
+    }
+    if entry != json!({ "group": group }) {
+        let is_new_exception = old_mode.is_none() && mode.is_some();
+        let place = moved_to.or(old_place.filter(|_| !is_new_exception)).unwrap_or(0);
+        groups.insert(place.min(groups.len()), entry);
+    }
+    if groups.is_empty() {
+        remove(policy, &["groups"]);
+    } else {
+        policy["groups"] = groups.into();
+    }
+    Ok(())
+}
+
+fn choose_for_all(policy: &mut Value, mode: AgentMode) {
+    if mode == AgentMode::Unset {
+        return remove(policy, &["may_change", "enforce"]);
+    }
+    if mode.encrypts() && policy.get("may_change").is_none() {
+        // `may_change` for all would overrule the older way to spare a group.
+        let groups = policy.get_mut("groups").and_then(Value::as_array_mut).into_iter().flatten();
+        for spared in groups.filter(|own| own["enforce"] == false && own["may_change"].is_null()) {
+            spared["may_change"] = json!("passwords");
+        }
+    }
+    let inherited = policy.clone();
+    write_mode(policy, &inherited, mode);
+}
+
+/// Writes a mode into the settings of a group, or of all computers. A group that encrypts gets protectors of its own, so that
+/// a later PIN for all computers does not change it.
+fn write_mode(own: &mut Value, inherited: &Value, mode: AgentMode) {
+    let setting = |path| own.pointer(path).or(inherited.pointer(path)).cloned().unwrap_or_default();
+    let (protectors, is_required) = (setting("/os_protectors"), setting("/required/os") == true);
+    own["may_change"] = json!(match mode {
+        AgentMode::Unset | AgentMode::Report => "nothing",
+        AgentMode::Keys => "passwords",
+        AgentMode::Encrypt | AgentMode::Pin => "everything",
+    });
+    if !mode.encrypts() {
+        return;
+    }
+    let mut protectors: Vec<Protector> =
+        items(&protectors).filter_map(|own| own.as_str()?.parse().ok()).collect();
+    if mode == AgentMode::Pin {
+        protectors.retain(|own| *own != Protector::Tpm && !PIN_PROTECTORS.contains(own));
+        protectors.splice(..0, PIN_PROTECTORS);
+    } else if asks_for_pin(&protectors) {
+        protectors.clear();
+    }
+    own["os_protectors"] = json!(protectors);
+    if !is_required {
+        own["required"]["os"] = json!(true);
+    }
+}
+
+/// What the mode with a PIN accepts. The passphrase of a Linux laptop is asked for at each start too.
+pub(super) const PIN_PROTECTORS: [Protector; 2] = [Protector::TpmPin, Protector::Password];
 
 /// Returns the patterns of the group. The policy checks them, and the name.
 fn add_group(
@@ -181,35 +245,35 @@ fn add_group(
     Ok(patterns)
 }
 
+fn parsed(policy: &Value) -> Result<CompliancePolicy, ServiceError> {
+    Ok(CompliancePolicy::from_json(&policy.to_string())?)
+}
+
+/// `None` for a group that follows all computers. An empty group stands for all computers.
+fn mode_of(policy: &Value, group: &str) -> Result<Option<AgentMode>, ServiceError> {
+    let policy = parsed(policy)?;
+    Ok(match group {
+        "" => Some(policy.default_mode()),
+        _ => policy.groups.iter().find(|own| own.group == group).and_then(|own| policy.own_mode(own)),
+    })
+}
+
+fn order_of(policy: &Value) -> Vec<String> {
+    items(&policy["groups"]).filter_map(|own| own["group"].as_str()).map(str::to_owned).collect()
+}
+
+fn place_of(policy: &Value, group: &str) -> Option<usize> {
+    items(&policy["groups"]).position(|own| own["group"] == group)
+}
+
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn entry<'a>(policy: &'a Value, group: &str) -> Option<&'a Value> {
-    items(&policy["groups"]).find(|own| own["group"] == group)
-}
-
-/// The value of `group` at a JSON pointer, or else that of all computers.
-fn setting(policy: &Value, group: &str, path: &str) -> Value {
-    let own = entry(policy, group).and_then(|own| own.pointer(path));
-    own.or(policy.pointer(path)).cloned().unwrap_or_default()
-}
-
-fn settings_to_change<'a>(policy: &'a mut Value, group: &str) -> &'a mut Value {
-    if group.is_empty() {
-        return policy;
+fn remove(settings: &mut Value, names: &[&str]) {
+    if let Some(settings) = settings.as_object_mut() {
+        settings.retain(|name, _| !names.contains(&name.as_str()));
     }
-    let mut groups: Vec<Value> = items(&policy["groups"]).cloned().collect();
-    let place = groups.iter().position(|own| own["group"] == group).unwrap_or(groups.len());
-    if place == groups.len() {
-        groups.push(json!({ "group": group }));
-    }
-    policy["groups"] = groups.into();
-    &mut policy["groups"][place]
-}
-
-fn protectors_in(list: &Value) -> Vec<Protector> {
-    items(list).filter_map(|own| own.as_str()?.parse().ok()).collect()
 }
 
 impl PageRequest {
@@ -217,21 +281,63 @@ impl PageRequest {
     pub(super) fn group_label(&self, group: &str) -> Text {
         if group.is_empty() { self.t("modes.all") } else { self.t("modes.group").with("group", group) }
     }
+
+    /// `None` stands for a group that follows all computers.
+    pub(super) fn mode_title(&self, mode: Option<AgentMode>) -> Text {
+        self.t(mode.map_or("modes.follows", |mode| texts_of(mode).0))
+    }
+
+    /// The name of a mode, and the sentence that says what it does.
+    pub(super) fn mode_texts(&self, mode: AgentMode) -> (Text, Text) {
+        let (title, effect) = texts_of(mode);
+        (self.t(title), self.t(effect))
+    }
+}
+
+fn texts_of(mode: AgentMode) -> (&'static str, &'static str) {
+    match mode {
+        AgentMode::Unset => ("modes.unset", "modes.unset_effect"),
+        AgentMode::Report => ("modes.report", "modes.report_effect"),
+        AgentMode::Keys => ("modes.keys", "modes.keys_effect"),
+        AgentMode::Encrypt => ("modes.encrypt", "modes.encrypt_effect"),
+        AgentMode::Pin => ("modes.pin", "modes.pin_effect"),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::AgentMode::*;
     use super::*;
 
     #[test]
     fn a_mode_for_all_keeps_spared_groups_and_other_protectors() {
         let mut policy =
-            json!({"os_protectors": ["tpm", "password"], "groups": [{"group": "servers", "enforce": false}]});
-        EncryptionMode::Pin.write(&mut policy, "");
-        assert_eq!(
-            ["", "servers"].map(|group| EncryptionMode::of(&policy, group)),
-            [Some(EncryptionMode::Pin), None]
-        );
-        assert_eq!(policy["os_protectors"], json!(["tpm-pin", "password"]));
+            json!({"os_protectors": ["tpm", "fido2"], "groups": [{"group": "servers", "enforce": false}]});
+        choose(&mut policy, "", Some(Pin), None).unwrap();
+        assert_eq!(["", "servers"].map(|group| mode_of(&policy, group).unwrap()), [Some(Pin), Some(Keys)]);
+        assert_eq!(policy["os_protectors"], json!(["tpm-pin", "password", "fido2"]));
+    }
+
+    #[test]
+    fn a_new_exception_comes_first_and_a_changed_one_keeps_its_place() {
+        let mut policy =
+            json!({"groups": [{"group": "a", "may_change": "nothing"}, {"group": "b", "grace_days": 3}]});
+        for (group, mode, priority, order) in [
+            ("c", Some(Encrypt), None, "c a b"),
+            ("a", Some(Pin), Some(2), "c a b"),
+            ("b", Some(Keys), Some(3), "b c a"),
+            ("b", Some(Keys), Some(2), "c b a"),
+            ("d", Some(Report), Some(9), "c b a d"),
+            ("a", None, Some(3), "c b d"),
+            ("b", None, Some(2), "c b d"),
+            ("e", None, Some(1), "c b d"),
+        ] {
+            choose(&mut policy, group, mode, priority).unwrap();
+            assert_eq!(
+                (order_of(&policy).join(" "), mode_of(&policy, group).unwrap()),
+                (order.to_owned(), mode)
+            );
+        }
+        assert_eq!(policy["groups"][1], json!({"group": "b", "grace_days": 3}));
     }
 }

@@ -2,16 +2,17 @@
 
 use askama::Template;
 use serde_json::Value;
+use strongroom_domain::latest::AgentMode;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::values::ids::Invalid;
 use strongroom_domain::values::secrets::SecretKind;
 
-use super::modes::{self, EncryptionMode, ModeRow};
+use super::modes::{self, ModeTable};
 use super::settings::{RuleSetting, SettingControl, SettingSection, sections_of, settings_of};
 use super::{answer, or_problem};
 use crate::service::ServiceError;
-use crate::web::oversight::rules::{EffectAnswer, PolicyAnswer, PolicyKind};
+use crate::web::oversight::rules::{EffectAnswer, PolicyAnswer, PolicyKind, save_edited_compliance};
 use crate::web::oversight::words;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
@@ -25,7 +26,7 @@ const CHANGED_MEANWHILE: &str = "somebody has changed the policy meanwhile";
 #[template(path = "oversight/rules.html", config = "web/askama.toml")]
 struct RulesPage<'a> {
     v: &'a PageRequest,
-    modes: Vec<ModeRow>,
+    modes: ModeTable,
     /// Who may see what, in a few sentences.
     summary: Vec<Text>,
     policies: Vec<(PolicyKind, PolicyAnswer, Vec<SettingSection>)>,
@@ -73,7 +74,7 @@ async fn show(v: &PageRequest, problem: Option<ServiceError>) -> PageResult {
         }
         policies.push((kind, stored, sections_of(kind)));
     }
-    let modes = modes::rows(v, &policies[0].1.policy, &policies[1].1.policy).await?;
+    let modes = ModeTable::read(v, &policies[0].1.policy, &policies[1].1.policy).await?;
     let page = RulesPage { v, modes, summary, policies, may_change: by.may(Operation::SetPolicy), problem };
     answer(&page, page.problem.as_ref())
 }
@@ -145,22 +146,22 @@ async fn take_step(v: &PageRequest, kind: PolicyKind, stored: &PolicyAnswer) -> 
         return Err(changed_meanwhile());
     }
     if saves {
-        // The form shows `may_change`, so it is left out on purpose.
-        let mut policy = policy;
-        if kind == PolicyKind::Compliance {
-            policy["may_change"] = policy.get("may_change").cloned().unwrap_or(Value::Null);
+        let request_id = v.request_id(&[&text]);
+        return match kind {
+            PolicyKind::Reveals => kind.set(by, request_id, text, stored.version).await,
+            PolicyKind::Compliance => save_edited_compliance(by, request_id, text, stored.version).await,
         }
-        let text = policy.to_string();
-        return kind.set(by, v.request_id(&[&text]), text, stored.version).await.and(saved());
+        .and(saved());
     }
     let changed = settings_of(kind)
         .into_iter()
         .filter(|setting| setting.entries(&policy) != setting.entries(&stored.policy));
-    // A new group is in its own row already. A mode stands for several settings.
-    let changed = changed.filter(|_| !is_short(v) || kind == PolicyKind::Compliance);
+    // The short forms describe the groups themselves. A mode for all computers may change further settings.
+    let changed = changed.filter(|setting| !is_short(v) || setting.path != "groups");
     let rows = changed
         .map(|setting| [setting.label(v), setting.in_words(v, &stored.policy), setting.in_words(v, &policy)]);
-    let changes = short_change.filter(|_| policy != stored.policy).into_iter().chain(rows).collect();
+    let changes =
+        short_change.filter(|_| policy != stored.policy).into_iter().flatten().chain(rows).collect();
     let effects = match or_problem(kind.preview(by, &text).await) {
         Ok(counted) => Ok(counted?),
         Err(fault) => Err(fault),
@@ -208,8 +209,9 @@ impl RulesPage<'_> {
         self.policies.iter().find(|(kind, ..)| kind.name() == name).map_or(0, |(_, stored, _)| stored.version)
     }
 
-    fn is_chosen(&self, row: &ModeRow, mode: &str) -> bool {
-        !row.follows_all && row.mode.map(EncryptionMode::name) == Some(mode)
+    /// The name of each mode, and what it does.
+    fn explanations(&self) -> [(Text, Text); AgentMode::ALL.len()] {
+        AgentMode::ALL.map(|mode| self.v.mode_texts(mode))
     }
 
     /// What the visitor has typed into the form of a new group.
@@ -221,8 +223,7 @@ impl RulesPage<'_> {
 impl RulesPreview<'_> {
     /// What the chosen mode does.
     fn mode_effect(&self) -> Option<Text> {
-        let mode = EncryptionMode::ALL.into_iter().find(|mode| mode.name() == self.v.field("mode"))?;
-        Some(self.v.t(mode.effect()))
+        Some(self.v.mode_texts(self.v.field("mode").parse().ok()?).1)
     }
 }
 

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 
 use serde_json::{Value, json};
-use strongroom_domain::latest::MayChange;
 use strongroom_domain::machines::reported::Code;
 use strongroom_domain::machines::reported::words::{Cipher, Protector};
 use strongroom_domain::policy::document::LAPSE_DAYS_DEFAULT;
@@ -57,7 +56,7 @@ pub(super) enum SettingControl {
     Names,
     /// One line of text.
     Line,
-    /// Lines such as `kiosks: enforce=false, required.fixed=false`.
+    /// Lines such as `kiosks: grace_days=14, required.fixed=false`.
     GroupSettings,
 }
 
@@ -80,7 +79,6 @@ pub(super) fn sections_of(kind: PolicyKind) -> Vec<SettingSection> {
     let approvers = choices("choice", ["helpdesk-advanced", "officer"].map(|role| (role, role)));
     let alone = choices("choice", ["allow", "approve", "deny"].map(|rule| (rule, rule)));
     let protectors = choices("protector", Protector::ALL.map(|protector| (protector, protector)));
-    let may_change = [choices("may_change", [(Value::Null, "unset")]), choices("may_change", MayChange::ALL.map(|what| (what, what)))];
     let codes = choices("fault", Code::ALL.map(|code| (code, code.number())));
     match kind {
         PolicyKind::Reveals => vec![
@@ -139,8 +137,6 @@ pub(super) fn sections_of(kind: PolicyKind) -> Vec<SettingSection> {
                 ("rotation_days", "setting.rotation_days", Refused, Number),
             ]),
             section("setting.agents", [
-                ("may_change", "setting.may_change", Refused, One(may_change.concat())),
-                ("enforce", "setting.enforce", Refused, option()),
                 ("organisation", "setting.organisation", Means("setting.cluster_name"), Line),
                 ("device_reasons", "setting.device_reasons", Means("setting.none"), Several(codes)),
                 ("groups", "setting.of_groups", Means("setting.none"), GroupSettings),
@@ -180,7 +176,7 @@ impl RuleSetting {
                 all.iter().map(|(value, ..)| value.clone()).filter(|value| chosen.contains(value)).collect()
             }
             (SettingControl::GroupSettings, Value::Array(groups)) => {
-                groups.iter().map(group_lines::write).collect()
+                groups.iter().filter_map(group_lines::write).collect()
             }
             (_, Value::Null) => Vec::new(),
             (_, Value::Object(named)) => {
@@ -236,9 +232,11 @@ impl RuleSetting {
             SettingControl::Lines => json!(entries),
             SettingControl::Line => entries.join(" ").into(),
             SettingControl::GroupSettings => {
-                let groups: Option<Value> = entries.iter().map(|line| group_lines::read(line)).collect();
-                groups.ok_or_else(|| {
-                    refused("on each line a group, a colon, and settings such as enforce=true, each once")
+                group_lines::merge(&policy[self.path], entries).ok_or_else(|| {
+                    refused(
+                        "on each line a group, a colon, and settings such as grace_days=14, each once; the mode is \
+                         chosen at the top of the Policy page",
+                    )
                 })?
             }
             SettingControl::Groups | SettingControl::Names => {
@@ -285,10 +283,9 @@ impl RuleSetting {
                 .code("example", "board: CEO-*, name@corp.example")
                 .code("unit", "corp.example/Sites/Berlin"),
             SettingControl::Names => v.t("setting.hint_names").code("example", "corp.example: CORP"),
-            SettingControl::GroupSettings => v.t("setting.hint_settings").code(
-                "example",
-                "pilot: may_change=everything, required.fixed=false, os_protectors=tpm tpm-pin",
-            ),
+            SettingControl::GroupSettings => v
+                .t("setting.hint_settings")
+                .code("example", "pilot: grace_days=14, required.fixed=false, minimum_cipher.os=xts-aes-256"),
             SettingControl::Lines if self.path == "users.never" => {
                 v.t("setting.hint_names").code("example", r"CORP\tech-*")
             }
@@ -331,7 +328,13 @@ mod tests {
         for (kind, policy) in
             PolicyKind::ALL.into_iter().zip([json!(reveals.unwrap()), json!(compliance.unwrap())])
         {
-            let mut typed = json!({});
+            // The modes and the order of the groups are no part of these forms.
+            let groups = json!([{"group": "pilot", "enforce": false},
+                {"group": "7", "may_change": "passwords", "os_protectors": []}, {"group": "plain"}]);
+            let mut typed = match kind {
+                PolicyKind::Reveals => json!({}),
+                PolicyKind::Compliance => json!({"enforce": true, "may_change": "nothing", "groups": groups}),
+            };
             for setting in settings_of(kind) {
                 setting.write(&setting.entries(&policy), &mut typed).unwrap();
             }

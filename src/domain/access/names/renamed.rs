@@ -1,0 +1,63 @@
+//! Finds the two records of a computer that was renamed after its enrolment.
+//!
+//! Its agent keeps the name of its certificate, and only reports the new one. An import without serial numbers then adds a
+//! second record under the new name. A device can report any name, so the records are never joined automatically: the search
+//! lists both, and an officer decides.
+
+use super::{CALLED_MAX, MachineName, NamedMachine, domain_of, resolve};
+use crate::access::enrolment::devices_of;
+use crate::reports::lookup;
+use crate::state::{Rows, StateError};
+use crate::values::ids::MachineId;
+use crate::values::typed::lower;
+
+/// Two records that are probably one computer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SplitRecord {
+    /// The record to which the agent reports.
+    pub old: MachineId,
+    /// The record with the name that the agent reports. It has no agent of its own.
+    pub new: MachineId,
+}
+
+impl SplitRecord {
+    /// The pair that `id` belongs to, as either of the two.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn find<R: Rows>(rows: &R, id: &MachineId) -> Result<Option<Self>, StateError> {
+        match Self::with_old(rows, id)? {
+            None => Self::with_new(rows, id),
+            found => Ok(found),
+        }
+    }
+
+    pub(crate) fn with_new<R: Rows>(rows: &R, new: &MachineId) -> Result<Option<Self>, StateError> {
+        for reported in
+            rows.rows::<MachineName>(&MachineName::prefix(new.parts().0, true), None, CALLED_MAX)?
+        {
+            if let Some(pair) = Self::with_old(rows, &reported.machine)?.filter(|pair| pair.new == *new) {
+                return Ok(Some(pair));
+            }
+        }
+        Ok(None)
+    }
+
+    fn with_old<R: Rows>(rows: &R, old: &MachineId) -> Result<Option<Self>, StateError> {
+        let name =
+            lookup::compliance(rows, old)?.and_then(|record| MachineId::called(&record.report.name).ok());
+        let Some(name) = name.filter(|name| !name.has_host_of(old)) else { return Ok(None) };
+        let (NamedMachine::Known(new) | NamedMachine::OfNewDomain(new)) =
+            resolve(rows, &name, &domain_of(rows, old)?)?
+        else {
+            return Ok(None);
+        };
+        let both = [lookup::access(rows, old)?, lookup::access(rows, &new)?];
+        let serials = both.each_ref().map(|own| Some(lower(own.as_ref()?.serial.as_ref()?.as_str())));
+        let is_another_computer = matches!(serials, [Some(one), Some(other)] if one != other)
+            || lookup::compliance(rows, &new)?.is_some()
+            || !devices_of(rows, &new)?.is_empty();
+        let is_retired = both.iter().flatten().any(|access| access.life.retirement().is_some());
+        Ok((!is_another_computer && !is_retired).then(|| Self { old: old.clone(), new }))
+    }
+}

@@ -1,0 +1,215 @@
+//! The mode of a computer's agent: one word for what the compliance policy tells it to do.
+//!
+//! A mode is not stored. It is derived from `may_change`, `enforce`, `required` and `os_protectors`, by the same functions
+//! that answer the agent. So the portal cannot show one mode while the agent is told another.
+
+use super::{CompliancePolicy, MayChange};
+use crate::access::MachineAccess;
+use crate::access::names::real_domain;
+use crate::compliance;
+use crate::compliance::groups::{GroupSettings, deciding_group};
+use crate::compliance::policy::{DriveSetting, asks_for_pin};
+use crate::keys::rotation::first_keys_of;
+use crate::machines::inventory::InventoryRecord;
+use crate::machines::reported::MachineReport;
+use crate::machines::reported::words::{Protection, VolumeKind};
+use crate::policy::patterns::PatternTargets;
+use crate::reports::{Bundle, lookup};
+use crate::state::{Rows, StateError};
+use crate::values::ids::MachineId;
+use crate::values::named::named;
+use crate::values::secrets::SecretKind;
+
+const NO_DRIVES: DriveSetting<bool> = DriveSetting { os: false, fixed: false, removable: false };
+
+/// What an agent does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AgentMode {
+    /// The cluster does not say, so MBAM's group policy and the agent's own settings decide.
+    Unset,
+    /// It escrows the keys that it finds, and changes no drive.
+    Report,
+    /// It also adds and rotates recovery keys.
+    Keys,
+    /// It also encrypts the required drives.
+    Encrypt,
+    /// It also asks the user for a PIN.
+    Pin,
+}
+
+named!(AgentMode, "mode":
+    Unset = "unset",
+    Report = "report",
+    Keys = "keys",
+    Encrypt = "encrypt",
+    Pin = "pin",
+);
+
+impl AgentMode {
+    /// Whether the agent encrypts drives without an order.
+    pub fn encrypts(self) -> bool {
+        matches!(self, Self::Encrypt | Self::Pin)
+    }
+}
+
+/// What the mode of a computer depends on, apart from the policy.
+pub struct ModeSubject {
+    /// What the patterns of groups are compared with.
+    pub targets: PatternTargets,
+    /// Whether it is retired.
+    pub is_retired: bool,
+    /// It has no OU yet, and a later import may give it one.
+    may_get_unit: bool,
+}
+
+impl ModeSubject {
+    /// Reads the computer `id`, which need not be known. `called` is the name that its agent uses, which may have a domain
+    /// that is not stored yet.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read<R: Rows>(rows: &R, id: &MachineId, called: &MachineId) -> Result<Self, StateError> {
+        let (imported, access) = (lookup::inventory(rows, id)?, lookup::access(rows, id)?);
+        let mut subject = Self::listed(id, called, imported.as_ref(), access.as_ref());
+        subject.may_get_unit = subject.may_get_unit
+            && lookup::compliance(rows, id)?.is_none_or(|record| may_be_windows(&record.report))
+            && first_keys_of(rows, id, 1)?.iter().all(|key| key.kind != SecretKind::FilevaultRecovery);
+        Ok(subject)
+    }
+
+    /// As [`ModeSubject::read`], from rows that were read.
+    pub fn of(bundle: &Bundle) -> Self {
+        let id = &bundle.machine.id;
+        let mut subject = Self::listed(id, id, bundle.inventory.as_ref(), bundle.access.as_ref());
+        subject.may_get_unit &=
+            bundle.compliance.as_ref().is_none_or(|record| may_be_windows(&record.report))
+                && !bundle.is_mac();
+        subject
+    }
+
+    fn listed(
+        id: &MachineId,
+        called: &MachineId,
+        imported: Option<&InventoryRecord>,
+        access: Option<&MachineAccess>,
+    ) -> Self {
+        // A computer that is joined only to Entra never gets an OU. An import lists it without a domain.
+        let is_outside_domains = imported.is_some_and(|record| {
+            [real_domain(&record.description.domain), id.parts().1, called.parts().1] == [""; 3]
+        });
+        Self {
+            targets: PatternTargets::without_reports(id, imported, access),
+            is_retired: access.is_some_and(|access| access.life.retirement().is_some()),
+            may_get_unit: access.is_none_or(|access| access.unit.is_empty()) && !is_outside_domains,
+        }
+    }
+}
+
+/// The mode of one computer, and where it comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ModeDecision {
+    /// The mode.
+    pub mode: AgentMode,
+    /// The group that it follows; `None` for the settings of all computers.
+    pub group: Option<String>,
+    /// A group with other settings that its OU may put it into. Until the OU is known, the agent encrypts nothing, because
+    /// it never decrypts.
+    pub awaited_group: Option<String>,
+    /// The kinds of drives that the agent encrypts.
+    drives: DriveSetting<bool>,
+}
+
+impl ModeDecision {
+    /// Whether the agent is told to encrypt now.
+    pub fn is_enforced(&self) -> bool {
+        self.mode.encrypts() && self.awaited_group.is_none()
+    }
+
+    /// Whether the agent encrypts a built-in drive of this `report` that it left unprotected `before`.
+    pub fn starts_encrypting(&self, before: &Self, report: &MachineReport) -> bool {
+        let is_added =
+            |kind| kind != VolumeKind::Removable && self.drives.of(kind) && !before.drives.of(kind);
+        may_be_windows(report)
+            && report
+                .volumes
+                .iter()
+                .any(|volume| volume.protection == Protection::Off && is_added(volume.kind))
+    }
+}
+
+impl super::Requirements {
+    /// Requires no drive to be encrypted. `may_change` stays, so that keys are rotated, and an administrator can still order
+    /// an encryption, as a task sequence does.
+    pub fn postpone_encryption(&mut self) {
+        (self.released.enforce, self.released.required) = (false, NO_DRIVES);
+    }
+}
+
+impl CompliancePolicy {
+    /// The mode of the computers that are in no group with settings.
+    pub fn default_mode(&self) -> AgentMode {
+        self.settings_in(&[]).0
+    }
+
+    /// The mode of the computers that are only in `group`; `None` if the group simply follows all computers.
+    pub fn own_mode(&self, group: &GroupSettings) -> Option<AgentMode> {
+        let (mode, _) = self.settings_in(&[group]);
+        let is_set =
+            group.may_change().is_some() || (group.enforce.is_some() && self.added.may_change.is_none());
+        (is_set || mode != self.default_mode()).then_some(mode)
+    }
+
+    /// Whether `group` has a mode of its own, and contains the computer.
+    pub fn has_mode_for(&self, group: &str, targets: &PatternTargets) -> bool {
+        self.groups_of(targets).iter().any(|own| own.group == group && self.own_mode(own).is_some())
+    }
+
+    /// Whether a computer may have to wait for its OU.
+    pub fn depends_on_units(&self) -> bool {
+        self.groups.iter().any(GroupSettings::depends_on_units)
+    }
+
+    /// The mode of a computer.
+    pub fn decide(&self, subject: &ModeSubject) -> ModeDecision {
+        let groups = self.groups_of(&subject.targets);
+        let settings = self.settings_in(&groups);
+        let followed = deciding_group(&groups)
+            .or(groups.first().copied().filter(|first| self.own_mode(first).is_some()));
+        let would_differ = |added: &&GroupSettings| {
+            let is_member =
+                |own: &&GroupSettings| groups.iter().chain([added]).any(|other| other.group == own.group);
+            self.settings_in(&Vec::from_iter(self.groups.iter().filter(is_member))) != settings
+        };
+        let (mode, required) = (settings.0, settings.1.required);
+        let awaited = (self.groups.iter())
+            .filter(|own| mode.encrypts() && subject.may_get_unit && own.depends_on_units())
+            .find(would_differ);
+        ModeDecision {
+            mode,
+            group: followed.map(|own| own.group.clone()),
+            awaited_group: awaited.map(|own| own.group.clone()),
+            drives: if mode.encrypts() && awaited.is_none() { required } else { NO_DRIVES },
+        }
+    }
+
+    /// The mode and the other settings of a computer that is in exactly these `groups`.
+    fn settings_in(&self, groups: &[&GroupSettings]) -> (AgentMode, compliance::CompliancePolicy) {
+        let mut policy = self.for_groups(groups);
+        let mode = match self.may_change_in(groups) {
+            Some(MayChange::Nothing) => AgentMode::Report,
+            Some(MayChange::Passwords) => AgentMode::Keys,
+            None if !policy.enforce => AgentMode::Unset,
+            _ if policy.required.os && asks_for_pin(&policy.os_protectors) => AgentMode::Pin,
+            _ => AgentMode::Encrypt,
+        };
+        policy.enforce = mode.encrypts();
+        (mode, policy)
+    }
+}
+
+/// Only the agent for Windows encrypts by itself. A report without drives may come from any system.
+fn may_be_windows(report: &MachineReport) -> bool {
+    report.volumes.is_empty()
+        || report.volumes.iter().any(|volume| volume.volume.as_str().ends_with(':'))
+        || report.os.to_ascii_lowercase().contains("windows")
+}
