@@ -5,6 +5,8 @@ use crate::{AgentError, AgentErrorKind};
 
 pub(super) const NOT_ACTIVATED: u32 = 0x8031_0008;
 pub(super) const THIN_STORAGE: u32 = 0x8031_00A5;
+/// The result of a hardware test at which the user typed a wrong PIN.
+pub(super) const WRONG_PIN: u32 = 0x8031_0043;
 /// The codes with which Windows rejects a new PIN or password.
 const SECRET_REJECTED: [u32; 6] =
     [0x8031_0068, 0x8031_0080, 0x8031_0081, 0x8031_009A, 0x8031_00A4, 0x8031_00CC];
@@ -67,7 +69,7 @@ pub(super) fn cause(code: u32) -> Option<&'static str> {
         0x8031_0041 => {
             "the TPM measured another start than expected; remove bootable media, and update the firmware"
         }
-        0x8031_0043 => "the PIN was typed wrongly when the computer started",
+        WRONG_PIN => "the PIN was typed wrongly when the computer started",
         0x8031_0040 => "Windows runs in safe mode",
         0x8031_0048 => "the firmware does not support BitLocker; update it",
         0x8031_005B | 0x8031_0083 | 0x8031_0084 | 0x8031_0090..=0x8031_0092 => {

@@ -5,7 +5,7 @@ use strongroom_domain::latest::HardwareTest;
 use strongroom_domain::machines::reported::words::{Conversion, Protection, VolumeKind};
 use strongroom_protocol::signed::receipt::Receipt;
 
-use super::codes::CallError;
+use super::codes::{CallError, WRONG_PIN};
 use super::policy::Limit;
 use super::prompts::Prompt;
 use super::round::{ClusterInstructions, Round};
@@ -214,13 +214,24 @@ impl<'a, C: Cluster> VolumeWork<'a, C> {
 
     /// Windows forgets a failed test at the next restart. But it removes all protectors after the failure, so the agent can
     /// still detect it.
+    ///
+    /// A wrong PIN says nothing about the hardware, so the user is asked for a new one. The same happens if a test with a PIN
+    /// has failed for a cause that is forgotten: the next test still keeps a faulty computer from being encrypted.
     fn track_hardware_test(&mut self) {
         let (is_plain, is_bare) = (self.facts.conversion == Conversion::Decrypted, self.facts.is_bare());
-        let (status, proves_secret) = (self.facts.hardware_test.0, !self.opens_by_itself());
+        let ((status, code), proves_secret) = (self.facts.hardware_test, !self.opens_by_itself());
         let stored = self.stored_mut();
+        let was_pending = stored.hardware_test == HardwareTest::Pending;
+        let has_failed_unseen = status == HardwareTest::None && was_pending && is_bare;
+        let blames_pin = is_plain
+            && ((status == HardwareTest::Failed && code == WRONG_PIN)
+                || (has_failed_unseen && stored.is_secret_known));
+        if blames_pin && was_pending {
+            (stored.is_starting, stored.is_secret_known) = (false, false);
+        }
         stored.hardware_test = match (status, stored.hardware_test) {
-            _ if !is_plain => HardwareTest::None,
-            (HardwareTest::None, HardwareTest::Pending) if is_bare => HardwareTest::Failed,
+            _ if !is_plain || blames_pin => HardwareTest::None,
+            _ if has_failed_unseen => HardwareTest::Failed,
             (HardwareTest::None, HardwareTest::Failed) => HardwareTest::Failed,
             (status, _) => status,
         };

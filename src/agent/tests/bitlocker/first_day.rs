@@ -229,6 +229,34 @@ fn a_computer_that_fails_the_hardware_test_is_not_encrypted_until_a_later_one_pa
 }
 
 #[test]
+fn a_pin_that_is_mistyped_at_the_hardware_test_is_asked_for_again() {
+    // Windows tells of the cause only until the next restart.
+    for restarts in [1, 2] {
+        let pc = Pc::with(vec![Disk::plain('C')]).wanting_pin(3);
+        pc.round();
+        assert!(pc.answer(Topic::ChoosePin, Some("135791")).1.ends_with("EncryptAfterHardwareTest"));
+        pc.windows.user.secrets.borrow_mut().clear();
+        (0..restarts).for_each(|_| assert!(pc.windows.restart()));
+        assert_eq!([pc.round(), pc.round()], [""; 2]);
+        assert_eq!(pc.topic(), Some(Topic::ChoosePin));
+        assert!(pc.answer(Topic::ChoosePin, Some("246802")).1.ends_with("EncryptAfterHardwareTest"));
+        pc.pass_test();
+        assert!(pc.round().is_empty() && pc.windows.restart());
+        assert!(pc.windows.disk('C').is_protected());
+        assert_eq!(pc.windows.disk('C').kinds(), [RECOVERY, PIN]);
+    }
+}
+
+#[test]
+fn automatic_device_encryption_is_reported_as_a_drive_that_needs_no_key() {
+    let pc = Pc::with(vec![Disk::encrypted('C', &[]).with_clear_key(ENCRYPTED)]);
+    let needs_key = || pc.report().state().volumes[0].needs_recovery_key();
+    assert_eq!((pc.round(), needs_key()), (String::new(), false));
+    pc.cluster.may_change.set(Some(MayChange::Everything));
+    assert_eq!((pc.round().as_str(), needs_key()), ("+NumericalPassword +TPM EnableKeyProtectors", true));
+}
+
+#[test]
 fn the_hardware_test_of_an_administrator_goes_on() {
     let disk =
         Disk { conversion: DECRYPTED, hardware_test: TEST_PENDING, ..Disk::encrypted('C', &[PIN, RECOVERY]) };

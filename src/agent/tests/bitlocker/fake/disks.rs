@@ -60,6 +60,9 @@ pub struct Disk {
     pub auto_unlock: Option<KeyId>,
     #[serde(default)]
     pub hardware_test: u32,
+    /// The last hardware test has failed because the user did not know the PIN.
+    #[serde(default)]
+    pub has_failed_pin: bool,
     /// Its protectors are sealed to a TPM that was replaced or cleared since.
     #[serde(default)]
     pub has_stale_seal: bool,
@@ -146,6 +149,7 @@ impl Disk {
             protectors: Vec::new(),
             auto_unlock: None,
             hardware_test: 0,
+            has_failed_pin: false,
             has_stale_seal: false,
         }
     }

@@ -154,6 +154,7 @@ impl FakeWindows {
             match std::mem::take(&mut disk.hardware_test) {
                 TEST_PENDING if passes => (disk.conversion, disk.has_clear_key) = (ENCRYPTING, true),
                 TEST_PENDING => {
+                    disk.has_failed_pin = self.user.has_working_tpm.get() && !disk.of(PIN).is_empty();
                     (disk.hardware_test, disk.protectors, disk.method) = (TEST_FAILED, Vec::new(), 0)
                 }
                 _ => {}
@@ -198,7 +199,11 @@ impl FakeWindows {
                 one("NumericalPassword", Value::Text(inputs.protector(disk, Some(RECOVERY))?.secret))
             }
             "GetHardwareTestStatus" => {
-                let error = if disk.hardware_test == TEST_FAILED { 0x8031_0041 } else { 0 };
+                let error = match disk.hardware_test {
+                    TEST_FAILED if disk.has_failed_pin => 0x8031_0043,
+                    TEST_FAILED => 0x8031_0041,
+                    _ => 0,
+                };
                 let outputs = [("TestStatus", disk.hardware_test), ("TestError", error)];
                 Ok(outputs.map(|(name, number)| (name.to_owned(), Value::Number(number))).into())
             }
