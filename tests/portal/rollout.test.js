@@ -92,8 +92,10 @@ before(async () => {
   await eventually(async () => {
     assert.ok(JSON.parse(await cluster.cli("operator", "status", "--output", "json")).feature_level >= 13);
   });
+  await cluster.setPolicy({ reasons: { listed: ["Forgotten PIN"] } });
   await importUnits(...COMPUTERS.map((machine, place) => `${machine},${place < 4 ? "Berlin" : "Paris"}`));
   for (const machine of [...COMPUTERS, "NEW-1"]) {
+    // The cluster comes with the profile of one agent.
     if (!fs.existsSync(cluster.profile(`agent-${machine}`))) await cluster.issue("agent", machine);
   }
   for (const machine of COMPUTERS) await report(machine);
@@ -118,7 +120,7 @@ test("a new exception overrules an older group, after a preview that counts the 
   await previewGroup(page, "spared", { "Single computers": members["Group spared"].join("\n") });
   await save(page);
   await previewMode(page, "Group spared", REPORT);
-  await says(page, "1\nNo longer follows the mode of the group berlin", "spared, berlin");
+  await says(page, "1\nNo longer follows the group berlin", "spared, berlin");
   await save(page);
   assert.deepEqual(await rowsOf(page), [
     { row: ALL, mode: UNSET, followers: 3 },
@@ -134,6 +136,11 @@ test("a new exception overrules an older group, after a preview that counts the 
   await save(page);
   const { grace_days, ...answer } = await told(name(2));
   assert.deepEqual([modeOf(await told(name(1))), modeOf(answer), grace_days], [REPORT, PIN, 3]);
+  // A group with other settings and no mode would lend them to the computers of later groups.
+  await page.goto("/rules/compliance");
+  await page.getByLabel("Other settings for groups of computers").fill("");
+  await press(page, "Preview");
+  await save(page);
 });
 
 test("the key page announces no rotation and no new PIN under Report only", async () => {

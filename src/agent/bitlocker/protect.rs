@@ -95,7 +95,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
         self.facts.conversion == Conversion::Decrypted
             && self.kind() == VolumeKind::Os
             && self.facts.has(&WITH_TPM)
-            && (!stored.is_ordered || stored.hardware_test == HardwareTest::Failed)
+            && (!stored.is_ordered || stored.must_pass_test || stored.hardware_test == HardwareTest::Failed)
     }
 
     fn add(&self, unlock: &Unlock) -> Result<(), CallError> {

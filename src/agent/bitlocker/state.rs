@@ -39,6 +39,9 @@ pub struct BitLockerVolume {
     /// Windows forgets a failed test at the next restart.
     #[serde(default)]
     pub(super) hardware_test: HardwareTest,
+    /// A hardware test with a PIN has failed, and none has passed since. Not even an order skips the next one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) must_pass_test: bool,
     /// When the agent learned that its password was revealed. It is cleared once the user can unlock the volume as usual.
     pub(super) recovered_at: Option<Timestamp>,
     /// The deadline of the most recently revealed password. Its `is_over` is set once the volume has a protector for its
@@ -79,6 +82,7 @@ impl BitLockerVolume {
             is_secret_known: false,
             is_late,
             hardware_test: HardwareTest::None,
+            must_pass_test: false,
             recovered_at: None,
             recovery: None,
             due_since: None,

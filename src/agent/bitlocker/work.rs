@@ -229,6 +229,7 @@ impl<'a, C: Cluster> VolumeWork<'a, C> {
         if blames_pin && was_pending {
             (stored.is_starting, stored.is_secret_known) = (false, false);
         }
+        stored.must_pass_test = is_plain && (stored.must_pass_test || blames_pin);
         stored.hardware_test = match (status, stored.hardware_test) {
             _ if !is_plain || blames_pin => HardwareTest::None,
             _ if has_failed_unseen => HardwareTest::Failed,

@@ -145,7 +145,7 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
                 (Some(AgentErrorKind::Away), _) if state.enrolment_problem().is_some() => {
                     "connect this computer to your company's network or VPN; the agent then enrols by itself"
                 }
-                _ if state.enrolment_problem().is_some() => "tell your help desk that this computer is not enrolled",
+                _ if state.enrolment_problem().is_some() => "follow the advice above, or tell your help desk that this computer is not enrolled",
                 (Some(AgentErrorKind::Away), Some(problem)) if state.is_cut_off => &format!(
                     "no known server answers, and the agent keeps trying; if this lasts on your company's network, \
                      tell your help desk: {problem}"
@@ -164,6 +164,11 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
                 _ if worst.is_none() => "ask your help desk whether this computer must be encrypted",
                 _ => "nothing",
             };
+            // Without an enrolment no key is escrowed, whatever the other lines say.
+            let enrolment = match state.enrolment_problem() {
+                Some(problem) => Some(format!("no; {problem}")),
+                None => state.is_refused().then(|| "refused by the cluster".to_owned()),
+            };
             let lines = [
                 ("state", worst.map_or(without_volumes(state.reported_at, problem), VolumeCondition::text)),
                 (
@@ -177,11 +182,6 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
             let drives = Vec::from_iter(volumes.iter().filter(|_| cfg!(windows)).map(VolumeSummary::line));
             let lines = lines.into_iter().skip(if drives.is_empty() { 0 } else { 2 });
             let lines = drives.iter().map(|drive| ("drive", drive.as_str())).chain(lines);
-            // Without an enrolment no key is escrowed, whatever the other lines say.
-            let enrolment = match state.enrolment_problem() {
-                Some(problem) => Some(format!("no; {problem}")),
-                None => state.is_refused().then(|| "refused by the cluster".to_owned()),
-            };
             let lines = enrolment.iter().map(|text| ("enrolled", text.as_str())).chain(lines);
             let lines = lines.chain(allowed(state).map(|text| ("allowed", text))).chain([("to do", to_do)]);
             let lines = lines.chain(warnings.iter().flatten().map(|warning| ("warning", warning.as_str())));

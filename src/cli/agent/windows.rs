@@ -12,8 +12,11 @@ use strongroom_agent::{AgentErrorKind, RoundOutcome};
 use strongroom_domain::values::ids::MachineId;
 
 use super::{finish, status};
-use crate::cli::output::{OutputFormat, line};
+use crate::cli::output::{OutputFormat, line, wrapped};
 use crate::cli::{Exit, Failure, Global, Printer};
+
+/// Windows starts the dialog only at a sign-in.
+const SIGNED_IN_USER: &str = "a user who is signed in gets the agent's questions after the next sign-in, or by running `strongroom agent dialog`";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct AgentCommand {
@@ -98,17 +101,11 @@ impl AgentCommand {
                 let machine = machine.as_deref().map(MachineId::called).transpose()?;
                 let enrolled = Box::pin(installation.enrol(key_file.as_deref(), machine)).await;
                 let machine = enrolled.map_err(|error| match error.kind {
-                    AgentErrorKind::Away => Failure::from(error).with_hint(
-                        "the agent keeps trying, and enrols a new computer as soon as it reaches a node",
-                    ),
+                    AgentErrorKind::Away => Failure::from(error).with_hint(format!("the agent keeps trying, and enrols a new computer as soon as it reaches a node; {SIGNED_IN_USER}")),
                     _ => error.into(),
                 })?;
                 printer.result(&json!({ "machine": machine }), || {
-                    format!(
-                        "this computer is enrolled as {machine}\n\
-                         A user who is signed in gets the agent's questions after the next sign-in,\n\
-                         or after running `strongroom agent dialog`."
-                    )
+                    format!("this computer is enrolled as {machine}\n{}", wrapped("note: ", SIGNED_IN_USER))
                 })
             }
             AgentAction::RemoveOtherKeys { drive } => {

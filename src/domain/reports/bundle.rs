@@ -5,6 +5,7 @@ use super::lookup;
 use crate::access::MachineAccess;
 use crate::access::scope::Members;
 use crate::compliance::Exemption;
+use crate::compliance::latest::ModeSubject;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::{MachineKeyState, all_keys_of};
 use crate::machines::MachineRecord;
@@ -81,6 +82,14 @@ impl Bundle {
     pub fn is_mac(&self) -> bool {
         self.keys.iter().any(|known| known.key.kind == SecretKind::FilevaultRecovery)
             || self.compliance.as_ref().is_some_and(|record| letters(&record.report.os).starts_with("macos"))
+    }
+
+    /// What decides about the mode of its agent.
+    #[doc(hidden)]
+    pub fn mode_subject(&self) -> ModeSubject {
+        let id = &self.machine.id;
+        ModeSubject::listed(id, id, self.inventory.as_ref(), self.access.as_ref())
+            .reported(self.compliance.as_ref(), self.is_mac())
     }
 
     /// What decides about the groups of the machine.

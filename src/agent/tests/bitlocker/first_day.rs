@@ -248,6 +248,16 @@ fn a_pin_that_is_mistyped_at_the_hardware_test_is_asked_for_again() {
 }
 
 #[test]
+fn an_order_does_not_skip_the_test_after_one_that_may_have_failed_for_its_pin() {
+    let pc = Pc::with(vec![Disk::plain('C')]).wanting_pin(3);
+    pc.windows.user.has_working_tpm.set(false);
+    pc.round();
+    pc.answer(Topic::ChoosePin, Some("135791"));
+    assert!(pc.windows.restart() && pc.windows.restart());
+    assert!(pc.order(Order::Encrypt, "C:").ends_with("EncryptAfterHardwareTest"));
+}
+
+#[test]
 fn automatic_device_encryption_is_reported_as_a_drive_that_needs_no_key() {
     let pc = Pc::with(vec![Disk::encrypted('C', &[]).with_clear_key(ENCRYPTED)]);
     let needs_key = || pc.report().state().volumes[0].needs_recovery_key();

@@ -6,10 +6,15 @@
 
 use super::{CALLED_MAX, MachineName, NamedMachine, domain_of, resolve};
 use crate::access::enrolment::devices_of;
-use crate::reports::lookup;
+use crate::access::lookup::access;
+use crate::keys::rotation::first_keys_of;
+use crate::machines::lookup::compliance;
 use crate::state::{Rows, StateError};
-use crate::values::ids::MachineId;
+use crate::values::ids::{KeyId, MachineId};
 use crate::values::typed::lower;
+
+/// Most keys of the new record that are compared with the report.
+const COMPARED_KEYS_MAX: usize = 64;
 
 /// Two records that are probably one computer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,18 +49,22 @@ impl SplitRecord {
     }
 
     fn with_old<R: Rows>(rows: &R, old: &MachineId) -> Result<Option<Self>, StateError> {
-        let name =
-            lookup::compliance(rows, old)?.and_then(|record| MachineId::called(&record.report.name).ok());
+        let Some(report) = compliance(rows, old)?.map(|record| record.report) else { return Ok(None) };
+        let name = MachineId::called(&report.name).ok();
         let Some(name) = name.filter(|name| !name.has_host_of(old)) else { return Ok(None) };
         let (NamedMachine::Known(new) | NamedMachine::OfNewDomain(new)) =
             resolve(rows, &name, &domain_of(rows, old)?)?
         else {
             return Ok(None);
         };
-        let both = [lookup::access(rows, old)?, lookup::access(rows, &new)?];
+        let both = [access(rows, old)?, access(rows, &new)?];
+        // Imported keys that the agent does not have may be those of the computer that had the name before.
+        let keys = first_keys_of(rows, &new, COMPARED_KEYS_MAX)?;
+        let is_on_a_drive = |key: KeyId| report.volumes.iter().any(|volume| volume.lists(key));
         let serials = both.each_ref().map(|own| Some(lower(own.as_ref()?.serial.as_ref()?.as_str())));
         let is_another_computer = matches!(serials, [Some(one), Some(other)] if one != other)
-            || lookup::compliance(rows, &new)?.is_some()
+            || !(keys.is_empty() || keys.iter().any(|key| is_on_a_drive(key.id)))
+            || compliance(rows, &new)?.is_some()
             || !devices_of(rows, &new)?.is_empty();
         let is_retired = both.iter().flatten().any(|access| access.life.retirement().is_some());
         Ok((!is_another_computer && !is_retired).then(|| Self { old: old.clone(), new }))

@@ -3,22 +3,23 @@
 //! A mode is not stored. It is derived from `may_change`, `enforce`, `required` and `os_protectors`, by the same functions
 //! that answer the agent. So the portal cannot show one mode while the agent is told another.
 
+use std::collections::BTreeSet;
+
 use super::{CompliancePolicy, MayChange};
-use crate::access::MachineAccess;
 use crate::access::names::real_domain;
-use crate::compliance;
+use crate::access::{self, MachineAccess};
 use crate::compliance::groups::{GroupSettings, deciding_group};
 use crate::compliance::policy::{DriveSetting, asks_for_pin};
 use crate::keys::rotation::first_keys_of;
 use crate::machines::inventory::InventoryRecord;
-use crate::machines::reported::MachineReport;
 use crate::machines::reported::words::{Protection, VolumeKind};
+use crate::machines::reported::{ComplianceRecord, MachineReport, VolumeState};
 use crate::policy::patterns::PatternTargets;
-use crate::reports::{Bundle, lookup};
 use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;
 use crate::values::named::named;
 use crate::values::secrets::SecretKind;
+use crate::{compliance, machines};
 
 const NO_DRIVES: DriveSetting<bool> = DriveSetting { os: false, fixed: false, removable: false };
 
@@ -58,8 +59,8 @@ pub struct ModeSubject {
     pub targets: PatternTargets,
     /// Whether it is retired.
     pub is_retired: bool,
-    /// It has no OU yet, and a later import may give it one.
-    may_get_unit: bool,
+    /// It has no OU yet, a later import may give it one, and its agent may have a drive to encrypt.
+    may_wait: bool,
 }
 
 impl ModeSubject {
@@ -69,25 +70,17 @@ impl ModeSubject {
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn read<R: Rows>(rows: &R, id: &MachineId, called: &MachineId) -> Result<Self, StateError> {
-        let (imported, access) = (lookup::inventory(rows, id)?, lookup::access(rows, id)?);
-        let mut subject = Self::listed(id, called, imported.as_ref(), access.as_ref());
-        subject.may_get_unit = subject.may_get_unit
-            && lookup::compliance(rows, id)?.is_none_or(|record| may_be_windows(&record.report))
-            && first_keys_of(rows, id, 1)?.iter().all(|key| key.kind != SecretKind::FilevaultRecovery);
-        Ok(subject)
+        let (imported, access) = (machines::lookup::inventory(rows, id)?, access::lookup::access(rows, id)?);
+        let subject = Self::listed(id, called, imported.as_ref(), access.as_ref());
+        if !subject.may_wait {
+            return Ok(subject);
+        }
+        let is_mac = first_keys_of(rows, id, 1)?.iter().any(|key| key.kind == SecretKind::FilevaultRecovery);
+        Ok(subject.reported(machines::lookup::compliance(rows, id)?.as_ref(), is_mac))
     }
 
-    /// As [`ModeSubject::read`], from rows that were read.
-    pub fn of(bundle: &Bundle) -> Self {
-        let id = &bundle.machine.id;
-        let mut subject = Self::listed(id, id, bundle.inventory.as_ref(), bundle.access.as_ref());
-        subject.may_get_unit &=
-            bundle.compliance.as_ref().is_none_or(|record| may_be_windows(&record.report))
-                && !bundle.is_mac();
-        subject
-    }
-
-    fn listed(
+    /// The computer as imports describe it.
+    pub(crate) fn listed(
         id: &MachineId,
         called: &MachineId,
         imported: Option<&InventoryRecord>,
@@ -100,7 +93,25 @@ impl ModeSubject {
         Self {
             targets: PatternTargets::without_reports(id, imported, access),
             is_retired: access.is_some_and(|access| access.life.retirement().is_some()),
-            may_get_unit: access.is_none_or(|access| access.unit.is_empty()) && !is_outside_domains,
+            may_wait: access.is_none_or(|access| access.unit.is_empty()) && !is_outside_domains,
+        }
+    }
+
+    /// Adds its last report. A computer whose drives are all set up has no reason to wait, and its agent must go on resuming
+    /// their protection.
+    pub(crate) fn reported(self, record: Option<&ComplianceRecord>, is_mac: bool) -> Self {
+        let is_untouched = |volume: &VolumeState| {
+            volume.kind != VolumeKind::Removable
+                && volume.protection == Protection::Off
+                && !volume.needs_recovery_key()
+        };
+        let may_start = |report: &MachineReport| {
+            may_be_windows(report)
+                && (report.volumes.is_empty() || report.state().volumes.iter().any(is_untouched))
+        };
+        Self {
+            may_wait: self.may_wait && !is_mac && record.is_none_or(|record| may_start(&record.report)),
+            ..self
         }
     }
 }
@@ -159,9 +170,19 @@ impl CompliancePolicy {
         (is_set || mode != self.default_mode()).then_some(mode)
     }
 
-    /// Whether `group` has a mode of its own, and contains the computer.
-    pub fn has_mode_for(&self, group: &str, targets: &PatternTargets) -> bool {
-        self.groups_of(targets).iter().any(|own| own.group == group && self.own_mode(own).is_some())
+    /// The groups whose mode or other settings a computer has under this policy and loses under the `next`, although they still
+    /// contain it.
+    pub fn overruled_by(&self, next: &Self, subject: &ModeSubject) -> BTreeSet<String> {
+        let (before, after) = (self.decide(subject), next.decide(subject));
+        let first = self.groups_of(&subject.targets).first().map(|own| &own.group);
+        let later = next.groups_of(&subject.targets).into_iter().skip(1).filter(|own| {
+            let had_mode = before.group.as_ref() == Some(&own.group) && next.own_mode(own).is_some();
+            let has_more =
+                !own.required.is_empty() || !own.minimum_cipher.is_empty() || own.grace_days.is_some();
+            (had_mode && before.group != after.group && before.mode != after.mode)
+                || (has_more && first == Some(&own.group))
+        });
+        later.map(|own| own.group.clone()).collect()
     }
 
     /// Whether a computer may have to wait for its OU.
@@ -182,7 +203,7 @@ impl CompliancePolicy {
         };
         let (mode, required) = (settings.0, settings.1.required);
         let awaited = (self.groups.iter())
-            .filter(|own| mode.encrypts() && subject.may_get_unit && own.depends_on_units())
+            .filter(|own| mode.encrypts() && subject.may_wait && own.depends_on_units())
             .find(would_differ);
         ModeDecision {
             mode,

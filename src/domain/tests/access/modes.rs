@@ -28,7 +28,7 @@ impl Fleet {
         let policy = latest::CompliancePolicy::in_force(state).unwrap();
         let decision = policy.decide(&ModeSubject::read(state, &id(machine), &id(called)).unwrap());
         if let Some(known) = lookup::machine(state, &id(machine)).unwrap().filter(|_| machine == called) {
-            assert_eq!(policy.decide(&ModeSubject::of(&Bundle::read(state, known).unwrap())), decision);
+            assert_eq!(policy.decide(&Bundle::read(state, known).unwrap().mode_subject()), decision);
         }
         decision
     }
@@ -74,13 +74,14 @@ fn a_computer_waits_only_if_a_unit_could_change_what_it_does() {
 }
 
 #[test]
-fn a_computer_that_gets_no_unit_or_does_not_encrypt_by_itself_does_not_wait() {
+fn a_computer_that_gets_no_unit_or_has_nothing_to_encrypt_does_not_wait() {
     let mut fleet = Fleet::with_modes("everything", &[KIOSKS_REPORT]);
     fleet.report_plain("LNX-1", |report| report.volumes[0].volume = "luks-1".parse().unwrap());
+    fleet.report(&named("DONE-1"), &[], &[1]);
     let description = Description { model: "Contoso Book".to_owned(), ..Description::default() };
     let row = ImportedMachine { machine: id("CLOUD-1"), description, users: Vec::new() };
     fleet.run(&caller(Role::Importer, "import"), Action::ImportMachines(vec![row]));
-    assert_eq!(["LNX-1", "CLOUD-1"].map(|machine| fleet.waits_for_unit(machine)), [false; 2]);
+    assert_eq!(["LNX-1", "DONE-1", "CLOUD-1"].map(|machine| fleet.waits_for_unit(machine)), [false; 3]);
     // It was only in a list of purchases, and has now joined the domain.
     assert!(fleet.decision("CLOUD-1", "CLOUD-1.corp.example").awaited_group.is_some());
 }
@@ -100,6 +101,23 @@ fn a_group_without_a_mode_is_followed_by_nobody_but_may_add_a_pin() {
     ] {
         let decision = fleet.decision(machine, machine);
         assert_eq!((decision.mode, decision.group.as_deref()), (mode, group), "{machine}");
+    }
+}
+
+#[test]
+fn a_group_that_comes_first_overrules_the_mode_or_the_settings_of_another() {
+    let pilot = r#"{"group": "pilot", "may_change": "everything"}"#;
+    for (lab, is_overruled) in [
+        (r#"{"group": "lab", "may_change": "nothing"}"#, true),
+        (r#"{"group": "lab", "required": {"fixed": false}}"#, true),
+        (r#"{"group": "lab", "may_change": "everything"}"#, false),
+    ] {
+        let fleets = [&[lab][..], &[pilot, lab]].map(|groups| Fleet::with_modes("everything", groups));
+        let [old, new] =
+            fleets.each_ref().map(|own| latest::CompliancePolicy::in_force(&own.replica.state).unwrap());
+        let subject =
+            ModeSubject::read(&fleets[0].replica.state, &id("PILOT-LAB"), &id("PILOT-LAB")).unwrap();
+        assert_eq!(old.overruled_by(&new, &subject).contains("lab"), is_overruled, "{lab}");
     }
 }
 

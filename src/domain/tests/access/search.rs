@@ -199,7 +199,11 @@ fn a_renamed_computer_is_found_before_the_record_that_an_import_has_made_for_its
     }
     assert_eq!(fleet.keys_for(BEN, [ANNAS_KEY]), [0_u128; 0], "a reported name gives no right");
 
-    // A record with an agent of its own is another computer.
+    // A record with other keys, or with an agent of its own, is another computer.
+    fleet.import("PC-OLD", &[(7, Some(BEN), None)]);
+    fleet.rename(&named(MAC), "PC-OLD", &[BEN], &[BENS_KEY]);
+    assert_eq!(pair(&fleet, MAC), None);
+    assert_eq!(ids(&fleet.search_as(&advanced(), "PC-OLD").machines), ["PC-OLD", MAC]);
     fleet.report(&named(new), &[BEN], &[]);
     assert_eq!([pair(&fleet, LONDON), pair(&fleet, new)], [None, None]);
 }

@@ -57,8 +57,22 @@ impl Service {
         Ok(ListRequestsResponse { requests, control: Some(switch(&self.node.view()?)?) })
     }
 
-    /// Returns one request of the queue, with a page of its machines.
+    /// Returns one request of the queue, with a page of its machines. If it changes groups so that computers are told to encrypt,
+    /// its details say how many.
     pub async fn show_request(
+        &self,
+        caller: &Caller,
+        request: ShowRequestRequest,
+    ) -> Result<ShowRequestResponse, ServiceError> {
+        let mut page = self.request_page(caller, request).await?;
+        if let Some(request) = &mut page.request {
+            request.details.extend(self.encryption_by(request).await);
+        }
+        Ok(page)
+    }
+
+    /// As [`Service::show_request`], without a pass over the fleet.
+    pub(crate) async fn request_page(
         &self,
         caller: &Caller,
         request: ShowRequestRequest,
@@ -89,12 +103,7 @@ impl Service {
             return Err(gone());
         }
         let reader = caller.clone();
-        if let Some(mut page) =
-            self.read_state(move |view| Ok(queue::page(view, &reader, id, after)?)).await?
-        {
-            if let Some(request) = &mut page.request {
-                request.details.extend(self.encryption_by(id).await);
-            }
+        if let Some(page) = self.read_state(move |view| Ok(queue::page(view, &reader, id, after)?)).await? {
             return Ok(page);
         }
         let id = id.to_string();
@@ -102,8 +111,9 @@ impl Service {
         Ok(ShowRequestResponse { request: Some(other.ok_or_else(gone)?), ..ShowRequestResponse::default() })
     }
 
-    /// The policy of reveals that the open request `id` would set. A node that cannot read its state has none.
-    pub(crate) async fn requested_policy(&self, id: RequestId) -> Option<String> {
+    /// The policy of reveals that an open request would set. A node that cannot read its state has none.
+    pub(crate) async fn requested_policy(&self, request: &GuardedRequest) -> Option<String> {
+        let id = RequestId(request.id.parse().ok().filter(|_| request.kind == "set-policy")?);
         let open = self.read_state(|view| Ok(Request::queue(view, now())?)).await.ok()?;
         match open.into_iter().find(|own| own.has_had_id(id))?.deed {
             control::Deed::SetPolicy { policy, .. } => Some(policy),
@@ -111,9 +121,9 @@ impl Service {
         }
     }
 
-    /// A line for the approver, if the request `id` changes groups so that agents are told to encrypt.
-    async fn encryption_by(&self, id: RequestId) -> Option<String> {
-        let policy = Policy::stored(&self.requested_policy(id).await?).ok()?;
+    /// A line for the approver, if the request changes groups so that agents are told to encrypt.
+    async fn encryption_by(&self, request: &GuardedRequest) -> Option<String> {
+        let policy = Policy::stored(&self.requested_policy(request).await?).ok()?;
         let counted = match self.effects_of_reveals(policy.released).await {
             Ok(effects) => effects.0.get(&PolicyEffect::StartsEncrypting)?.0.to_string(),
             Err(why) => format!("unknown ({})", why.message()),

@@ -31,7 +31,7 @@ pub(in crate::service) const PAGE_MACHINES: usize = 512;
 pub enum PolicyEffect {
     /// Its last report has an unprotected drive that its agent is now told to encrypt.
     StartsEncrypting,
-    /// It is still in this group, whose mode it had, but an earlier group now decides.
+    /// It is still in this group, whose mode or other settings it had, but an earlier group now decides.
     Overrules(String),
     /// Its encryption waits from now on until an import names its OU.
     WaitsForUnit,
@@ -83,11 +83,8 @@ impl PolicyEffects {
         if before.awaited_group.is_none() && after.awaited_group.is_some() {
             self.count(PolicyEffect::WaitsForUnit, machine);
         }
-        if let Some(group) =
-            before.group.as_ref().filter(|_| before.mode != after.mode && before.group != after.group)
-            && policies[1].has_mode_for(group, targets)
-        {
-            self.count(PolicyEffect::Overrules(group.clone()), machine);
+        for group in policies[0].overruled_by(policies[1], subject) {
+            self.count(PolicyEffect::Overrules(group), machine);
         }
         let [was, is] = [&before, &after].map(|own| own.is_enforced() && own.mode == AgentMode::Pin);
         if was != is {
@@ -140,11 +137,7 @@ impl Service {
                 let lines = [&old, &request].map(|policy| MachineLine::judge(&bundle, &query, policy));
                 let [Some(before), Some(after)] = lines else { continue };
                 let reported = (bundle.compliance.as_ref(), bundle.exemption.as_ref());
-                effects.count_settings(
-                    [&old, &request],
-                    (&after.machine, &ModeSubject::of(&bundle)),
-                    reported,
-                );
+                effects.count_settings([&old, &request], (&after.machine, &bundle.mode_subject()), reported);
                 if before.verdict.status != after.verdict.status {
                     effects.count(
                         PolicyEffect::Status(before.verdict.status, after.verdict.status),

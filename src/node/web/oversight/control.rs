@@ -24,6 +24,17 @@ pub async fn request(by: Overseer<'_>, id: &str, after: &str) -> Result<ShowRequ
     by.service().show_request(&reader(by), message).await
 }
 
+/// The same for a page that shows the whole preview of a new policy itself.
+pub async fn request_page(
+    by: Overseer<'_>,
+    id: &str,
+    after: &str,
+) -> Result<ShowRequestResponse, ServiceError> {
+    by.service()
+        .request_page(&reader(by), ShowRequestRequest { id: id.to_owned(), after: after.to_owned() })
+        .await
+}
+
 /// An officer reads the whole queue, and the advanced help desk its requests for many keys.
 fn reader(by: Overseer<'_>) -> Caller {
     match by.account.in_role(&[Role::HelpdeskAdvanced]) {

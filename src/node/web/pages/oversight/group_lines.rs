@@ -28,7 +28,7 @@ pub(super) fn write(entry: &Value) -> Option<String> {
 }
 
 /// The policy's `groups` with the settings of these `lines`. The `stored` entries keep their modes and their order, and new
-/// ones come last. `None` if a line cannot be read.
+/// ones come first, so that they count. `None` if a line cannot be read.
 pub(super) fn merge(stored: &Value, lines: &[String]) -> Option<Value> {
     let mut typed: Vec<Map<String, Value>> = lines.iter().map(|line| read(line)).collect::<Option<_>>()?;
     let mut groups = Vec::new();
@@ -41,13 +41,15 @@ pub(super) fn merge(stored: &Value, lines: &[String]) -> Option<Value> {
         let is_emptied = settings.len() == 1 && write(entry).is_some();
         groups.extend((!is_emptied).then_some(settings));
     }
-    Some(groups.into_iter().chain(typed).collect())
+    Some(typed.into_iter().chain(groups).collect())
 }
 
 /// Whether the setting `name` of `entry` is no part of its line.
 fn is_hidden(entry: &Value, name: &str) -> bool {
-    let is_as_by_mode =
-        || !entry["may_change"].is_null() && [json!([]), json!(PIN_PROTECTORS)].contains(&entry[LIST]);
+    let is_as_by_mode = || match entry["may_change"].as_str() {
+        Some("everything") if entry[LIST] == json!(PIN_PROTECTORS) => true,
+        may_change => may_change.is_some() && entry[LIST] == json!([]),
+    };
     name == GROUP || OF_MODE.contains(&name) || (name == LIST && is_as_by_mode())
 }
 
@@ -92,7 +94,7 @@ mod tests {
         assert_eq!(write(&pilot), None);
         let lines = ["new: grace_days=2", "kiosks: required.fixed=false"].map(str::to_owned);
         let kiosks = json!({"group": "kiosks", "enforce": false, "required": {"fixed": false}});
-        assert_eq!(merge(&stored, &lines), Some(json!([pilot, kiosks, {"group": "new", "grace_days": 2}])));
+        assert_eq!(merge(&stored, &lines), Some(json!([{"group": "new", "grace_days": 2}, pilot, kiosks])));
     }
 
     #[test]

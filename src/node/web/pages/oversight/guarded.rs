@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use askama::Template;
 use strongroom_domain::access::control::{self as rules, Deed, Request};
-use strongroom_domain::values::ids::{Identity, RequestId, Timestamp};
+use strongroom_domain::values::ids::{Identity, Timestamp};
 use strongroom_protocol::proto::latest::{GuardedRequest, RequestedMachine};
 use tokio::time::timeout;
 
@@ -60,7 +60,7 @@ pub(in crate::web::pages) async fn beside_approvals(v: &PageRequest) -> Result<O
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
-    let shown = match control::request(v.overseer()?, &v.http.id, v.field("after")).await {
+    let shown = match control::request_page(v.overseer()?, &v.http.id, v.field("after")).await {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidArgument) => {
             return closed(v);
         }
@@ -100,10 +100,8 @@ pub(super) fn closed(v: &PageRequest) -> PageResult {
 impl<'a> GuardedRequests<'a> {
     async fn of(v: &'a PageRequest, requests: Vec<GuardedRequest>) -> Result<Self, ServiceError> {
         let mut previews = BTreeMap::new();
-        for request in requests.iter().filter(|own| own.kind == "set-policy" && own.granted_by.is_empty()) {
-            if let Ok(id) = request.id.parse().map(RequestId)
-                && let Some(policy) = v.service().requested_policy(id).await
-            {
+        for request in requests.iter().filter(|own| own.granted_by.is_empty()) {
+            if let Some(policy) = v.service().requested_policy(request).await {
                 let preview = PolicyKind::Reveals.preview(v.overseer()?, &policy);
                 let patience = if v.http.id.is_empty() { LIST_PATIENCE } else { Duration::MAX };
                 let too_slow = |_| Err(ServiceError::unavailable("the fleet is large, so open the request"));

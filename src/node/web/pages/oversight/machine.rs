@@ -202,7 +202,7 @@ impl MachinePage<'_> {
                 (!has_errors && !waits).then_some("problems.fix_not_encrypted")
             }
             // Without a protector, Windows refuses to resume protection.
-            ProtectionOff if has_only_clear_key => Some("problems.fix_clear_key"),
+            ProtectionOff if has_only_clear_key => (!waits).then_some("problems.fix_clear_key"),
             ProtectionOff => Some("problems.fix_protection_off"),
             WeakCipher => Some("problems.fix_weak_cipher"),
             NoOsVolume | StateUnknown => Some("problems.fix_unknown"),

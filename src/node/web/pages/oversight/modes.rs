@@ -79,8 +79,9 @@ impl ModeTable {
 }
 
 impl ModeRow {
+    /// Whether this priority is selected. A group without a mode has none selected, so that it can get its place with its mode.
     pub fn has_priority(&self, priority: impl Borrow<usize>) -> bool {
-        self.priority == Some(*priority.borrow())
+        self.mode.is_some() && self.priority == Some(*priority.borrow())
     }
 
     /// The entries of its list: value, label, and whether it is the present one.
@@ -141,7 +142,8 @@ pub(super) fn change(
     Ok(changes)
 }
 
-/// Gives `group` a mode and a priority. A group that had no mode of its own comes first, unless it is moved elsewhere.
+/// Gives `group` a mode, and a priority if one is given. Without one, a group that had no mode comes before all that have one.
+/// It stays below the leading groups without a mode, whose settings for drives and grace periods must still count.
 fn choose(
     policy: &mut Value,
     group: &str,
@@ -153,20 +155,32 @@ fn choose(
         return Ok(());
     }
     let (old_mode, old_place) = (mode_of(policy, group)?, place_of(policy, group));
-    let moved_to =
-        priority.map(|priority| priority.saturating_sub(1)).filter(|place| Some(*place) != old_place);
+    let chosen_place = priority.map(|priority| priority.saturating_sub(1));
     let mut groups: Vec<Value> = items(&policy["groups"]).cloned().collect();
     let mut entry = old_place.map_or_else(|| json!({ "group": group }), |place| groups.remove(place));
+    let is_moved = chosen_place.is_some() && chosen_place != old_place;
     match mode {
-        _ if mode == old_mode && (moved_to.is_some() || mode.is_none()) => {}
+        // A move alone changes no setting. Choosing the same mode again updates the settings that it stands for.
+        _ if mode == old_mode && (is_moved || mode.is_none()) => {}
         Some(AgentMode::Unset) => {}
-        Some(mode) => write_mode(&mut entry, policy, mode),
+        Some(mode) => {
+            if !mode.encrypts() && entry["os_protectors"] == json!(PIN_PROTECTORS) {
+                remove(&mut entry, &["os_protectors"]);
+            }
+            write_mode(&mut entry, policy, mode);
+        }
         None => remove(&mut entry, &["may_change", "enforce", "os_protectors"]),
     }
     if entry != json!({ "group": group }) {
-        let is_new_exception = old_mode.is_none() && mode.is_some();
-        let place = moved_to.or(old_place.filter(|_| !is_new_exception)).unwrap_or(0);
-        groups.insert(place.min(groups.len()), entry);
+        let all = parsed(policy)?;
+        let others = all.groups.iter().filter(|own| own.group != group);
+        let first_mode = others.take_while(|own| all.own_mode(own).is_none()).count();
+        let place = match old_place {
+            Some(place) if old_mode.is_some() || mode.is_none() => place,
+            Some(place) => place.min(first_mode),
+            None => first_mode,
+        };
+        groups.insert(chosen_place.unwrap_or(place).min(groups.len()), entry);
     }
     if groups.is_empty() {
         remove(policy, &["groups"]);
@@ -180,7 +194,7 @@ fn choose_for_all(policy: &mut Value, mode: AgentMode) {
     if mode == AgentMode::Unset {
         return remove(policy, &["may_change", "enforce"]);
     }
-    if mode.encrypts() && policy.get("may_change").is_none() {
+    if mode.encrypts() {
         // `may_change` for all would overrule the older way to spare a group.
         let groups = policy.get_mut("groups").and_then(Value::as_array_mut).into_iter().flatten();
         for spared in groups.filter(|own| own["enforce"] == false && own["may_change"].is_null()) {
@@ -195,7 +209,7 @@ fn choose_for_all(policy: &mut Value, mode: AgentMode) {
 /// a later PIN for all computers does not change it.
 fn write_mode(own: &mut Value, inherited: &Value, mode: AgentMode) {
     let setting = |path| own.pointer(path).or(inherited.pointer(path)).cloned().unwrap_or_default();
-    let (protectors, is_required) = (setting("/os_protectors"), setting("/required/os") == true);
+    let (protectors, is_required) = (setting("/os_protectors"), setting("/required/os") != false);
     own["may_change"] = json!(match mode {
         AgentMode::Unset | AgentMode::Report => "nothing",
         AgentMode::Keys => "passwords",
@@ -313,9 +327,17 @@ mod tests {
     fn a_mode_for_all_keeps_spared_groups_and_other_protectors() {
         let mut policy =
             json!({"os_protectors": ["tpm", "fido2"], "groups": [{"group": "servers", "enforce": false}]});
+        choose(&mut policy, "", Some(Report), None).unwrap();
         choose(&mut policy, "", Some(Pin), None).unwrap();
         assert_eq!(["", "servers"].map(|group| mode_of(&policy, group).unwrap()), [Some(Pin), Some(Keys)]);
         assert_eq!(policy["os_protectors"], json!(["tpm-pin", "password", "fido2"]));
+    }
+
+    #[test]
+    fn a_group_that_no_longer_encrypts_needs_no_pin() {
+        let mut policy = json!({});
+        [Pin, Keys].into_iter().for_each(|mode| choose(&mut policy, "pilot", Some(mode), None).unwrap());
+        assert_eq!(policy["groups"], json!([{"group": "pilot", "may_change": "passwords"}]));
     }
 
     #[test]
@@ -325,12 +347,14 @@ mod tests {
         for (group, mode, priority, order) in [
             ("c", Some(Encrypt), None, "c a b"),
             ("a", Some(Pin), Some(2), "c a b"),
-            ("b", Some(Keys), Some(3), "b c a"),
-            ("b", Some(Keys), Some(2), "c b a"),
-            ("d", Some(Report), Some(9), "c b a d"),
-            ("a", None, Some(3), "c b d"),
-            ("b", None, Some(2), "c b d"),
-            ("e", None, Some(1), "c b d"),
+            ("b", Some(Keys), Some(3), "c a b"),
+            ("b", None, None, "c a b"),
+            ("b", Some(Keys), None, "b c a"),
+            ("b", None, Some(1), "b c a"),
+            ("d", Some(Report), None, "b d c a"),
+            ("d", Some(Report), Some(9), "b c a d"),
+            ("a", None, Some(3), "b c d"),
+            ("e", None, Some(1), "b c d"),
         ] {
             choose(&mut policy, group, mode, priority).unwrap();
             assert_eq!(
@@ -338,6 +362,6 @@ mod tests {
                 (order.to_owned(), mode)
             );
         }
-        assert_eq!(policy["groups"][1], json!({"group": "b", "grace_days": 3}));
+        assert_eq!(policy["groups"][0], json!({"group": "b", "grace_days": 3}));
     }
 }
