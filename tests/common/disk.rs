@@ -16,9 +16,22 @@ impl SmallDisk {
 
     /// Has another size from now on.
     pub fn resize(&self, size: &str) {
+        assert!(self.remount(size), "the disk cannot be resized to {size}");
+    }
+
+    /// Shrinks to what is in use plus `bytes`. It measures again if a node allocates its reserves meanwhile.
+    pub fn leave_free(&self, bytes: u64) {
+        let shrink = |_| {
+            let disk = rustix::fs::statvfs(&self.0).expect("a file system");
+            self.remount(&((disk.f_blocks - disk.f_bfree) * disk.f_frsize + bytes).to_string())
+        };
+        assert!((0..5).any(shrink), "the disk cannot be shrunk");
+    }
+
+    fn remount(&self, size: &str) -> bool {
         let mut mount = Command::new("mount");
         mount.args(["-o", &format!("remount,size={size}")]).arg(&self.0);
-        assert!(mount.status().expect("mount").success(), "of another size");
+        mount.status().expect("mount").success()
     }
 }
 

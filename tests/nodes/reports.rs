@@ -374,10 +374,7 @@ async fn a_full_disk_stops_reports_that_need_files_but_not_escrows() {
     let officer = test.client("officer", &[1]);
     assert_eq!(rest(&mut begun(&officer).await).await.expect("whole"), 100);
 
-    let status = test.client("operator", &[1]).status().await.expect("status");
-    let node = status.nodes.iter().find(|node| node.id == 1).expect("itself");
-    let used = (node.disk_size_bytes - node.disk_free_bytes).div_ceil(MIB);
-    disk.resize(&format!("{}m", used + 40));
+    disk.leave_free(40 * MIB);
     // What is left is for the log, but for what a report would have taken of it before it looked.
     let filler = data.join("filler");
     let mut file = std::fs::File::create(&filler).expect("room");
