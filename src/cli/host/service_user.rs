@@ -4,6 +4,7 @@
 //! the ids of the service's user, and the limits of the unit's sandbox are checked by hand.
 
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
@@ -60,10 +61,15 @@ impl ServiceUser {
             found
         });
         let Some(mut found) = of_user else { return of_root };
+        // `StateDirectory=` creates the data directory, or gives it to the user, before the service starts.
+        let is_prepared = loaded.config.data_dir.metadata().is_ok_and(|found| found.uid() == self.user);
+        let is_left_to_systemd = |finding: &Invalid| finding.field == "data_dir" && !is_prepared;
         for (own, of_root) in
             [(&mut found.problems, of_root.problems), (&mut found.warnings, of_root.warnings)]
         {
             own.retain(|finding| !PASSED_BY_SYSTEMD.contains(&finding.field.as_str()));
+            own.retain(|finding| !is_left_to_systemd(finding));
+            own.extend(of_root.iter().filter(|finding| is_left_to_systemd(finding)).cloned());
             // Without the key, the user's checks of the other TLS files end early.
             let missed = |finding: &Invalid| {
                 finding.field.starts_with("tls.") && own.iter().all(|own| own.field != finding.field)
