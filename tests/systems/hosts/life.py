@@ -427,7 +427,9 @@ class Life:
         self.buy(olga, self.manual.hosts["omar"])
         self.manual.words["FIRST_ADMIN"] = "admin"
         self.manual.follow("install", "Switch two-person control on")
-        wait_for("the profile on the host is refused", lambda: self.one.attempt("strongroom access list")[0] == 4)
+        # Without the flag, root would act as the node's operator.
+        with_profile = f"strongroom access list --profile {PROFILE}"
+        wait_for("the profile on the host is refused", lambda: self.one.attempt(with_profile)[0] == 4)
         # The last step of outages.md gives this command in words.
         for node_id in self.lost_ids:
             olga.run(f"strongroom member revoke {node_id}")
