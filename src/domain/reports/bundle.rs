@@ -16,8 +16,6 @@ use crate::policy::patterns::PatternTargets;
 use crate::state::{Rows, StateError};
 use crate::values::ids::UserName;
 use crate::values::sealed::{Fingerprint, Sealed};
-use crate::values::secrets::SecretKind;
-use crate::values::typed::letters;
 
 /// Everything known of one machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,8 +78,7 @@ impl Bundle {
     /// Whether it is a Mac, by its keys or by its report.
     #[doc(hidden)]
     pub fn is_mac(&self) -> bool {
-        self.keys.iter().any(|known| known.key.kind == SecretKind::FilevaultRecovery)
-            || self.compliance.as_ref().is_some_and(|record| letters(&record.report.os).starts_with("macos"))
+        ModeSubject::is_mac(&self.keys, self.compliance.as_ref())
     }
 
     /// What decides about the mode of its agent.

@@ -10,7 +10,7 @@ use crate::access::names::real_domain;
 use crate::access::{self, MachineAccess};
 use crate::compliance::groups::{GroupSettings, deciding_group};
 use crate::compliance::policy::{DriveSetting, asks_for_pin};
-use crate::keys::rotation::first_keys_of;
+use crate::keys::rotation::{MachineKeyState, recent_keys_of};
 use crate::machines::inventory::InventoryRecord;
 use crate::machines::reported::words::{Protection, VolumeKind};
 use crate::machines::reported::{ComplianceRecord, MachineReport, VolumeState};
@@ -19,6 +19,7 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;
 use crate::values::named::named;
 use crate::values::secrets::SecretKind;
+use crate::values::typed::letters;
 use crate::{compliance, machines};
 
 const NO_DRIVES: DriveSetting<bool> = DriveSetting { os: false, fixed: false, removable: false };
@@ -75,8 +76,14 @@ impl ModeSubject {
         if !subject.may_wait {
             return Ok(subject);
         }
-        let is_mac = first_keys_of(rows, id, 1)?.iter().any(|key| key.kind == SecretKind::FilevaultRecovery);
-        Ok(subject.reported(machines::lookup::compliance(rows, id)?.as_ref(), is_mac))
+        let record = machines::lookup::compliance(rows, id)?;
+        Ok(subject.reported(record.as_ref(), Self::is_mac(&recent_keys_of(rows, id)?, record.as_ref())))
+    }
+
+    /// Whether the computer with these `keys` and this last report is a Mac.
+    pub(crate) fn is_mac(keys: &[MachineKeyState], record: Option<&ComplianceRecord>) -> bool {
+        keys.iter().any(|known| known.key.kind == SecretKind::FilevaultRecovery)
+            || record.is_some_and(|record| letters(&record.report.os).starts_with("macos"))
     }
 
     /// The computer as imports describe it.

@@ -1,7 +1,7 @@
 //! The search: one field that takes whatever the caller says. [`strongroom_domain::reports::search`] has the rules.
 
 use askama::Template;
-use strongroom_domain::latest::Reason;
+use strongroom_domain::latest::{Reason, SplitRecord};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::search::FoundBy;
@@ -102,15 +102,15 @@ pub(super) async fn page(v: &PageRequest) -> PageResult {
     }
     let listed = |machine| FoundComputer::new(machine, search);
     page.computers = found.machines.into_iter().map(listed).collect();
-    let host = |name: &str| Some(fold(MachineId::called(name).ok()?.parts().0));
-    let reporting = page.computers.iter().filter(|own| own.about.reported_at_ms.is_some());
-    let reported_names =
-        Vec::from_iter(reporting.filter_map(|own| Some((host(&own.about.name)?, own.about.machine.clone()))));
+    let shown = Vec::from_iter(page.computers.iter().map(|own| own.about.machine.clone()));
     for computer in &mut page.computers {
-        if computer.about.no_key == NoKey::NoReport.as_str() {
-            let own = host(&computer.about.machine);
-            let former = reported_names.iter().find(|(name, _)| Some(name) == own.as_ref());
-            computer.renamed_from = former.map(|(_, machine)| machine.clone());
+        if computer.about.no_key == NoKey::NoReport.as_str()
+            && let Ok(id) = computer.about.machine.parse::<MachineId>()
+        {
+            let split = v.service().read_state(move |view| Ok(SplitRecord::find(view, &id)?)).await?;
+            // The visitor may not see every record.
+            computer.renamed_from =
+                split.map(|split| split.old.to_string()).filter(|old| shown.contains(old));
         }
         let FoundMachine { machine, found_as, no_key, .. } = &computer.about;
         if no_key == NoKey::NotForUser.as_str()

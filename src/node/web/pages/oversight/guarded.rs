@@ -1,7 +1,7 @@
 //! The requests on the page of approvals that are neither reveals nor exemptions, and the page of one of them.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use askama::Template;
 use strongroom_domain::access::control::{self as rules, Deed, Request};
@@ -18,7 +18,7 @@ use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
 use crate::web::pages::{APPROVERS, OFFICERS, PageResult, redirect};
 
-/// Longest wait for a preview on the list of all requests, where callers wait for their keys too.
+/// Longest wait for the previews on the list of all requests, where callers wait for their keys too.
 const LIST_PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Template)]
@@ -99,11 +99,15 @@ pub(super) fn closed(v: &PageRequest) -> PageResult {
 
 impl<'a> GuardedRequests<'a> {
     async fn of(v: &'a PageRequest, requests: Vec<GuardedRequest>) -> Result<Self, ServiceError> {
-        let mut previews = BTreeMap::new();
+        let (mut previews, began) = (BTreeMap::new(), Instant::now());
         for request in requests.iter().filter(|own| own.granted_by.is_empty()) {
             if let Some(policy) = v.service().requested_policy(request).await {
                 let preview = PolicyKind::Reveals.preview(v.overseer()?, &policy);
-                let patience = if v.http.id.is_empty() { LIST_PATIENCE } else { Duration::MAX };
+                let patience = if v.http.id.is_empty() {
+                    LIST_PATIENCE.saturating_sub(began.elapsed())
+                } else {
+                    Duration::MAX
+                };
                 let too_slow = |_| Err(ServiceError::unavailable("the fleet is large, so open the request"));
                 previews
                     .insert(request.id.clone(), timeout(patience, preview).await.unwrap_or_else(too_slow));
