@@ -2,6 +2,8 @@
 //!
 //! Each check is a duty, so its failure reaches `status`, the metrics and the alerts. None affects readiness.
 
+use std::fs::File;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +25,7 @@ use strongroom_util::task::spawn_blocking;
 
 use crate::duties::{Duties, Failure, Schedule};
 use crate::service::failing::{
-    DIRECTORY_IMPORT, NAME_RESOLUTION, PORTAL_CERTIFICATE, REVOCATION_FILE, SIGN_IN_SETTINGS,
+    DIRECTORY_IMPORT, NAME_RESOLUTION, PORTAL_CERTIFICATE, REVOCATION_FILE, SIGN_IN_SETTINGS, START_FILES,
 };
 use crate::service::{Service, now};
 
@@ -38,6 +40,8 @@ pub(super) struct Checks {
     controllers: Vec<String>,
     /// Where the manual puts revocation lists, if no setting names a file for them.
     unused_list: Option<PathBuf>,
+    /// The files that the node has read once, at its start.
+    start_files: Vec<PathBuf>,
     pub portal_certificate: Option<Arc<WebCertificate>>,
     /// The names in `status.ignore`.
     pub ignored: Vec<String>,
@@ -72,7 +76,11 @@ impl Checks {
         portal_certificate: Option<Arc<WebCertificate>>,
     ) -> Self {
         let controllers = directory.iter().flat_map(|directory| &directory.controllers);
+        let identity = Some(&config.identity.node_key).filter(|_| config.identity.command.is_empty());
+        let directory_ca = directory.and_then(|own| own.ca.as_ref());
+        let provider_ca = config.web.as_ref().and_then(|web| web.oidc.as_ref()?.ca.as_ref());
         Self {
+            start_files: [identity, directory_ca, provider_ca].into_iter().flatten().cloned().collect(),
             addresses_file: addresses_file(config),
             controllers: controllers.map(|url| address_of(url).to_owned()).collect(),
             unused_list: unused_list(config),
@@ -93,6 +101,7 @@ impl Checks {
                 });
             };
         start(NAME_RESOLUTION, |checks, service| Box::pin(checks.names(service)));
+        start(START_FILES, |checks, _| Box::pin(checks.start_files()));
         if self.unused_list.is_some() {
             start(REVOCATION_FILE, |checks, _| Box::pin(checks.revocation_file()));
         }
@@ -119,6 +128,19 @@ impl Checks {
             tracing::debug!(%error, "the addresses of the other hosts are not saved");
         }
         outcomes.into_iter().collect::<Result<(), _>>().map_err(|error| Failure::new(error.to_string()))
+    }
+
+    /// Otherwise a mistaken `chown` on all hosts would show only when they restart. A missing file is no fault, because a site may
+    /// provide the identity only for the start.
+    async fn start_files(&self) -> Result<(), Failure> {
+        let is_denied = |path: &PathBuf| {
+            File::open(path).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+        };
+        let files = self.start_files.clone();
+        let denied = spawn_blocking(move || files.into_iter().find(is_denied)).await.unwrap_or_default();
+        lasting(denied.map(|path| {
+            format!("the service may no longer read {}, so it would not start again", path.display())
+        }))
     }
 
     async fn revocation_file(&self) -> Result<(), Failure> {

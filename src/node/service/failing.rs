@@ -16,6 +16,7 @@ pub(crate) const NAME_RESOLUTION: &str = "name-resolution";
 pub(crate) const PORTAL_CERTIFICATE: &str = "portal-certificate";
 pub(crate) const REVOCATION_FILE: &str = "revocation-file";
 pub(crate) const SIGN_IN_SETTINGS: &str = "sign-in-settings";
+pub(crate) const START_FILES: &str = "start-files";
 
 /// The warnings. A failure of name resolution comes first, because it may cause the others.
 pub(super) fn faults(failing: &[FailingDuty]) -> Vec<Fault> {
@@ -39,6 +40,7 @@ fn fault(same: &[&FailingDuty]) -> Fault {
         PORTAL_CERTIFICATE => Remedy::PortalCertificate(*node).of(at),
         REVOCATION_FILE => Remedy::RevocationFile(*node).of(at),
         SIGN_IN_SETTINGS => Remedy::SignInSettings(*node).of(at),
+        START_FILES => Remedy::StartFiles(*node).of(at),
         _ => Remedy::Log(*node).of(format!("{at_since}, the background task {name} fails: {error}")),
     }
 }

@@ -64,6 +64,7 @@ pub(super) enum Remedy {
     Room(NodeId),
     SignInSettings(NodeId),
     Start(NodeId),
+    StartFiles(NodeId),
     StopClone,
     StopOldNode,
     StopOneCluster,
@@ -249,6 +250,13 @@ impl Remedy {
                     node,
                     "name that file as `crl` in the section [tls] of node.toml, and restart it",
                     CHECK_AND_RESTART,
+                )]
+            }
+            Self::StartFiles(node) => {
+                vec![at(
+                    node,
+                    "run this check, and then the command that it prints",
+                    "strongroom server --dry-run",
                 )]
             }
             Self::Room(node) => vec![at(

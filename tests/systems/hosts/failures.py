@@ -127,6 +127,8 @@ class Failures(FirstHour):
                 no_sign_in + "directory-password.*denied",
                 False,
             ),
+            Row("identity file: unreadable", lambda: unreadable(f"{DATA}/identity.key", one), "read .*identity.key"),
+            Row("company's CA file: unreadable", lambda: unreadable(f"{SETTINGS}/corp-ca.crt", one), "corp-ca.crt"),
             Row("client secret: unreadable", lambda: unreadable(f"{SETTINGS}/oidc-secret", one), "oidc-secret.*denied"),
             Row(
                 "mail secret: unreadable", lambda: unreadable(f"{SETTINGS}/mail.secret", *nodes), "mail.secret.*denied"
