@@ -2,6 +2,8 @@
 
 use std::str::FromStr;
 
+use uuid::fmt::Hyphenated;
+
 use crate::values::ids::{Invalid, KeyId};
 use crate::values::typed::{hex_digit, is_separator};
 
@@ -34,9 +36,9 @@ impl KeyIdPrefix {
 
 impl FromStr for KeyIdPrefix {
     type Err = Invalid;
-    /// Ignores case, braces, separators, and the label that a screen has before the id: `Recovery key ID: `.
+    /// Ignores case, braces, separators, and the text around the id, as in a line of the recovery screen or a file name.
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let text = without_label(text);
+        let text = whole_id_in(text).unwrap_or_else(|| without_label(text));
         let expected = format!("the first {KEY_ID_PREFIX_MIN_DIGITS} to 32 hexadecimal digits of a key id");
         if is_part_of_password(text) {
             return Err(Invalid::new("key_id", format!("{expected}, not of a recovery password")));
@@ -56,7 +58,21 @@ impl FromStr for KeyIdPrefix {
     }
 }
 
+/// The only whole id in `text`, if it is written with hyphens.
+fn whole_id_in(text: &str) -> Option<&str> {
+    let words = text.split(|letter: char| !(letter.is_ascii_alphanumeric() || letter == '-'));
+    let mut ids = words.filter(|part| part.parse::<Hyphenated>().is_ok());
+    ids.next().filter(|first| ids.all(|other| other.eq_ignore_ascii_case(first)))
+}
+
 fn without_label(mut text: &str) -> &str {
+    // A label in any language has words, and ends with a colon.
+    if let Some((label, id)) = text.rsplit_once(':')
+        && label.trim().contains(' ')
+        && label.chars().all(|letter| !letter.is_ascii_digit())
+    {
+        text = id;
+    }
     let is_between = |letter: char| is_separator(letter) || letter == ':';
     for _ in 0..LABEL_WORDS_MAX {
         let Some((word, behind)) = text.split_once(is_between) else { break };
