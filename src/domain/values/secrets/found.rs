@@ -2,6 +2,7 @@
 //! Windows, or the output of `manage-bde`, `systemd-cryptenroll` or `fdesetup`. A key is recognised by its
 //! groups, not by the words around it.
 
+use super::luks::{is_of_fleet, is_of_ubuntu};
 use super::{FIELD, SecretKind, canonical};
 use crate::values::ids::{Invalid, KeyId};
 use crate::values::secret::Secret;
@@ -121,8 +122,9 @@ pub fn is_type_name(text: &str) -> bool {
 /// could be a serial number, or words of four letters.
 pub fn kind_of(text: &Secret) -> Option<SecretKind> {
     let kinds = [SecretKind::BitlockerPassword, SecretKind::LuksRecovery, SecretKind::FilevaultRecovery];
-    // Only its source can tell such a passphrase from other text.
-    if text.expose_text().is_some_and(|text| super::luks::is_of_fleet(text.trim())) {
+    // Only its source can tell Fleet's passphrase from other text. Ubuntu's key is left to `likely_kind`, because `apply` checks
+    // texts with this function, and so its answers cannot change.
+    if text.expose_text().map(str::trim).is_some_and(|text| is_of_fleet(text) || is_of_ubuntu(text)) {
         return None;
     }
     kinds.into_iter().find(|kind| {
@@ -132,9 +134,12 @@ pub fn kind_of(text: &Secret) -> Option<SecretKind> {
     })
 }
 
-/// As [`kind_of`], but also recognises a mistyped BitLocker password, so that an error can say what is wrong
-/// with it.
+/// As [`kind_of`], but also recognises Ubuntu's recovery key, and a mistyped BitLocker password, so that an error can say what is
+/// wrong with it.
 pub fn likely_kind(text: &Secret) -> Option<SecretKind> {
+    if text.expose_text().is_some_and(|text| is_of_ubuntu(text.trim())) {
+        return Some(SecretKind::LuksRecovery);
+    }
     let letters = || text.expose_text().unwrap_or_default().chars().filter(|letter| !is_separator(*letter));
     let is_long = letters().count() > 30;
     let is_password = is_long && letters().all(|letter| letter.is_ascii_digit());
@@ -182,6 +187,8 @@ fn keys_in(text: &str, kind: SecretKind, dashes: usize) -> Vec<KeyInText> {
                 None => before.push((id, text_before(text, word).ends_with('{'))),
             }
         } else if count == dashes
+            // See `kind_of`.
+            && !is_of_ubuntu(word)
             && let Ok(secret) = canonical(kind, &Secret::from(word.to_owned()))
         {
             ids_follow.get_or_insert(true);
@@ -294,5 +301,12 @@ mod tests {
         // A mistyped key gets the error about its groups, which says more.
         assert!(find(kind, &ONE[..48], None).unwrap_err().contains("only 7 groups"));
         assert_eq!(find(SecretKind::Generic, "two\nlines", None), Ok(("two\nlines".to_owned(), None)));
+    }
+
+    #[test]
+    fn the_check_of_texts_stays_as_released_for_the_key_of_ubuntu() {
+        let key = "00011-00022-00033-00044-00055-00066-00077-65535";
+        assert_eq!(likely_kind(&Secret::from(key.to_owned())), Some(SecretKind::LuksRecovery));
+        assert!([key, &format!("a {key}")].iter().all(|text| check_is_none("name", text).is_ok()));
     }
 }

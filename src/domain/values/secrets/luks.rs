@@ -1,5 +1,6 @@
 //! systemd's recovery keys for LUKS2: 256 bits as 64 modhex characters in 8 groups of 8, as
-//! `systemd-cryptenroll --recovery-key` prints them. Fleet's agent makes a passphrase for the same purpose, which counts as one too.
+//! `systemd-cryptenroll --recovery-key` prints them. The passphrase of Fleet's agent and Ubuntu's recovery key serve the same purpose,
+//! and count as such keys too.
 
 use zeroize::Zeroizing;
 
@@ -20,9 +21,9 @@ const SHAPE: Shape = Shape {
     },
 };
 
-/// The key in lower case with hyphens. A passphrase of Fleet stays as it is: its case counts.
+/// The key in lower case with hyphens. The keys of Fleet and Ubuntu stay as they are.
 pub(super) fn canonical(text: &str) -> Result<Secret, Invalid> {
-    if is_of_fleet(text) {
+    if is_of_fleet(text) || is_of_ubuntu(text) {
         return Ok(Secret::from(text.to_owned()));
     }
     Ok(SHAPE.join(&SHAPE.parse(text)?))
@@ -35,6 +36,14 @@ pub fn is_of_fleet(text: &str) -> bool {
     text.split('-').count() == 4
         && text.split('-').all(is_group)
         && text.bytes().any(|byte| byte != b'-' && !MODHEX.contains(&byte.to_ascii_lowercase()))
+}
+
+/// Whether `text` is the recovery key of Ubuntu's TPM-backed encryption: 8 groups of 5 digits, each a 16-bit number.
+pub(super) fn is_of_ubuntu(text: &str) -> bool {
+    let is_group = |group: &str| {
+        group.len() == 5 && group.bytes().all(|byte| byte.is_ascii_digit()) && group.parse::<u16>().is_ok()
+    };
+    text.split('-').count() == 8 && text.split('-').all(is_group)
 }
 
 /// The recovery key that stands for `bytes`, 256 random bits.
