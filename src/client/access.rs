@@ -34,10 +34,18 @@ impl Client {
     #[doc(hidden)]
     pub async fn change_machine_with_reasons(
         &self,
-        request: &proto::ChangeMachineRequest,
+        request: &proto::latest::ChangeMachineRequest,
     ) -> Result<proto::latest::MachineFacts, ClientError> {
-        self.call(|request_id| WithAdditions(proto::ChangeMachineRequest { request_id, ..request.clone() }))
-            .await
+        self.call(|request_id| proto::latest::ChangeMachineRequest { request_id, ..request.clone() }).await
+    }
+
+    /// A page of the machines in use whose current key goes to nobody. `after` is empty for the first page.
+    #[doc(hidden)]
+    pub async fn unassigned(
+        &self,
+        after: &str,
+    ) -> Result<proto::latest::ListUnassignedResponse, ClientError> {
+        self.call(|_| proto::latest::ListUnassignedRequest { after: after.to_owned() }).await
     }
 
     /// A page of the users who have lost keys by the rules of assignments. `after` is empty for the first page.

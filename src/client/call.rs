@@ -24,9 +24,9 @@ use strongroom_protocol::proto::latest::policy_service_client::PolicyServiceClie
 use strongroom_protocol::proto::latest::{
     CountImportRequest, CountImportResponse, ImportAccountsRequest, ImportAccountsResponse,
     JoinSourcesRequest, JoinSourcesResponse, LiftBlockRequest, LiftBlockResponse, ListAccountsRequest,
-    ListAccountsResponse, ListRequestsRequest, ListRequestsResponse, RequireApprovalRequest,
-    SalvageChangesRequest, SalvageChangesResponse, SalvageKeyringRequest, SalvageKeyringResponse,
-    ShowRequestRequest, ShowRequestResponse, TwoPersonControl,
+    ListAccountsResponse, ListRequestsRequest, ListRequestsResponse, ListUnassignedRequest,
+    ListUnassignedResponse, RequireApprovalRequest, SalvageChangesRequest, SalvageChangesResponse,
+    SalvageKeyringRequest, SalvageKeyringResponse, ShowRequestRequest, ShowRequestResponse, TwoPersonControl,
 };
 use strongroom_protocol::proto::policy_service_client::PolicyServiceClient;
 use strongroom_protocol::proto::portal_service_client::PortalServiceClient;
@@ -100,6 +100,7 @@ unary! {
     LatestAccessClient {
         import_accounts(ImportAccountsRequest) -> ImportAccountsResponse;
         list_accounts(ListAccountsRequest) -> ListAccountsResponse;
+        list_unassigned(ListUnassignedRequest) -> ListUnassignedResponse;
     }
     AccessServiceClient {
         change_machine(ChangeMachineRequest) -> MachineFacts;
@@ -191,6 +192,14 @@ unary! {
     }
 }
 
+impl UnaryRequest for latest::ChangeMachineRequest {
+    type Response = latest::MachineFacts;
+
+    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
+        LatestAccessClient::new(channel).change_machine(request).await
+    }
+}
+
 impl UnaryRequest for latest::RotateKeyringRequest {
     type Response = RotateKeyringResponse;
 
@@ -234,7 +243,6 @@ macro_rules! with_additions {
 }
 
 with_additions! {
-    access_service_client::AccessServiceClient.change_machine(ChangeMachineRequest) -> MachineFacts;
     access_service_client::AccessServiceClient.import_people(ImportPeopleRequest) -> ImportPeopleResponse;
     access_service_client::AccessServiceClient.show_machine(ShowMachineRequest) -> MachineFacts;
     access_service_client::AccessServiceClient.show_person(ShowPersonRequest) -> PersonFacts;

@@ -6,7 +6,7 @@ use strongroom_domain::machines::inventory::ImportedMachine;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::latest::{
-    CountImportRequest, ForeseenRow, ImportChanges, JoinSourcesRequest, JoinedRow, SourceRow,
+    CountImportRequest, CountImportResponse, ForeseenRow, JoinSourcesRequest, JoinedRow, SourceRow,
 };
 use strongroom_protocol::proto::{self, ImportMachinesRequest, MachineAnswer};
 use tonic::Code;
@@ -124,20 +124,19 @@ impl Client {
         Ok(joined.rows)
     }
 
-    /// The changes of this import so far, and those with `rows`, each of which may have the date of its key. `None` if the
+    /// The changes of this import so far, and those with `rows`, each of which may have the date of its key. They are absent if the
     /// cluster does not count them.
     #[doc(hidden)]
     pub async fn count_import(
         &self,
         rows: &[(Option<Timestamp>, (ImportedMachine, Label))],
-    ) -> Result<Option<(ImportChanges, ImportChanges)>, ClientError> {
+    ) -> Result<CountImportResponse, ClientError> {
         let rows = rows.iter().cloned().map(|(made_at, row)| ForeseenRow {
             machine: Some(message(row)),
             made_at_ms: made_at.map(|at| at.0),
         });
         let request = CountImportRequest { rows: rows.collect() };
-        let counted = unless_unknown(self.call_as(self.import_trace(), |_| request.clone()).await)?;
-        Ok(counted.made.zip(counted.with_rows))
+        unless_unknown(self.call_as(self.import_trace(), |_| request.clone()).await)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Many keys with one approval.
 
+use std::collections::HashMap;
+
 use strongroom_domain::access::control::many::PAGE_KEYS_MAX;
 use strongroom_domain::values::ids::RequestId;
 use strongroom_domain::values::secret::Secret;
@@ -26,16 +28,17 @@ impl Client {
     /// Asks a second person for the keys of many machines. Asking again returns the same request, granted or not.
     #[doc(hidden)]
     pub async fn ask_many(&self, asked: &AskManyRequest) -> Result<AskManyResponse, ClientError> {
-        let parts = parts_of(&asked.machines);
+        let parts = parts_of(&asked.machines, &asked.serials);
         let names = Vec::from_iter(asked.machines.iter().map(String::as_bytes));
         let list = if parts.len() > 1 { RequestId::derived(&names).to_string() } else { String::new() };
-        let common = AskManyRequest { machines: Vec::new(), list, ..asked.clone() };
+        let common = AskManyRequest { machines: Vec::new(), serials: HashMap::new(), list, ..asked.clone() };
         let (mut unknown, mut not_listed, mut last) = (Vec::new(), 0, None);
         for part in parts {
-            match self
-                .call(|request_id| AskManyRequest { request_id, machines: part.to_vec(), ..common.clone() })
-                .await
-            {
+            let serials =
+                part.iter().filter_map(|name| Some((name.clone(), asked.serials.get(name)?.clone())));
+            let message =
+                AskManyRequest { machines: part.to_vec(), serials: serials.collect(), ..common.clone() };
+            match self.call(|request_id| AskManyRequest { request_id, ..message.clone() }).await {
                 Ok(mut answer) => {
                     unknown.append(&mut answer.unknown);
                     not_listed += answer.not_listed;
@@ -54,9 +57,18 @@ impl Client {
 
     /// The next keys of the granted request `id`. `after` is empty for the first page. Each secret is wiped when it is dropped.
     #[doc(hidden)]
-    pub async fn reveal_many(&self, id: &str, after: &str) -> Result<RevealManyResponse, ClientError> {
-        let request =
-            |request_id| RevealManyRequest { request_id, id: id.to_owned(), after: after.to_owned() };
+    pub async fn reveal_many(
+        &self,
+        id: &str,
+        after: &str,
+        for_boot_media: bool,
+    ) -> Result<RevealManyResponse, ClientError> {
+        let request = |request_id| RevealManyRequest {
+            request_id,
+            id: id.to_owned(),
+            after: after.to_owned(),
+            for_boot_media,
+        };
         let mut page = self.call(request).await?;
         for key in &mut page.keys {
             key.secret = Secret::new(std::mem::take(&mut key.secret).into()).into_bytes();
@@ -65,15 +77,17 @@ impl Client {
     }
 }
 
-/// `names` in parts that fit a message; one part if there are none.
-fn parts_of(names: &[String]) -> Vec<&[String]> {
+/// `names` in parts that fit a message with their `serials`; one part if there are none.
+fn parts_of<'a>(names: &'a [String], serials: &HashMap<String, String>) -> Vec<&'a [String]> {
     let (mut parts, mut start, mut bytes) = (Vec::new(), 0, 0);
     for (place, name) in names.iter().enumerate() {
-        if bytes + name.len() + NAME_FRAME_BYTES > NAMES_MAX_BYTES && place > start {
+        let with_serial = |serial: &String| name.len() + serial.len() + 3 * NAME_FRAME_BYTES;
+        let own = name.len() + NAME_FRAME_BYTES + serials.get(name).map_or(0, with_serial);
+        if bytes + own > NAMES_MAX_BYTES && place > start {
             parts.push(&names[start..place]);
             (start, bytes) = (place, 0);
         }
-        bytes += name.len() + NAME_FRAME_BYTES;
+        bytes += own;
     }
     parts.push(&names[start..]);
     parts
@@ -105,11 +119,11 @@ mod tests {
     #[test]
     fn a_long_list_is_sent_whole_in_parts_that_fit() {
         let names = Vec::from_iter((0..30_000).map(|number| format!("PC-{number}.corp.example")));
-        let parts = parts_of(&names);
+        let parts = parts_of(&names, &HashMap::new());
         assert_eq!((parts.len(), parts.concat()), (3, names.clone()));
         for part in parts {
             assert!(part.iter().map(|name| name.len() + 2).sum::<usize>() < API_MESSAGE_MAX_BYTES);
         }
-        assert_eq!(parts_of(&[]).len(), 1);
+        assert_eq!(parts_of(&[], &HashMap::new()).len(), 1);
     }
 }

@@ -127,3 +127,18 @@ pub(crate) const UNCOUNTED_IMPORTS: LegacyRule = before(FeatureLevel::VERSION_0_
 pub(crate) const ONLY_SINGLE_REVEALS: LegacyRule = before(FeatureLevel::VERSION_0_3);
 /// Up to level 12, all devices of a machine share one bound on disputed keys.
 pub(crate) const SHARED_BOUND_OF_DISPUTES: LegacyRule = before(FeatureLevel::VERSION_0_3);
+
+/// Up to level 13, an imported user also gets the keys of the previous user's wiped disk, unless imports have dated both users.
+pub(crate) const IMPORTS_GIVE_WIPED_KEYS: LegacyRule = before(FeatureLevel::VERSION_0_4);
+
+/// Up to level 13, an imported key that is stored under another machine is refused, and a disputed copy of it is stored.
+pub(crate) const KEYS_ELSEWHERE_CONFLICT: LegacyRule = before(FeatureLevel::VERSION_0_4);
+
+/// Up to level 13, a row of a table of people removes every other imported name, even if it has only one name itself.
+pub(crate) const ROWS_REPLACE_ALL_NAMES: LegacyRule = before(FeatureLevel::VERSION_0_4);
+
+/// Up to level 13, only an officer frees the former name of a renamed user, and the release of a leaver's name is permanent.
+pub(crate) const ONLY_OFFICERS_MOVE_NAMES: LegacyRule = before(FeatureLevel::VERSION_0_4);
+
+/// Up to level 13, a trusted device that lists a key ID becomes the successor of whichever device has stored that key.
+pub(crate) const LISTS_LINK_STRANGERS: LegacyRule = before(FeatureLevel::VERSION_0_4);

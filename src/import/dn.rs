@@ -78,11 +78,7 @@ impl RecoveryName {
     pub(super) fn parse(dn: &str) -> Result<Self, Invalid> {
         let mut names = relative_names(dn)?.into_iter();
         let object = names.next().and_then(common_name);
-        // Windows names the object by the time of its creation, and the id of the key in braces.
-        let parts = object.as_deref().and_then(|name| {
-            let (made_at, id) = name.strip_suffix('}')?.rsplit_once('{')?;
-            Some((made_at.to_owned(), Uuid::try_parse(id).ok()?))
-        });
+        let parts = object.as_deref().and_then(recovery_object);
         let (made_at, key_id) = parts.ok_or_else(|| {
             Invalid::new(FIELD, "the name of recovery information must begin with CN=<time>{<key id>}")
         })?;
@@ -110,6 +106,12 @@ impl ComputerName {
         let path = if is_placed { [vec![domain.clone()], units].concat().join("/") } else { String::new() };
         Some(Self { name, domain, unit: usable_unit(&path).to_owned() })
     }
+}
+
+/// The time of creation and the id of the key, by which Windows names a recovery object: `<time>{<key id>}`.
+pub(super) fn recovery_object(name: &str) -> Option<(String, Uuid)> {
+    let (made_at, id) = name.strip_suffix('}')?.rsplit_once('{')?;
+    Some((made_at.to_owned(), Uuid::try_parse(id).ok()?))
 }
 
 /// The path of a unit that is given as a path, or as its distinguished name.

@@ -200,10 +200,21 @@ trait FormatRows: Iterator<Item = Result<ImportRow, ImportError>> {
         false
     }
 
-    /// Whether the file knows only who has set this device up, and not who uses it.
-    fn names_only_owner(&self, _device: &str) -> bool {
-        false
+    /// How far the id of this device and its user can be trusted.
+    fn device_notes(&self, _device: &str) -> DeviceNotes {
+        DeviceNotes::default()
     }
+}
+
+/// How far a file's id and user of a device can be trusted.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct DeviceNotes {
+    /// The id is in a column `DeviceId`, which scripts also fill with Entra's object ID or Intune's own ID.
+    pub(crate) has_uncertain_id: bool,
+    /// The user is Intune's `userPrincipalName`, which stays the user who enrolled the device.
+    pub(crate) names_enroller: bool,
+    /// The file names a primary user or an owner who is not that user.
+    pub(crate) overrules_enroller: bool,
 }
 
 /// The id that a source has for the machine of a row.
@@ -211,8 +222,7 @@ pub(crate) struct SourceId {
     pub(crate) id: MachineId,
     /// The file has other devices of the machine's name, with the same users.
     pub(crate) shares_name: bool,
-    /// The row's user is only the one who has set the device up.
-    pub(crate) names_owner: bool,
+    pub(crate) notes: DeviceNotes,
     /// The name and the domain of the row's key, which another device of the file has too. The key is kept apart, under `id`.
     pub(crate) left_name: Option<(MachineId, String)>,
     /// What the row calls its machine, if the cluster has found another by this id.
@@ -287,7 +297,7 @@ impl ImportRows {
         Some(SourceId {
             id,
             shares_name: self.owners.shares_name(row),
-            names_owner: self.rows.names_only_owner(&row.device),
+            notes: self.rows.device_notes(&row.device),
             left_name,
             followed_from: None,
             seen_at,

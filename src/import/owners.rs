@@ -154,6 +154,10 @@ impl Owners {
             (ImportRecord::Key(key), false) => {
                 let name = key.deposit.machine.parts().0.to_owned();
                 let by_id = row.device.parse().ok().filter(MachineId::is_source_id);
+                // Entra's leftover of an earlier installation must not count as one more computer.
+                if by_id.is_some() && own.0 == NO_SERIAL && newest.is_some() {
+                    row.notes.is_retired = Some(true);
+                }
                 let apart = by_id.or_else(|| format!("{name}-{}", row.device).parse().ok());
                 let named =
                     std::mem::replace(&mut key.deposit.machine, apart.unwrap_or_else(MachineId::none));

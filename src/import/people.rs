@@ -28,7 +28,7 @@ const DOMAIN_COLUMNS: [&str; 3] = ["domain", "netbiosname", "netbiosdomain"];
 /// The column in which Entra has the DNS name of a synchronised user's domain.
 const SYNCED_DOMAIN_COLUMN: &str = "onpremisesdomainname";
 /// The columns that say whether the account is disabled.
-const STATE_COLUMNS: [&str; 7] = [
+const STATE_COLUMNS: [&str; 8] = [
     "enabled",
     "isenabled",
     "accountenabled",
@@ -36,6 +36,7 @@ const STATE_COLUMNS: [&str; 7] = [
     "isdisabled",
     "accountdisabled",
     "useraccountcontrol",
+    "accountstatus",
 ];
 /// The columns with the time at which the account expires.
 const EXPIRY_COLUMNS: [&str; 2] = ["accountexpires", "accountexpirationdate"];
@@ -112,6 +113,11 @@ impl<R: Read> PeopleRows<R> {
     /// The names of the columns that are not read.
     pub(crate) fn ignored_columns(&self) -> &[String] {
         self.ignored.names()
+    }
+
+    /// Whether a column says who is disabled.
+    pub(crate) fn has_state_column(&self) -> bool {
+        self.states.iter().any(|(_, column)| STATE_COLUMNS.contains(column))
     }
 
     /// The next rows, compared with each other; none at the end of the file. If two people claim one name, neither row is
@@ -223,7 +229,11 @@ impl<R: Read> PeopleRows<R> {
 
 fn is_disabled(column: &str, value: &str) -> Result<Option<bool>, Invalid> {
     let mut notes = SourceNotes::default();
-    notes.add(column, value);
+    match letters(value).as_str() {
+        "enabled" | "active" => notes.is_retired = Some(false),
+        "disabled" | "inactive" => notes.is_retired = Some(true),
+        _ => notes.add(column, value),
+    }
     if notes.is_retired.is_none() && !value.is_empty() {
         return Err(Invalid::new(column, "it says neither that the account is enabled, nor that it is not"));
     }

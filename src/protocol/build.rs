@@ -105,6 +105,7 @@ const PRINTED_MESSAGES: &[(&str, &[(&str, &str)])] = &[
     ("ListLapsedResponse", &[("next", TEXT_OR_NULL)]),
     ("ListRefusalsResponse", &[]),
     ("ListRequestsResponse", &[]),
+    ("ListUnassignedResponse", &[("next", TEXT_OR_NULL)]),
     (
         "MachineFacts",
         &[
@@ -144,6 +145,7 @@ const PRINTED_MESSAGES: &[(&str, &[(&str, &str)])] = &[
     ("SignInLinkResponse", &[]),
     ("StepChange", &[("key_id", TEXT_OR_NULL), ("machine", TEXT_OR_NULL)]),
     ("TwoPersonControl", &[("by", TEXT_OR_NULL)]),
+    ("UnassignedMachine", &[("last_user", TEXT_OR_NULL), ("name", TEXT_OR_NULL), ("serial", TEXT_OR_NULL)]),
     ("UserFacts", &[]),
     ("VerifiedKey", &[("remark", TEXT_OR_NULL)]),
     ("VerifyKeysResponse", &[]),
@@ -183,6 +185,7 @@ const API_MESSAGES: &[&str] = &[
     "ListLapsedResponse",
     "ListRefusalsResponse",
     "ListRequestsResponse",
+    "ListUnassignedResponse",
     "MachineFacts",
     "MachineRequirements",
     "NameFacts",
@@ -198,6 +201,7 @@ const API_MESSAGES: &[&str] = &[
     "ShowRequestResponse",
     "StepChange",
     "TwoPersonControl",
+    "UnassignedMachine",
     "UserFacts",
     "VerifiedKey",
     "VerifyKeysResponse",

@@ -8,13 +8,14 @@
 //! | `PROFILE$ ARGUMENTS` | a command; text in single quotes is one argument |
 //! | `= CODE` | the command's exit code |
 //! | `+ TEXT`, `- TEXT` | text that the output must contain, or must not contain |
+//! | `< NAME` | the lines that follow are about this file, which the command has written |
 //!
 //! The profiles `agent-MACHINE`, `self-service-NAME` (for the user `CORP\NAME`) and `upn-NAME` (for `NAME@corp.example`) are created on
 //! first use.
 //!
 //! `{7}` is the seventh recovery password. `{bytes ID}` is a GUID in base64, with its bytes as a directory stores them.
-//! `{found}` in a command is the first key id that the command before it has printed. `{import FILE}` is the id of the
-//! last import of that file.
+//! `{found}` in a command is the first key id that the command before it has printed, and `{request}` the request for which it
+//! waits. `{import FILE}` is the id of the last import of that file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -125,6 +126,11 @@ async fn mistakes_are_corrected_and_machines_leave() {
     run_cases("cases-corrections.txt").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn everyday_tables_and_lists_give_the_key_to_the_right_user() {
+    run_cases("cases-everyday.txt").await;
+}
+
 async fn run_cases(file: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/nodes").join(file);
     let (cases, test) = (fs::read_to_string(path).expect("the cases"), one_node().await);
@@ -162,6 +168,8 @@ fn problems(test: &TestCluster, body: &str) -> Vec<String> {
             let before = output.as_ref().map(text_of).unwrap_or_default();
             let found = before.split("\"key_id\": \"").nth(1).and_then(|rest| rest.get(..36));
             let asked = imports.iter().rfold(asked.to_owned(), |asked, (place, id)| asked.replace(place, id));
+            let request = before.split("approval grant ").nth(1).and_then(|rest| rest.get(..36));
+            let asked = asked.replace("{request}", request.unwrap_or("none"));
             let asked = arguments(&filled(&asked.replace("{found}", found.unwrap_or("none"))));
             let asked: Vec<&str> = asked.iter().map(String::as_str).collect();
             let mut started = test.command(&profile_of(test, profile), &[1], &asked);
@@ -171,13 +179,16 @@ fn problems(test: &TestCluster, body: &str) -> Vec<String> {
             if let (["import", _, file, ..], Some(id)) = (&asked[..], summary["import"].as_str()) {
                 imports.push((format!("{{import {file}}}"), id.to_owned()));
             }
-            if asked[0] != "recover" && has_secret(&text_of(&said)) {
+            if !["recover", "reveal"].contains(&asked[0]) && has_secret(&text_of(&said)) {
                 problems.push(format!("{line}\nsays a secret"));
             }
             (command, output) = (line.to_owned(), Some(said));
         } else if let Some((_, content)) = &mut file {
             content.push_str(line);
             content.push('\n');
+        } else if let (Some(name), Some(said)) = (line.strip_prefix("< "), &mut output) {
+            (said.stdout, said.stderr) =
+                (fs::read(test.dir.path().join(name)).unwrap_or_default(), Vec::new());
         } else if let Some((kind, expected)) = line.split_at_checked(2) {
             let said = output.as_ref().expect("a command before what it says");
             let (code, text) = (said.status.code(), text_of(said));

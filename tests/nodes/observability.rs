@@ -138,7 +138,8 @@ fn assert_conforms(scrape: &Scrape) {
         assert!(value.is_finite(), "{sample}: {value}");
     }
     assert_buckets_add_up(scrape);
-    assert!(scrape.samples.len() < 2_000, "{} series are too many for one node", scrape.samples.len());
+    // Each method of the protocol has about twenty, whether it is used or not.
+    assert!(scrape.samples.len() < 2_100, "{} series are too many for one node", scrape.samples.len());
 }
 
 fn assert_buckets_add_up(scrape: &Scrape) {

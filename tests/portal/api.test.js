@@ -244,6 +244,12 @@ test("a user whom the reports have not named for six weeks is listed, and gets n
   const { assignments, next } = await cluster.ok("auditor", path);
   assert.deepEqual([assignments.length, assignments[0]?.user, next], [1, "CORP\\former", null]);
   assert.equal((await cluster.call("helpdesk", path)).status, 403);
+
+  const people = `${cluster.dir}/people.csv`;
+  fs.writeFileSync(people, "SamAccountName,other_names\nCORP\\present,CORP\\former\n");
+  await cluster.cli("importer", "import", "people", people);
+  assert.equal((await ask("CORP\\former")).status, 200);
+  assert.deepEqual((await cluster.ok("auditor", path)).assignments, [], "she gets the key under her other name");
 });
 
 test("a reveal waits for a second person", async () => {

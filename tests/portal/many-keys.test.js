@@ -27,6 +27,16 @@ async function scanned(page) {
   return stdout.trim().split("\n").sort();
 }
 
+/** Presses a button, and returns the file that it sends.
+ * @param {import("./browser.js").Page} page
+ * @param {string} name */
+async function downloaded(page, name) {
+  const downloading = page.waitForEvent("download");
+  await page.getByRole("button", { name }).click();
+  const download = await downloading;
+  return { name: download.suggestedFilename(), text: fs.readFileSync(await download.path(), "utf8") };
+}
+
 const bars = (/** @type {number} */ n) => `CODE-128:${key(n).secret.replaceAll("-", "")}`;
 
 before(async () => {
@@ -63,9 +73,20 @@ test("a pasted list is approved once, and a decoder reads each key from the prin
 
   await page.reload();
   await inspect(page, "many-keys-approved");
-  const downloading = page.waitForEvent("download");
-  await page.getByRole("button", { name: "Download CSV" }).click();
-  const csv = fs.readFileSync(await (await downloading).path(), "utf8");
+  const forBoot = await downloaded(page, "Download for boot media");
+  assert.equal(forBoot.name, "BitLockerKeys.csv");
+  assert.deepEqual(
+    forBoot.text
+      .trim()
+      .split("\n")
+      .slice(1)
+      .map((row) => row.split(",", 2).join()),
+    [key(1), key(2)].map(({ key_id, secret }) => `"${key_id}","${secret}"`),
+  );
+  const omitted = page.getByRole("table", { name: "Not in the file for boot media" });
+  assert.deepEqual(await omitted.getByRole("rowheader").allInnerTexts(), [MAC.machine, LINUX.machine]);
+  assert.equal((await cluster.reveals(MAC)).length, 0, "an omitted key is not revealed");
+  const { text: csv } = await downloaded(page, "Download CSV");
   assert.ok(csv.startsWith("KeyID,RecoveryKey,") && csv.includes(`"${key(2).key_id}","${key(2).secret}"`));
   assert.ok(!csv.includes(key(3).secret), BROKEN);
 
@@ -76,7 +97,8 @@ test("a pasted list is approved once, and a decoder reads each key from the prin
   assert.match(headers["content-security-policy"], /^default-src 'none'/);
   await says(page, "PC-0001", key(1).key_id.toUpperCase(), key(1).secret, "End of the list");
   assert.deepEqual(await scanned(page), [bars(1), bars(2), `CODE-128:${MAC.secret}`, `QR-Code:${LINUX.secret}`].sort());
-  assert.equal((await cluster.reveals(key(1))).length, 1, "the second button repeats the same pages");
+  assert.equal((await cluster.reveals(MAC)).length, 1, "the sheets repeat the pages of the CSV file");
+  assert.equal((await cluster.reveals(key(1))).length, 2, "the file for boot media has other pages");
 
   const officer = await signedIn(cluster, "officer");
   await eventually(async () => {

@@ -233,3 +233,31 @@ test("the evidence lists the failing computers and the role holders", async () =
   assert.match(await page.getByRole("table", { name: "did not comply" }).innerText(), /PC-0401\s+Not encrypted/);
   assert.match(await page.getByRole("region", { name: "Role holders" }).innerText(), /ada Auditor/);
 });
+
+test("an officer assigns a user from the list of computers whose key goes to nobody", async () => {
+  const { machine, key_id, secret } = key(21);
+  const file = `${cluster.dir}/no-user.csv`;
+  fs.writeFileSync(file, `machine,key_id,secret\n${machine},${key_id},${secret}\n`);
+  await cluster.cli("importer", "import", "csv", file);
+  const path = "/api/v1/assignments/missing";
+  const isOwn = (/** @type {{machine: string}} */ row) => row.machine === machine;
+  const missing = async () => (await cluster.ok("auditor", path)).machines.filter(isOwn);
+  assert.deepEqual(await missing(), [
+    { machine, name: null, serial: null, key_id, last_user: null, reason: "no-user" },
+  ]);
+  assert.equal((await cluster.call("helpdesk", path)).status, 403);
+
+  const page = await signedIn(cluster, "officer");
+  await page.goto("/computers");
+  await press(page, "Computers without a user");
+  await says(page, machine, "No agent, import or officer has named a user.");
+  await inspect(page, "unassigned");
+  await press(page, `Assign a user: ${machine}`);
+  await page.getByLabel("User name").fill("user2");
+  await press(page, "Find");
+  await press(page, "Assign CORP\\user2");
+  await page.goto("/computers/unassigned");
+  await says(page, "Computers without a user");
+  assert.equal(await page.getByText(machine).count(), 0);
+  assert.deepEqual(await missing(), []);
+});

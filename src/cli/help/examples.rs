@@ -55,6 +55,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
         &[
             "machine show PC-0142",
             "machine lapsed",
+            "machine unassigned",
             "machine departed",
             r"person show 'CORP\ada'",
             "access list",

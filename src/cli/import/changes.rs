@@ -39,14 +39,21 @@ impl ForeseenRows {
 pub(super) struct Counter<'a> {
     client: &'a Client,
     before: ImportChanges,
+    /// The keys that earlier runs have stored, if the cluster says so.
+    keys_before: Option<u64>,
 }
 
 impl<'a> Counter<'a> {
     /// `None` if the cluster does not count.
     pub(super) async fn begin(client: Option<&'a Client>) -> Option<Self> {
-        let (before, _) =
-            tokio::time::timeout(FIRST_ANSWER_TIMEOUT, client?.count_import(&[])).await.ok()?.ok()??;
-        Some(Self { client: client?, before })
+        let counted =
+            tokio::time::timeout(FIRST_ANSWER_TIMEOUT, client?.count_import(&[])).await.ok()?.ok()?;
+        Some(Self { client: client?, before: counted.made?, keys_before: counted.keys })
+    }
+
+    /// How many keys this run has stored. The answers do not tell: a key that is sent again after a timeout counts as known.
+    pub(super) async fn keys_stored(&self) -> Option<u64> {
+        self.client.count_import(&[]).await.ok()?.keys?.checked_sub(self.keys_before?)
     }
 
     /// The changes since the beginning, or else those that the `foreseen` rows would make.
@@ -54,7 +61,7 @@ impl<'a> Counter<'a> {
         let (mut rows, mut all) =
             (Some(foreseen.rows).filter(|_| !foreseen.are_too_many)?, ImportChanges::default());
         if rows.is_empty() {
-            let (made, _) = self.client.count_import(&[]).await.ok()??;
+            let made = self.client.count_import(&[]).await.ok()?.made?;
             add_difference(&mut all, (self.before, made));
         }
         // Each call has its own copy, so the rows of a machine go together. They come in the order of the import.
@@ -66,7 +73,8 @@ impl<'a> Counter<'a> {
                 rest.get(*place).is_none_or(|next| host_of(next) != host_of(&rest[place - 1]))
             };
             let (these, others) = rest.split_at((1..=most).rfind(is_boundary).unwrap_or(most));
-            add_difference(&mut all, self.client.count_import(these).await.ok()??);
+            let counted = self.client.count_import(these).await.ok()?;
+            add_difference(&mut all, counted.made.zip(counted.with_rows)?);
             rest = others;
         }
         Some(all)

@@ -42,6 +42,12 @@ pub(super) struct RecordCounts {
 }
 
 impl RecordCounts {
+    /// Counts as kept the keys that this run has `stored`, although a retry has answered them as known.
+    pub(super) fn correct_retries(&mut self, stored: u64) {
+        let retried = stored.saturating_sub(self.kept).min(self.already_escrowed);
+        (self.kept, self.already_escrowed) = (self.kept + retried, self.already_escrowed - retried);
+    }
+
     /// Whether a pass with these counts has succeeded.
     pub(super) fn verdict(&self, purpose: Purpose) -> Result<(), Failure> {
         let Self { rejected, records, passed_over, skipped, unfindable, .. } = *self;
@@ -137,7 +143,10 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
         }
     }
     lines.push(("computers in the file", understood.machines.to_string()));
-    lines.push(("computers without a key", understood.machines_without_key.to_string()));
+    // An inventory says nothing about keys.
+    if understood.is_about_keys || purpose == Purpose::Verify {
+        lines.push(("computers without a key", understood.machines_without_key.to_string()));
+    }
     if purpose != Purpose::Verify {
         let changed = match changes {
             Some(changes) => vec![
@@ -152,8 +161,11 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
                 ("assignments in the file", understood.assignments as u64),
             ],
         };
-        lines.extend(changed.into_iter().map(|(name, count)| (name, count.to_string())));
-        let mapping = understood.mapping.iter().map(|line| line.replace(", ", "\n  ").replace(": ", ":\n  "));
+        let is_shown = |(name, count): &(&str, u64)| *count > 0 || !name.starts_with("of them");
+        lines.extend(changed.into_iter().filter(is_shown).map(|(name, count)| (name, count.to_string())));
+        // The paths in a vendor's records are the same every night.
+        let mapping = understood.mapping.iter().filter(|line| *dry_run || !line.contains(": "));
+        let mapping = mapping.map(|line| line.replace(", ", "\n  ").replace(": ", ":\n  "));
         let lists = [("read as", mapping.collect::<Vec<_>>()), ("examples", understood.examples.clone())];
         lines.extend(
             lists
@@ -172,5 +184,19 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
         Purpose::Check => format!("nothing was sent: a dry run\n\n{facts}"),
         Purpose::Compare => format!("nothing was changed: a dry run\n\n{facts}"),
         Purpose::Verify | Purpose::Import { .. } => facts,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_a_retry_has_answered_as_known_count_as_kept() {
+        for (stored, expected) in [(3, (3, 7)), (8, (8, 2)), (99, (10, 0))] {
+            let mut counts = RecordCounts { kept: 3, already_escrowed: 7, ..RecordCounts::default() };
+            counts.correct_retries(stored);
+            assert_eq!((counts.kept, counts.already_escrowed), expected);
+        }
     }
 }

@@ -82,9 +82,8 @@ impl ImportRun {
         (record, written): &mut (impl Record, Label),
         answer: &JoinedRow,
     ) {
-        let Some(source) = &label.source else { return };
-        if source.names_owner && answer.has_primary_user && record.drop_users() {
-            self.state().owners_left_out += 1;
+        if answer.has_owner {
+            record.drop_users();
         }
         if answer.is_stale {
             written.notes.is_retired = None;
@@ -98,6 +97,10 @@ impl ImportRun {
         if source.left_name.is_some() || !answer.machine.is_empty() {
             // The row does not go to the machine that it names, so it neither makes nor confirms a rename.
             written.notes.rename = Renaming::Never;
+        }
+        if source.left_name.is_some() && !answer.machine.is_empty() {
+            // Only the record of the replaced device is retired, and not the computer that has its key.
+            written.notes.is_retired = None;
         }
         let Ok(machine) = answer.machine.parse::<MachineId>() else { return };
         let name = std::mem::replace(&mut label.machine, machine.clone());
@@ -159,6 +162,9 @@ fn source_row((label, (record, written)): &(RecordLabel, (impl Record, Label))) 
         is_apart: false,
         seen_at_ms: source.seen_at.map(|at| at.0),
         is_replaced: source.is_replaced,
+        has_uncertain_id: source.notes.has_uncertain_id,
+        names_enroller: source.notes.names_enroller && !written.notes.overrules,
+        overrules_enroller: source.notes.overrules_enroller,
         // A key that is kept apart may follow its id to the machine of its name, where its user is not assigned.
         users: if source.left_name.is_some() { Vec::new() } else { names(&source.users) },
     })

@@ -1,6 +1,7 @@
 //! `strongroom import`: keys and machines from files of other systems, the proof that they have arrived, and the way
 //! back.
 
+mod ambiguity;
 mod changes;
 mod counts;
 mod held;
@@ -12,6 +13,7 @@ mod ldap;
 mod people;
 mod preview;
 mod rejected;
+mod remarks;
 mod run;
 mod send;
 mod source;

@@ -93,6 +93,11 @@ impl PeopleArgs {
         if !file.ignored_columns().is_empty() {
             printer.note(&format!("ignored columns: {}", file.ignored_columns().join(", ")));
         }
+        if !file.has_state_column() {
+            printer.note(
+                "warning: no column says whose account is disabled, so this import stops no leaver. Export the column Enabled too",
+            );
+        }
         loop {
             let rows = file.next_compared(now()).map_err(unreadable)?;
             if rows.is_empty() {
@@ -124,27 +129,29 @@ impl PeopleImport {
         for ((line, names), state) in rows {
             self.counts.records += 1;
             self.is_leaver_left |= line == OF_DIRECTORY && state == Ok(AccountStatus::default());
-            match (names, state) {
-                (Err(invalid), _) => self.reject(line, None, &invalid.to_string()),
-                (Ok(names), Ok(status)) if status != AccountStatus::default() => {
-                    self.counts.disabled += u64::from(status.has_ended());
-                    if line == OF_DIRECTORY && !status.has_ended() {
-                        self.enabled.extend(names.iter().cloned());
-                    }
-                    accounts.push((
-                        line,
-                        ImportedAccount { names, status, is_of_directory: line == OF_DIRECTORY },
-                    ));
+            let names = match names {
+                Ok(names) => names,
+                Err(invalid) => {
+                    self.reject(line, None, &invalid.to_string());
+                    continue;
                 }
-                (Ok(names), state) => {
-                    self.counts.unclear += u64::from(state.is_err());
-                    if let Some(invalid) = state.err().filter(|_| self.counts.unclear <= PRINTED_MAX) {
-                        self.printer
-                            .note(&format!("line {line}: linked, but the account stays as it is: {invalid}"));
-                    }
-                    links.push((line, names));
-                }
+            };
+            self.counts.unclear += u64::from(state.is_err());
+            if let Some(invalid) = state.as_ref().err().filter(|_| self.counts.unclear <= PRINTED_MAX) {
+                self.printer.note(&format!("line {line}: linked, but the account stays as it is: {invalid}"));
             }
+            let (status, is_of_directory) = (state.unwrap_or_default(), line == OF_DIRECTORY);
+            // Only as an account can a row with a SID rename its person.
+            if status == AccountStatus::default() && (is_of_directory || !names.iter().any(UserName::is_sid))
+            {
+                links.push((line, names));
+                continue;
+            }
+            self.counts.disabled += u64::from(status.has_ended());
+            if is_of_directory && !status.has_ended() {
+                self.enabled.extend(names.iter().cloned());
+            }
+            accounts.push((line, ImportedAccount { names, status, is_of_directory, is_renamed: false }));
         }
         let Some(client) = self.client.clone() else { return Ok(()) };
         if self.counts.dry_run {
@@ -160,25 +167,18 @@ impl PeopleImport {
         if accounts.first().is_some_and(|(_, account)| !account.is_of_directory)
             && client.status().await?.feature_level < FeatureLevel::VERSION_0_3.0
         {
-            self.printer
-                .note("warning: no disabled account ends until the upgrade of the cluster is finished");
+            if accounts.iter().any(|(_, account)| account.status != AccountStatus::default()) {
+                self.printer
+                    .note("warning: no disabled account ends until the upgrade of the cluster is finished");
+            }
             links.extend(accounts.drain(..).map(|(line, account)| (line, account.names)));
         }
         // Leavers go first, so that no other row uses up the changes that one person may make in a day.
         accounts.sort_by_key(|(_, account)| !account.status.has_ended());
         self.hold_back_many(&client, &mut accounts).await?;
-        for chunk in accounts.chunks(PEOPLE_PER_ENTRY_MAX) {
-            let sent = Vec::from_iter(chunk.iter().map(|(_, account)| account.clone()));
-            for ((line, account), (answer, ends)) in
-                chunk.iter().zip(client.import_accounts(&sent, false).await?)
-            {
-                if ends && !matches!(answer, MachineNoted::Refused(_)) {
-                    self.counts.ended += 1;
-                    self.printer.note(&format!("ended: {}", account.names[0]));
-                }
-                self.count(*line, account.names.first(), answer, ends);
-            }
-        }
+        // A joiner's row may come before the row that renames the former holder of his name.
+        let taken = self.send_accounts(&client, &accounts, true).await?;
+        self.send_accounts(&client, &taken, false).await?;
         for chunk in links.chunks(PEOPLE_PER_ENTRY_MAX) {
             let people = Vec::from_iter(chunk.iter().map(|(_, names)| names.clone()));
             for ((line, names), answer) in chunk.iter().zip(client.import_people(&people).await?) {
@@ -186,6 +186,38 @@ impl PeopleImport {
             }
         }
         Ok(())
+    }
+
+    /// Sends and counts `accounts`. If they `may_repeat`, returns those that were refused instead of counting them.
+    async fn send_accounts(
+        &mut self,
+        client: &Client,
+        accounts: &[(u64, ImportedAccount)],
+        may_repeat: bool,
+    ) -> Result<Vec<(u64, ImportedAccount)>, Failure> {
+        let mut refused = Vec::new();
+        for chunk in accounts.chunks(PEOPLE_PER_ENTRY_MAX) {
+            let sent = Vec::from_iter(chunk.iter().map(|(_, account)| account.clone()));
+            for ((line, account), (answer, ends)) in
+                chunk.iter().zip(client.import_accounts(&sent, false).await?)
+            {
+                match &answer {
+                    MachineNoted::Refused(why)
+                        if may_repeat && !ends && !why.message.contains(LINK_WAITS) =>
+                    {
+                        refused.push((*line, account.clone()));
+                        continue;
+                    }
+                    MachineNoted::New | MachineNoted::KnownBefore if ends => {
+                        self.counts.ended += 1;
+                        self.printer.note(&format!("ended: {}", account.names[0]));
+                    }
+                    _ => {}
+                }
+                self.count(*line, account.names.first(), answer, ends);
+            }
+        }
+        Ok(refused)
     }
 
     /// Ends the run of a directory that has shown these `sids`, or `None` if it hides one. The other accounts of its domain count as

@@ -37,6 +37,9 @@ pub(super) struct Understood {
     pub(super) examples: Vec<String>,
     pub(super) machines: usize,
     pub(super) machines_without_key: usize,
+    /// The file has keys, or rows that could have one.
+    #[serde(skip)]
+    pub(super) is_about_keys: bool,
     /// The pairs of a user and a machine.
     pub(super) assignments: usize,
     /// The machines that the file calls retired.
@@ -83,6 +86,7 @@ impl Preview {
             examples: examples.cloned().collect(),
             machines: self.machines.len(),
             machines_without_key: self.machines.values().filter(|machine| !machine.has_key).count(),
+            is_about_keys: !self.keys.is_empty() || self.machine_rows.is_empty(),
             assignments,
             retired: self.machines.values().filter(|machine| machine.is_retired).count(),
         }

@@ -71,6 +71,9 @@ impl Rejection {
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(machine) = self.machine.as_ref().filter(|own| !own.is_stand_in()) {
+            write!(f, "{machine}, ")?;
+        }
         write!(f, "line {}: {}", self.line, self.why())
     }
 }
@@ -127,7 +130,7 @@ mod tests {
         };
         let machine = "PC-1".parse().unwrap();
         let rejection = Rejection::of_answer(7, &machine, None, refused("user: no spaces"));
-        assert_eq!(rejection.to_string(), "line 7: user: no spaces");
+        assert_eq!(rejection.to_string(), "PC-1, line 7: user: no spaces");
         assert_eq!(rejection.code, Exit::Invalid);
     }
 

@@ -13,18 +13,19 @@ use indicatif::ProgressBar;
 use strongroom_client::{BulkRefused, Client, ImportedDeposit, Label};
 use strongroom_domain::command::filing::{Renaming, RowNotes};
 use strongroom_domain::machines::inventory::ImportedMachine;
-use strongroom_domain::values::ids::{Invalid, RequestId};
+use strongroom_domain::values::ids::{Invalid, MachineId, RequestId};
 use strongroom_protocol::proto::latest::{ImportChanges, WaitingUsers};
 
 use super::changes::Counter;
 use super::counts::{ImportSummary, RecordCounts, text};
 use super::people::PeopleCounts;
 use super::rejected::{Rejection, RejectionFile};
+use super::remarks::ALIKE_MAX;
 use super::source::{SourceFile, unreadable};
 use super::state::{ImportState, RecordLabel};
 use super::surprises::Surprises;
 use super::{FileArgs, waiting};
-use crate::cli::{Failure, Printer};
+use crate::cli::{Exit, Failure, Printer};
 use crate::import::{
     ImportDefaults, ImportFormat, ImportRecord, ImportRow, ImportRows, Reopen, SourceNotes, rows,
 };
@@ -53,6 +54,7 @@ pub(super) struct ImportRun {
     pub(super) purpose: Purpose,
     /// The file comes from a directory, whatever its rows say.
     is_of_directory: bool,
+    is_table: bool,
     /// See [`SourceFile::is_live`].
     pub(super) is_live: bool,
     people: Option<PeopleCounts>,
@@ -113,6 +115,7 @@ impl ImportRun {
         let import = Arc::new(Self {
             purpose,
             is_of_directory: format == ImportFormat::Ldif,
+            is_table: format == ImportFormat::Csv,
             is_live,
             people,
             from_line,
@@ -131,6 +134,12 @@ impl ImportRun {
         let waiting = client.as_ref().and_then(Client::waiting_users);
         let ended = match (ended, counter) {
             (Ok(()), Some(counter)) => {
+                if import.is_import()
+                    && import.state().counts.already_escrowed > 0
+                    && let Some(stored) = counter.keys_stored().await
+                {
+                    import.state().counts.correct_retries(stored);
+                }
                 let foreseen = std::mem::take(&mut import.state().foreseen);
                 import.summarize(id, counter.end(foreseen).await, waiting.clone())
             }
@@ -214,6 +223,9 @@ impl ImportRun {
                 }
                 ImportRecord::Machine(machine) => {
                     self.surprises().count_users(&machine.machine, &machine.users);
+                    if self.is_table {
+                        self.surprises().note_computer(&machine);
+                    }
                     let label = RecordLabel { line, machine: machine.machine.clone(), key_id: None, source };
                     self.remark(&label, remark, None);
                     take(ImportItem::Machine(label, (*machine, written)))
@@ -247,9 +259,14 @@ impl ImportRun {
         for what in left_out.into_iter().chain(surprise) {
             let mut state = self.state();
             state.counts.remarks += 1;
-            if state.counts.remarks <= PRINTED_MAX {
-                let place =
-                    if self.is_live { label.machine.to_string() } else { format!("line {}", label.line) };
+            let name = label.name().map_or("", MachineId::as_str);
+            if state.remarks.admit(&what, name, if self.is_import() { ALIKE_MAX } else { PRINTED_MAX }) {
+                // A line of JSON may be a page of a thousand devices.
+                let place = match name {
+                    _ if self.is_live => label.machine.to_string(),
+                    "" => format!("line {}", label.line),
+                    name => format!("{name}, line {}", label.line),
+                };
                 self.note(&state, &format!("{place}: {what}"));
             }
         }
@@ -303,7 +320,9 @@ impl ImportRun {
             // Only the first failure is reported.
             let _ = file.flush();
         }
-        if self.is_live || matches!(self.purpose, Purpose::Compare | Purpose::Verify) {
+        let is_refused_whole =
+            failure.exit == Exit::Invalid && state.last_answered == 0 && !state.unanswered.is_empty();
+        if self.is_live || is_refused_whole || matches!(self.purpose, Purpose::Compare | Purpose::Verify) {
             return failure;
         }
         let RecordCounts { kept, already_escrowed, machines_noted, machines_known, settled_line, .. } =
@@ -327,6 +346,7 @@ impl ImportRun {
         }
         let (counts, seconds) = (state.counts.clone(), self.began.elapsed().as_secs_f64());
         self.progress.finish_and_clear();
+        state.remarks.rest().iter().for_each(|line| self.printer.note(line));
         if self.purpose != Purpose::Verify {
             self.surprises().warnings().iter().for_each(|line| self.printer.note(line));
         }
@@ -336,7 +356,8 @@ impl ImportRun {
             if self.is_live { counts.kept + counts.machines_noted > 0 } else { counts.settled_line > 0 };
         let import = (is_sent && has_id).then_some(id);
         let has_examples = matches!(self.purpose, Purpose::Check | Purpose::Compare);
-        let understood = state.preview.understood(self.surprises().assignments(), has_examples);
+        let mut understood = state.preview.understood(self.surprises().assignments(), has_examples);
+        understood.is_about_keys |= self.is_of_directory;
         if state.under_source_id > 0 {
             let count = state.under_source_id;
             self.printer.note(&format!(
@@ -348,10 +369,6 @@ impl ImportRun {
                 "several computers have one number, as those of two servers do, so it joins no key: put each server's computers and \
                  keys into one file, and undo the imports of keys that came without their computers",
             );
-        }
-        if state.owners_left_out > 0 && self.purpose != Purpose::Verify {
-            let count = state.owners_left_out;
-            self.printer.note(&format!("rows whose owner in Entra is not assigned, because a list with serial numbers names the user: {count}"));
         }
         if changes.is_none() && has_examples {
             self.printer.note(&format!(

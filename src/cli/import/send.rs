@@ -17,9 +17,9 @@ use tonic::Code;
 
 use super::held::{HELD_MAX_KIB, HELD_OF_DIRECTORY_MAX_KIB, HeldRecords};
 use super::join::DeviceLinks;
-use super::known;
 use super::run::{ImportItem, ImportRun, Purpose};
 use super::state::RecordLabel;
+use super::{ambiguity, known};
 use crate::cli::Failure;
 use crate::import::ImportRows;
 
@@ -105,6 +105,15 @@ impl ImportRun {
             self.send_keys(client, keys).await?;
             let is_last = !held.is_full();
             let (keys, machines) = held.into_rounds();
+            let is_untouched = keys.is_empty() && self.state().last_answered == 0;
+            if is_untouched
+                && is_last
+                && self.purpose != Purpose::Verify
+                && let Err(failure) = ambiguity::check(client, machines.iter().flatten()).await
+            {
+                self.state().ended.get_or_insert(failure);
+                return Ok(());
+            }
             for round in keys {
                 self.send_keys(client, stream::iter(round)).await?;
             }
@@ -171,7 +180,20 @@ impl ImportRun {
             let again = (key.1.notes.rename == Renaming::Later).then(|| Box::new(key.clone()));
             ((label, again), key)
         });
-        client.escrow_labelled(tagged, |tag, answer| self.key_answered(tag, answer)).await
+        let answered = |tag: KeyTag, answer, other_machine: Option<String>| {
+            // The key of a replaced device is expected under that device's name.
+            let is_own_name =
+                |other: &String| tag.0.name().is_some_and(|name| name.as_str().eq_ignore_ascii_case(other));
+            let remark = other_machine.filter(|other| !is_own_name(other)).map(|other| {
+                format!(
+                    "the key is already stored under {other}, and stays there. If both names are one computer, an officer can \
+                     merge them; if {other} is wrong, import with --correct"
+                )
+            });
+            self.remark(&tag.0, None, remark);
+            self.key_answered(tag, answer);
+        };
+        client.import_keys(tagged, answered).await
     }
 
     async fn send_machines(&self, client: &Client, mut machines: Vec<Machine>) -> Result<(), ClientError> {

@@ -9,6 +9,7 @@ use super::changes::ForeseenRows;
 use super::counts::RecordCounts;
 use super::preview::Preview;
 use super::rejected::RejectionFile;
+use super::remarks::Remarks;
 use crate::cli::Failure;
 use crate::import::SourceId;
 
@@ -26,8 +27,7 @@ pub(super) struct ImportState {
     pub(super) under_source_id: u64,
     /// A row has a number of Fleet or Jamf that another machine has too.
     pub(super) shares_numbers: bool,
-    /// The rows whose user is left out, because a better source has named one.
-    pub(super) owners_left_out: u64,
+    pub(super) remarks: Remarks,
     /// What the rows of a dry run say about their machines.
     pub(super) foreseen: ForeseenRows,
     pub(super) rejected_out: Option<RejectionFile>,
@@ -47,6 +47,15 @@ pub(super) struct RecordLabel {
 }
 
 impl RecordLabel {
+    /// The name of its computer, if it has one.
+    pub(super) fn name(&self) -> Option<&MachineId> {
+        let source = self.source.as_ref();
+        let left = source
+            .and_then(|own| own.left_name.as_ref().map(|(name, _)| name).or(own.followed_from.as_ref()));
+        let mut names = left.filter(|name| !name.is_source_id()).into_iter().chain([&self.machine]);
+        names.find(|name| !name.is_stand_in())
+    }
+
     /// Whether the cluster must hear of the device again once this key is stored.
     pub(super) fn needs_link(&self) -> bool {
         self.source.as_ref().is_some_and(|own| {
@@ -62,8 +71,9 @@ impl ImportState {
         let is_under_source = label.source.as_ref().is_some_and(|source| source.id.has_host_of(machine));
         let is_nameless = *machine == MachineId::none() || (is_under_source && machine.is_source_number());
         self.under_source_id += u64::from(is_under_source && (written.name.is_empty() || is_nameless));
-        self.counts.unfindable +=
-            u64::from(is_nameless && written.name.is_empty() && key_id.is_none() && kind.opens_volume());
+        // A name is stored only with a machine.
+        let has_name = !is_nameless || (!written.name.is_empty() && *machine != MachineId::none());
+        self.counts.unfindable += u64::from(!has_name && key_id.is_none() && kind.opens_volume());
     }
 
     /// Notes that the record on this line is answered.

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hasher as _};
 
 use strongroom_client::Deposit;
+use strongroom_domain::machines::inventory::ImportedMachine;
 use strongroom_domain::values::ids::{LOCAL_DOMAIN, MachineId, UserName};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_domain::values::typed::lower;
@@ -31,6 +32,8 @@ pub(super) struct Surprises {
     frequent: Vec<UserName>,
     /// The BitLocker keys with a local user, who is more often a domain's user without the domain.
     with_local_user: u64,
+    /// The same for the Windows computers in a table.
+    computers_with_local_user: u64,
 }
 
 impl Surprises {
@@ -50,6 +53,13 @@ impl Surprises {
                 }
             }
         }
+    }
+
+    /// Notes a row of a table of computers.
+    pub(super) fn note_computer(&mut self, machine: &ImportedMachine) {
+        let os = lower(&machine.description.os);
+        let is_local = machine.users.iter().any(|user| user.domain() == LOCAL_DOMAIN);
+        self.computers_with_local_user += u64::from(is_local && (os.is_empty() || os.contains("win")));
     }
 
     /// The number of pairs of a user and a machine.
@@ -85,6 +95,13 @@ impl Surprises {
                 self.with_local_user
             ));
         }
+        if self.computers_with_local_user > 0 {
+            lines.push(format!(
+                "computers whose user is read as a local account, .\\NAME: {}; such a user replaces no domain user. If the column \
+                 has the owners, and not who signed in last, give --default-domain DOMAIN",
+                self.computers_with_local_user
+            ));
+        }
         lines
     }
 
@@ -107,7 +124,7 @@ impl Surprises {
         }
         if key.kind == SecretKind::BitlockerPassword && key.key_id.is_none() {
             return Some(
-                "this BitLocker key has no key_id: the one on a locked screen will not find it".to_owned(),
+                "this BitLocker key has no key_id: the one on a locked screen will not find it. If a column has the IDs, add --map key_id=NAME".to_owned(),
             );
         }
         let user = hash(&key.user.as_ref().filter(|_| has_machine)?.folded());

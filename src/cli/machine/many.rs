@@ -7,10 +7,11 @@ use serde_json::json;
 use strongroom_client::{Client, ClientError};
 use strongroom_domain::values::ids::MachineId;
 use strongroom_domain::values::typed::lower;
+use strongroom_protocol::proto::computer_list::{ListedComputer, Place, Purpose, TargetColumn};
 use strongroom_protocol::proto::latest::{ChangeMachineRequest, MachineFacts};
 use uuid::Uuid;
 
-use super::list::{NamedInFile, TargetColumn, read};
+use super::list::read;
 use super::text::print;
 use crate::cli::failure::approval_of;
 use crate::cli::output::table;
@@ -24,12 +25,15 @@ pub(in crate::cli) struct Machines {
     /// Any name of the computer, or its serial number.
     #[arg(value_parser = MachineId::called, required_unless_present = "from")]
     machine: Option<MachineId>,
-    /// A file with a computer on each line, a table as `import csv` reads it, or the JSON of a report; - for standard input.
+    /// A file with a computer on each line, a table with a column of names, or the JSON of a report; - for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "machine")]
     from: Option<PathBuf>,
     /// Show the result, and change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// If several computers have the name, change the one whose ID it is.
+    #[arg(long)]
+    exact: bool,
 }
 
 /// The machines of a list that wait for a second person.
@@ -41,8 +45,8 @@ struct Waiting {
 }
 
 impl Machines {
-    pub(super) fn one(machine: MachineId, dry_run: bool) -> Self {
-        Self { machine: Some(machine), from: None, dry_run }
+    pub(super) fn one(machine: MachineId, dry_run: bool, exact: bool) -> Self {
+        Self { machine: Some(machine), from: None, dry_run, exact }
     }
 
     /// Makes the change of `request` to each machine. One that is refused does not hold up the others.
@@ -54,20 +58,21 @@ impl Machines {
         column: Option<TargetColumn>,
         printer: Printer,
     ) -> Result<(), Failure> {
-        let dry_run = self.dry_run;
-        let of = |machine: String| ChangeMachineRequest { machine, dry_run, ..request.clone() };
+        let Self { dry_run, exact, .. } = self;
+        let of = |machine: String| ChangeMachineRequest { machine, dry_run, exact, ..request.clone() };
         let names = match (self.machine, self.from) {
             (Some(machine), _) => {
                 let changed = client.change_machine_with_reasons(&of(machine.into())).await?;
                 return print(&changed, dry_run, printer);
             }
-            (None, path) => read(&path.unwrap_or_default(), column)?,
+            (None, path) => read(&path.unwrap_or_default(), Purpose::Change(column))?.computers,
         };
         let (count, of) = (names.len(), &of);
-        let change = |named: NamedInFile| async move {
+        let change = |named: ListedComputer| async move {
             let answer = async {
-                let Some(machine) = named.meant(client).await? else { return Ok(None) };
+                let Some((machine, is_sure)) = meant(&named, client).await? else { return Ok(None) };
                 let mut request = of(machine.to_string());
+                request.exact |= is_sure;
                 if column.is_some() {
                     request.target.clone_from(&named.target);
                 }
@@ -143,21 +148,25 @@ impl Waiting {
     }
 }
 
-impl NamedInFile {
-    /// Two machines may have one name, so the serial number decides if the cluster knows one. `None` if no machine fits.
-    /// The name stays as it is written, because it tells which of two computers under one id a user gets.
-    async fn meant(&self, client: &Client) -> Result<Option<&MachineId>, ClientError> {
-        let Some(serial) = &self.serial else { return Ok(Some(&self.name)) };
-        let has_serial = |facts: &MachineFacts| facts.serial.eq_ignore_ascii_case(serial.as_str());
-        for name in [&self.name, serial] {
-            match client.show_machine_with_reasons(name.as_str()).await {
-                Ok(facts) if has_serial(&facts) || facts.serial.is_empty() => return Ok(Some(name)),
-                Ok(_) | Err(ClientError::NotFound(_) | ClientError::Invalid { .. }) => {}
-                Err(error) => return Err(error),
-            }
+/// The name for a row, and whether it surely means one record. Two machines may have one name, so the serial number decides if the
+/// cluster knows one. `None` if no machine fits. The name stays as it is written, because it tells which of two computers under one id
+/// a user gets.
+async fn meant<'a>(
+    row: &'a ListedComputer,
+    client: &Client,
+) -> Result<Option<(&'a MachineId, bool)>, ClientError> {
+    // Our JSON output has the IDs of records.
+    let is_id = matches!(row.place, Place::Entry(_));
+    let Some(serial) = &row.serial else { return Ok(Some((&row.name, is_id))) };
+    for name in [&row.name, serial] {
+        match client.show_machine_with_reasons(name.as_str()).await {
+            Ok(facts) if facts.serial.eq_ignore_ascii_case(serial.as_str()) => return Ok(Some((name, true))),
+            Ok(facts) if facts.serial.is_empty() => return Ok(Some((name, is_id))),
+            Ok(_) | Err(ClientError::NotFound(_) | ClientError::Invalid { .. }) => {}
+            Err(error) => return Err(error),
         }
-        Ok(None)
     }
+    Ok(None)
 }
 
 /// A user who is already removed is no failure: a list may be repeated, or have several names of one person.

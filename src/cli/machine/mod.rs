@@ -1,7 +1,7 @@
 //! `strongroom machine`: the users, devices and names of a machine, and the end of its life.
 
 mod all;
-mod list;
+pub(super) mod list;
 mod many;
 pub(super) mod text;
 
@@ -10,11 +10,12 @@ use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 use strongroom_client::Client;
 use strongroom_domain::values::ids::{MachineId, UserName};
-use strongroom_protocol::proto::{AssignmentFacts, ChangeMachineRequest, Departure};
+use strongroom_protocol::proto::computer_list::TargetColumn;
+use strongroom_protocol::proto::latest::{
+    AssignmentFacts, ChangeMachineRequest, Departure, UnassignedMachine,
+};
 
 use self::all::ListArgs;
-use self::list::TargetColumn;
-pub(super) use self::list::names_in_file;
 use self::many::Machines;
 use self::text::{day, encrypted_then, print};
 use super::output::{cell, table};
@@ -67,6 +68,9 @@ pub(super) enum MachineCommand {
         /// The new name.
         #[arg(value_parser = MachineId::called)]
         name: MachineId,
+        /// If several computers have the present name, rename the one whose ID it is.
+        #[arg(long)]
+        exact: bool,
     },
     /// Retire computers: leave them out of reports, and end their assignments. Their keys stay.
     Retire {
@@ -92,6 +96,10 @@ pub(super) enum MachineCommand {
         #[arg(value_parser = MachineId::called)]
         machine: MachineId,
     },
+    /// List the computers in use whose current key goes to nobody.
+    ///
+    /// Give them their users with `machine user add`. With --output json, the list is input for its --from.
+    Unassigned,
     /// Assign a user to a computer, or remove one.
     #[command(subcommand)]
     User(UserCommand),
@@ -151,7 +159,7 @@ pub(super) struct UserArgs {
 impl MachineCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let client = global.client()?;
-        let named = |OneMachine { machine, dry_run }| Machines::one(machine, dry_run);
+        let named = |OneMachine { machine, dry_run }, exact| Machines::one(machine, dry_run, exact);
         let column = match &self {
             Self::Device(_) => Some(TargetColumn::Device),
             Self::User(UserCommand::Add(args) | UserCommand::Remove(args)) if args.user_of_all.is_none() => {
@@ -162,6 +170,7 @@ impl MachineCommand {
         let (machines, change, target, reason) = match self {
             Self::Departed => return departed(&client, printer).await,
             Self::Lapsed => return lapsed(&client, printer).await,
+            Self::Unassigned => return unassigned(&client, printer).await,
             Self::List(args) => return args.run(&client, printer).await,
             Self::Show { machine } => {
                 return print(&client.show_machine_with_reasons(machine.as_str()).await?, false, printer);
@@ -169,11 +178,13 @@ impl MachineCommand {
             Self::Device(DeviceCommand::Accept(args)) => (args.machines, "accept-device", args.device, None),
             Self::Device(DeviceCommand::Reject(args)) => (args.machines, "reject-device", args.device, None),
             Self::Lost { machines, reason, on } => (machines, "lost", on, reason),
-            Self::Merge { machine, into } => (named(machine), "merge", Some(into.into()), None),
+            Self::Merge { machine, into } => (named(machine, true), "merge", Some(into.into()), None),
             Self::Purge(machines) => (machines, "purge", None, None),
             Self::Reactivate(machines) => (machines, "reactivate", None, None),
-            Self::Release { machine } => (Machines::one(machine, false), "release", None, None),
-            Self::Rename { machine, name } => (named(machine), "rename", Some(name.into()), None),
+            Self::Release { machine } => (Machines::one(machine, false, true), "release", None, None),
+            Self::Rename { machine, name, exact } => {
+                (named(machine, exact), "rename", Some(name.into()), None)
+            }
             Self::Retire { machines, reason } => (machines, "retire", None, reason),
             Self::Rotate(machines) => (machines, "rotate", None, None),
             Self::User(UserCommand::Add(args)) => {
@@ -243,5 +254,29 @@ async fn lapsed(client: &Client, printer: Printer) -> Result<(), Failure> {
     printer.result(&json!({ "assignments": assignments }), || match assignments.as_slice() {
         [] => "every user gets the keys of their computers".to_owned(),
         all => table(&["MACHINE", "USER", "LAST SEEN", "WHY"], &[], all.iter().map(row).collect()),
+    })
+}
+
+async fn unassigned(client: &Client, printer: Printer) -> Result<(), Failure> {
+    let (mut machines, mut after) = (Vec::new(), String::new());
+    loop {
+        let page = client.unassigned(&after).await?;
+        machines.extend(page.machines);
+        after = page.next;
+        if after.is_empty() {
+            break;
+        }
+    }
+    let row = |own: &UnassignedMachine| {
+        let [name, serial, user] = [&own.name, &own.serial, &own.last_user]
+            .map(|text| cell(Some(text).filter(|text| !text.is_empty())));
+        vec![own.machine.clone(), name, serial, user, own.reason.clone()]
+    };
+    printer.result(&json!({ "machines": machines }), || match machines.as_slice() {
+        [] => "every current key of a computer in use goes to a user".to_owned(),
+        all => format!(
+            "{}\n\nAssign each computer with `strongroom machine user add MACHINE USER`, or many with --from FILE.",
+            table(&["MACHINE", "NAME", "SERIAL", "LAST USER", "WHY"], &[], all.iter().map(row).collect())
+        ),
     })
 }

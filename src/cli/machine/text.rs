@@ -22,6 +22,7 @@ fn text(machine: &MachineFacts) -> String {
     let others = machine.names.iter().filter(|name| ![&machine.machine, &machine.serial].contains(name));
     lines.push(("other names", others.cloned().collect::<Vec<_>>().join(", ")));
     lines.push(("serial number", machine.serial.clone()));
+    lines.push(("others with this name", machine.namesakes.join(", ")));
     lines.push(("TPM", machine.tpm.clone()));
     lines.push(("second person", if machine.needs_approval { "needed for its keys" } else { "" }.to_owned()));
     lines.extend(machine.departure.iter().flat_map(departure_lines));

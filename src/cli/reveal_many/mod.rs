@@ -7,14 +7,16 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_protocol::proto::Freshness;
 use strongroom_protocol::proto::key_list::{KeyList, SheetWords};
 use strongroom_protocol::proto::latest::{AskManyRequest, AskManyResponse};
+use strongroom_protocol::proto::{Freshness, computer_list};
 
 use self::file::{KeyFile, LeftOut, Purpose};
 use super::output::{freshness, shown_path, table, wrapped};
 use super::{Exit, Failure, Global, Printer, machine};
 
+/// Most warnings of one kind that are printed.
+const WARNINGS_MAX: usize = 20;
 const PROGRESS: &str = "{bar:30} {pos} of {len} computers, {eta} left";
 
 #[derive(Debug, Args)]
@@ -33,10 +35,14 @@ pub(super) struct ManyMachines {
     /// Reveal the keys of all computers in or below this organisational unit, such as corp.example/Sites/Berlin.
     #[arg(long, value_name = "PATH")]
     unit: Option<String>,
-    /// Write the keys of many computers to this new, private file, as CSV for recovery boot media. After an
-    /// interruption, the same command continues the file.
-    #[arg(long, value_name = "FILE", conflicts_with = "sheets_out")]
+    /// Write the keys of many computers to this new, private file, as CSV. It also has a row for each computer without
+    /// a key. After an interruption, the same command continues the file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["boot_media_out", "sheets_out"])]
     csv_out: Option<PathBuf>,
+    /// As --csv-out, but write only BitLocker passwords, as recovery boot media need them. CrowdStrike's image builder
+    /// looks for the name BitLockerKeys.csv. The command lists the computers that it omits.
+    #[arg(long, value_name = "FILE", conflicts_with = "sheets_out")]
+    boot_media_out: Option<PathBuf>,
     /// As --csv-out, but write sheets with barcodes, as HTML to print.
     #[arg(long, value_name = "FILE")]
     sheets_out: Option<PathBuf>,
@@ -44,23 +50,27 @@ pub(super) struct ManyMachines {
 
 impl ManyMachines {
     pub(super) async fn run(self, reason: String, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let (field, path, list) = match (&self.csv_out, &self.sheets_out) {
-            (Some(path), _) => ("csv_out", path, KeyList::Csv),
-            (None, Some(path)) => ("sheets_out", path, KeyList::Sheets(SheetWords::ENGLISH)),
-            (None, None) => {
+        let (field, path, list) = match (&self.csv_out, &self.boot_media_out, &self.sheets_out) {
+            (Some(path), ..) => ("csv_out", path, KeyList::Csv),
+            (_, Some(path), _) => ("boot_media_out", path, KeyList::BootMedia),
+            (.., Some(path)) => ("sheets_out", path, KeyList::Sheets(SheetWords::ENGLISH)),
+            (None, None, None) => {
                 return Err(Failure::new(Exit::Invalid, "csv_out: the keys of many computers need a file")
-                    .with_hint("add --csv-out FILE, or --sheets-out FILE for printing"));
+                    .with_hint(
+                        "add --csv-out FILE, --boot-media-out FILE, or --sheets-out FILE for printing",
+                    ));
             }
         };
-        let (ask, client) = (self.request(reason)?, global.client()?);
+        let (ask, client) = (self.request(reason, printer)?, global.client()?);
         let purpose = Purpose::new(field, &ask);
         // A problem with the file must show up before anybody is asked to approve.
         let begun = KeyFile::resume(path, &purpose)?;
         let asked = client.ask_many(&ask).await?;
-        for name in &asked.unknown {
-            printer
-                .note(&format!("warning: {name}: none of your computers has this name, or several have it"));
-        }
+        let unknown = asked
+            .unknown
+            .iter()
+            .map(|name| format!("{name}: none of your computers has this name, or several have it"));
+        warn(unknown, printer);
         if asked.granted_by.is_empty() {
             return Err(waits(&asked));
         }
@@ -90,15 +100,32 @@ impl ManyMachines {
         printer.result(&document, || format!("{}\n{}", summary(keys, &left_out, path), freshness(newest)))
     }
 
-    fn request(&self, reason: String) -> Result<AskManyRequest, Failure> {
+    fn request(&self, reason: String, printer: Printer) -> Result<AskManyRequest, Failure> {
         let [pattern, group, unit] =
             [&self.pattern, &self.group, &self.unit].map(|filter| filter.clone().unwrap_or_default());
-        let machines = self.from.as_deref().map(machine::names_in_file).transpose()?.unwrap_or_default();
+        let list = self
+            .from
+            .as_deref()
+            .map(|path| machine::list::read(path, computer_list::Purpose::Reveal))
+            .transpose()?;
+        if let Some(list) = &list {
+            warn(list.skipped.iter().map(|fault| format!("{fault}, so the row is skipped")), printer);
+        }
+        let (machines, serials) = list.map(|list| (list.names(), list.serials())).unwrap_or_default();
         if machines.is_empty() && [&pattern, &group, &unit].iter().all(|filter| filter.trim().is_empty()) {
             return Err(Failure::new(Exit::Invalid, "from: no computers are selected")
                 .with_hint("give --from, --pattern, --group or --unit; --pattern '*' selects all"));
         }
-        Ok(AskManyRequest { reason, machines, pattern, group, unit, ..AskManyRequest::default() })
+        Ok(AskManyRequest { reason, machines, serials, pattern, group, unit, ..AskManyRequest::default() })
+    }
+}
+
+/// Prints the first of `warnings`. The wrong file as a list has one for each row.
+fn warn(warnings: impl ExactSizeIterator<Item = String>, printer: Printer) {
+    let more = warnings.len().saturating_sub(WARNINGS_MAX);
+    warnings.take(WARNINGS_MAX).for_each(|warning| printer.note(&format!("warning: {warning}")));
+    if more > 0 {
+        printer.note(&format!("warning: the same applies to {more} more"));
     }
 }
 
@@ -128,7 +155,7 @@ async fn fill(
     let (bar, mut newest) = (printer.progress_bar(Some(asked.machines), PROGRESS), None);
     while let Some(after) = file.cursor() {
         bar.set_position(file.machines());
-        let page = client.reveal_many(&asked.id, &after).await?;
+        let page = client.reveal_many(&asked.id, &after, list.is_for_boot_media()).await?;
         file.append(&page, &list.part(&page, after.is_empty()))?;
         newest = page.freshness;
     }

@@ -100,7 +100,17 @@ impl Client {
     pub async fn escrow_labelled<T: Send>(
         &self,
         deposits: impl Stream<Item = (T, (ImportedDeposit, Label))> + Unpin + Send,
-        answered: impl FnMut(T, BulkAnswer) + Send,
+        mut answered: impl FnMut(T, BulkAnswer) + Send,
+    ) -> Result<(), ClientError> {
+        self.import_keys(deposits, move |tag, answer, _| answered(tag, answer)).await
+    }
+
+    /// As [`Client::escrow_labelled`]. `answered` also gets the machine of a key that is stored under another one than it names.
+    #[doc(hidden)]
+    pub async fn import_keys<T: Send>(
+        &self,
+        deposits: impl Stream<Item = (T, (ImportedDeposit, Label))> + Unpin + Send,
+        answered: impl FnMut(T, BulkAnswer, Option<String>) + Send,
     ) -> Result<(), ClientError> {
         self.compare_clusters().await;
         let trace = self.import_trace();
@@ -150,7 +160,7 @@ struct BulkStream {
 impl<T, S, F> Bulk<'_, T, S, F>
 where
     S: Stream<Item = (T, (ImportedDeposit, Label))> + Unpin,
-    F: FnMut(T, BulkAnswer),
+    F: FnMut(T, BulkAnswer, Option<String>),
 {
     async fn run(mut self) -> Result<(), ClientError> {
         let mut stream: Option<BulkStream> = None;
@@ -245,10 +255,10 @@ where
     }
 
     /// Passes the answers of `response` on to the caller.
-    fn settle(&mut self, open: &mut BulkStream, response: EscrowManyResponse) -> Result<(), ClientError> {
+    fn settle(&mut self, open: &mut BulkStream, mut response: EscrowManyResponse) -> Result<(), ClientError> {
         open.silent_until = Instant::now() + ANSWER_TIMEOUT;
         self.client.note_waiting(response.waiting_users);
-        for answer in response.answers {
+        for (place, answer) in (0_u32..).zip(response.answers) {
             let what = "the node answered more records than it was sent";
             let unanswered = if open.sent > 0 { self.unanswered.pop_front() } else { None };
             let Some(Unanswered { tag, deposit, .. }) = unanswered else {
@@ -256,7 +266,7 @@ where
             };
             open.sent -= 1;
             self.unanswered_bytes -= bytes(&deposit);
-            (self.answered)(tag, read(answer)?);
+            (self.answered)(tag, read(answer)?, response.other_machines.remove(&place));
         }
         Ok(())
     }

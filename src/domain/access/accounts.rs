@@ -64,6 +64,9 @@ pub struct ImportedAccount {
     /// The directory itself says so. It knows only the names in its own domains, so the person keeps the others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_directory: bool,
+    /// A table's row [renames the person](Self::is_rename), so the names that it replaces are kept as former names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_renamed: bool,
 }
 
 impl ImportedAccount {

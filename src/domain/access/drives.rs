@@ -9,6 +9,7 @@ use super::usage::LockedKey;
 use crate::keys::rotation::{MachineKeyState, keys_of};
 use crate::keys::sources::KeySources;
 use crate::keys::{KeyRecord, KeyState};
+use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::words::{Conversion, Protection, VolumeKind};
 use crate::machines::reported::{MachineReport, VolumeReport};
@@ -135,8 +136,14 @@ impl Rights {
             // It may have another secret under this id.
             let has_rival =
                 KeySources::read(rows, key.id)?.rivals.iter().any(|rival| self.has_proved(device, *rival));
-            if !has_rival && others.iter().all(|other| !self.is_in_use(Some(*other))) {
-                self.note_proof(id, key.id, false);
+            if has_rival || others.iter().any(|other| self.is_in_use(Some(*other))) {
+                continue;
+            }
+            self.note_proof(id, key.id, false);
+            // A stranger may have stored any secret under this ID. As a predecessor, he would get the drive's next keys.
+            if others.iter().all(|other| self.is_vouched_for(Some(*other)))
+                || legacy::LISTS_LINK_STRANGERS.holds(rows)?
+            {
                 self.take_over(id, &others, volume.kind == VolumeKind::Os, made_at(rows, key)?);
             }
         }

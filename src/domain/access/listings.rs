@@ -23,7 +23,7 @@ use super::control::need::KeyPast;
 use super::rights::Rights;
 use super::witnesses::{stands, witnesses_of_id};
 use crate::keys::KeyRecord;
-use crate::keys::sources::{CLAIMS_MAX, KeySources};
+use crate::keys::sources::{CLAIMS_MAX, ImportLog, KeySources};
 use crate::mutation::Mutation;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName};
@@ -201,12 +201,24 @@ impl Listing {
     pub(crate) fn new(device: Uuid, users: &[UserName], seen_at: Option<Timestamp>, tie: Tie) -> Self {
         Self { device, users: users.iter().map(hash).collect(), seen_at, tie }
     }
+
+    /// Lists `new` in place of `old`.
+    pub(super) fn rename_user(&mut self, old: &UserName, new: &UserName) {
+        let (old, new) = (hash(old), hash(new));
+        self.users.iter_mut().filter(|user| **user == old).for_each(|user| *user = new);
+    }
 }
 
 impl<'a> Listings<'a> {
     /// Those of `stored` that are not undone.
     pub(crate) fn of<R: Rows>(rows: &R, stored: &'a [Stated<Listing>]) -> Result<Self, StateError> {
         Ok(Self(counting(rows, stored, None)?.into_iter().filter(|own| own.1).map(|own| own.0).collect()))
+    }
+
+    /// Whether `row` is of a newer device than all that are listed.
+    pub(crate) fn are_older_than(&self, row: &Listing) -> bool {
+        let mut others = self.0.iter().filter(|own| own.device != row.device);
+        row.seen_at.is_some() && others.all(|own| own.seen_at < row.seen_at)
     }
 
     /// Whether a newer device than that of `row` has given the machine other users.
@@ -309,6 +321,27 @@ impl<'a> Listings<'a> {
 
     fn devices(&self, is_meant: impl Fn(&Listing) -> bool) -> BTreeSet<Uuid> {
         self.0.iter().filter(|own| is_meant(own)).map(|own| own.device).collect()
+    }
+}
+
+impl Stated<Listing> {
+    /// Whether it names Entra's owner of `device`, by an import that has run since the device was `enrolled_at`.
+    pub(crate) fn names_owner_of<R: Rows>(
+        &self,
+        rows: &R,
+        device: Uuid,
+        enrolled_at: Option<Timestamp>,
+    ) -> Result<bool, StateError> {
+        if self.fact.device != device || self.fact.tie != Tie::Own || self.fact.users.is_empty() {
+            return Ok(false);
+        }
+        for import in &self.imports {
+            let log = rows.row::<ImportLog>(&import.row_key())?;
+            if log.is_some_and(|log| log.undone_at.is_none() && enrolled_at < Some(log.began_at)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 

@@ -17,6 +17,8 @@
 //! | [`credential`], `latest` | accounts and sessions, and how the caller of a request has proved its identity |
 //! | [`revocation`] | the revocation lists of other CAs |
 //! | [`names`], [`people`] | which machine a name means, and which names a person has |
+//! | `renamed_users` | telling a rename from a corrected link, and passing the former name on to a joiner |
+//! | `stated_users` | the users in an imported row that are left out before it is committed |
 //! | `sources` | the ids that other systems have for machines |
 //! | `leavers`, `accounts` | people whose account is disabled, and the imports that say so |
 //!
@@ -35,7 +37,7 @@
 //! | [`devices`] | devices that chose their own names, the keys that they have proved, and withheld keys |
 //! | `installations` | how the devices of one name are related |
 //! | `proofs` | what a key proves about the device that sends it |
-//! | `drives`, [`disks`] | locked drives, and the keys of earlier disks |
+//! | `drives`, [`disks`], `wiped_disks` | locked drives, and the keys of earlier disks |
 //! | [`imports`], `repetitions` | what each import has said about the users |
 //! | `tenure`, `spelling` | since when an imported user has had the machine, and imports with different names for one person |
 //! | `releases` | leavers whose assignments had ended before their names were released |
@@ -89,6 +91,7 @@ mod proofs;
 pub(crate) mod reason;
 #[doc(hidden)]
 pub mod releases;
+mod renamed_users;
 mod repetitions;
 pub mod revocation;
 pub(crate) mod rights;
@@ -96,9 +99,11 @@ pub mod scope;
 pub(crate) mod sign_ins;
 pub(crate) mod sources;
 mod spelling;
+pub(crate) mod stated_users;
 mod targets;
 mod tenure;
 pub(crate) mod usage;
+mod wiped_disks;
 #[doc(hidden)]
 pub mod witnesses;
 

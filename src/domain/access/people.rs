@@ -1,7 +1,7 @@
 //! People: the names that belong to one person, and that person's account at the identity provider.
 //!
-//! A name has one holder. It passes to another account only after an officer has released it. Most users need no row
-//! here: they have one name, and never sign in.
+//! A name has one holder. It passes to another account once an officer has released it, or its holder was renamed. Most users need
+//! no row here: they have one name, and never sign in.
 //!
 //! A device cannot link names. Otherwise it could declare that its own user is any other person.
 
@@ -11,6 +11,7 @@ use super::accounts::ImportedAccount;
 use super::assignments::Assignment;
 use super::credential::Subject;
 use super::leavers::Disabled;
+use crate::legacy;
 use crate::mutation::Mutation;
 use crate::policy::Domains;
 use crate::state::rows::row;
@@ -306,19 +307,29 @@ impl Person {
         let mut person = before.clone().unwrap_or_else(|| Self::new(first, at));
         let is_enabled =
             account.is_none_or(|own| !own.status.has_ended()) && Disabled::of(rows, &person)?.is_none();
-        if account.is_some_and(|own| own.is_of_directory) {
+        let is_of_directory = account.is_some_and(|own| own.is_of_directory);
+        let is_renamed = account.is_some_and(|own| own.is_renamed);
+        if is_of_directory || is_renamed {
             // After a rename, machines still have the old name, and a successor may get it.
             let new =
                 Vec::from_iter(names.iter().filter(|name| person.names.iter().all(|own| own.name != **name)));
             for own in person.names.iter_mut().filter(|own| own.source == NameSource::Import) {
                 if names.contains(&own.name) {
                     own.until = None;
-                } else if is_enabled && new.iter().any(|name| is_in_domain_of(name, &own.name)) {
+                } else if (is_enabled || is_renamed)
+                    && new.iter().any(|name| is_in_domain_of(name, &own.name))
+                {
                     own.until.get_or_insert(at);
                 }
             }
-        } else if is_enabled {
-            person.names.retain(|own| own.source != NameSource::Import || names.contains(&own.name));
+        }
+        if is_enabled && !is_of_directory {
+            // A report with one name for each person says nothing about their other names.
+            let spares = !legacy::ROWS_REPLACE_ALL_NAMES.holds(rows)?;
+            let is_spared = |own: &PersonName| spares && (names.len() == 1 || own.until.is_some());
+            person.names.retain(|own| {
+                own.source != NameSource::Import || names.contains(&own.name) || is_spared(own)
+            });
         }
         let mut refusal = None;
         for name in names {
@@ -380,7 +391,7 @@ pub fn taken(name: &UserName) -> Refusal {
     ))
 }
 
-fn is_in_domain_of(one: &UserName, other: &UserName) -> bool {
+pub(super) fn is_in_domain_of(one: &UserName, other: &UserName) -> bool {
     lower(one.domain()) == lower(other.domain())
 }
 

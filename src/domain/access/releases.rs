@@ -23,6 +23,8 @@ const FORMER_USER: u64 = 13;
 const ERASED: u64 = 17;
 /// One row for each release or erasure, with its time at the end of the key.
 const FREED: u64 = 18;
+/// The leaver was rehired, which ends every earlier release of the name.
+const REHIRED: u64 = 25;
 
 /// What has found a release that the cluster had not stored. Each is a further kind of [`Decision`].
 #[derive(Debug, Clone, Copy)]
@@ -46,7 +48,17 @@ impl NameDigest {
     }
 
     pub(crate) fn released_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
-        Ok(Decision::read(rows, &self.0)?.map(|own| own.at))
+        let Some(Decision { at }) = Decision::read(rows, &self.0)? else { return Ok(None) };
+        Ok((self.rehired_at(rows)? <= Some(at)).then_some(at))
+    }
+
+    pub(crate) fn rehired_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+        Ok(Decision::read(rows, &self.row_key(REHIRED))?.map(|own| own.at))
+    }
+
+    /// Ends the release of this name, because the same account is in use again.
+    pub(crate) fn note_rehired<S: State>(self, state: &mut S, at: Timestamp) {
+        Decision { at }.put(state, &self.row_key(REHIRED));
     }
 
     /// Notes that this user has had a machine at the time `at`, and [may return](may_return).
@@ -171,6 +183,19 @@ pub(crate) fn note_former_users<S: State>(
 }
 
 impl Rights {
+    /// Makes rehired people ordinary former users of this machine. They do not get it back, but an import or a sign-in can assign them
+    /// again. No index leads from a name to its ended assignments, so this happens whenever the machine is read.
+    pub(super) fn unblock_rehires<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        for own in &mut self.assignments {
+            if let Some((at, EndCause::Released)) = own.end
+                && NameDigest::of(&own.user).rehired_at(rows)? > Some(at)
+            {
+                (own.end, own.is_still_named) = (Some((at, EndCause::NewerImport)), false);
+            }
+        }
+        Ok(())
+    }
+
     /// Ends the assignments of leavers that came back before the cluster knew of their release. `is_meant` selects them, by the
     /// time of that release too. Returns whether any has ended.
     pub(crate) fn end_overlooked_leavers<R: Rows>(

@@ -60,6 +60,7 @@ impl Rights {
     ) -> Result<Self, StateError> {
         let access = access.map_or_else(|| level_11::convert(rows, machine), Ok)?;
         let mut rights = Self::of(rows, access, usage)?;
+        rights.unblock_rehires(rows)?;
         rights.end_lapsed(rows, at)?;
         rights.usage.waiting_ends.retain(|_, end| end.until > at);
         Ok(rights)

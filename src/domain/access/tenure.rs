@@ -66,10 +66,14 @@ impl Rights {
             self.obstacle(rows, &self.with_whole_tenure(rows, (names, own), &known.key)?, known)?;
         // Another name for a former user does not make her a user of a later installation.
         let earliest = self.believed().filter(|old| self.is_of(names, old)).min_by_key(|old| old.rights_from);
-        Ok(obstacle.or_else(|| {
+        let obstacle = obstacle.or_else(|| {
             let user = earliest.filter(|old| old.user != own.user)?.user.clone();
             self.obstacle_of_source(&Assignment { user, ..own.clone() }, &known.key)
-        }))
+        });
+        if obstacle.is_none() && self.is_of_wiped_disk(rows, (names, own), &known.key)? {
+            return Ok(Some(Reason::BeforeTheirTime));
+        }
+        Ok(obstacle)
     }
 
     /// The imported assignment `own`, with the start that counts for `key`.

@@ -79,6 +79,11 @@ impl Command {
                 latest::AddedAction::HandedOverKeys(_) | latest::AddedAction::SalvageChanges { .. } => {
                     return FeatureLevel::VERSION_0_3;
                 }
+                latest::AddedAction::ImportAccounts(ref accounts)
+                    if accounts.iter().any(|account| account.is_renamed) =>
+                {
+                    return FeatureLevel::VERSION_0_4;
+                }
                 latest::AddedAction::RequireApproval(_)
                 | latest::AddedAction::Escalate(_)
                 | latest::AddedAction::AskMany(_)

@@ -10,6 +10,7 @@ pub use crate::access::names::renamed::SplitRecord;
 pub use crate::access::reason::Reason;
 pub use crate::access::rights::Rights;
 pub use crate::access::sources::{FLEET_INFIX, JAMF_INFIX, RowDetails, SourceLink};
+pub use crate::access::stated_users::StatedUsers;
 pub use crate::access::usage::{Account, Installation, LockedKey, Order, Usage};
 pub use crate::audit::latest::{AddedEvent, AuditFields, AuditRecord, Event};
 pub use crate::command::latest::{AddedAction, Answer, AnyAction, Command, NodePlace, StoredCommand};

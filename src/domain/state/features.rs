@@ -57,8 +57,11 @@ impl FeatureLevel {
     /// Everything that version 0.3.0 adds.
     #[doc(hidden)]
     pub const VERSION_0_3: Self = Self(13);
+    /// The rules that version 0.4.0 corrects. [`legacy`](crate::legacy) lists them.
+    #[doc(hidden)]
+    pub const VERSION_0_4: Self = Self(14);
     /// The highest level whose commands this release can apply.
-    pub const SUPPORTED: Self = Self::VERSION_0_3;
+    pub const SUPPORTED: Self = Self::VERSION_0_4;
 }
 
 impl fmt::Display for FeatureLevel {
@@ -72,7 +75,7 @@ impl fmt::Display for FeatureLevel {
 pub struct FeatureLevelRecord {
     /// The level.
     pub level: FeatureLevel,
-    /// When it was raised to that level.
+    /// When it was raised to that level, or to 13 if the level is higher.
     pub raised_at: Timestamp,
 }
 

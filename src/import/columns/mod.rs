@@ -12,10 +12,10 @@ use strongroom_domain::values::typed::{letters, lower};
 
 use self::names::{
     ColumnNames, DEVICES, DISTINGUISHED_NAMES, ENCRYPTION_WORDS, KEY_COLUMNS, LAST_RESORTS, MACHINE_COLUMNS,
-    SERIALS,
+    NAME_COLUMNS, SERIAL_COLUMNS,
 };
 use super::dropped::DroppedFields;
-use super::notes;
+use super::{DeviceNotes, notes};
 
 /// A field that a column can fill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,8 +74,13 @@ pub(super) fn is_account(name: &str, text: &str) -> bool {
     let is_one = |part: &str| {
         part.contains(['@', '\\', '/']) || (!name.starts_with("registeredowner") && !part.contains(' '))
     };
-    ["user", "users", "username"].contains(&name)
+    ["user", "users"].contains(&name)
         || text.split([';', '\n']).map(str::trim).filter(|part| !part.is_empty()).all(is_one)
+}
+
+/// Whether the column with this `name` says how a device has joined Entra.
+pub(super) fn is_join_type(name: &str) -> bool {
+    name == "jointype" || name.ends_with("trusttype")
 }
 
 /// What the lines of a table are.
@@ -200,6 +205,11 @@ impl ImportColumn {
     }
 }
 
+/// Whether one of the [`NAME_COLUMNS`] has names, and no numbers.
+fn is_host_column(name: &str) -> bool {
+    !SERIAL_COLUMNS.contains(&name) && name != "udid"
+}
+
 /// The name of a known column, as it may be printed.
 fn shown(name: &str) -> String {
     if is_plain(name.trim()) { name.trim().to_owned() } else { letters(name) }
@@ -262,8 +272,12 @@ impl TableHeader {
             is_of_keys || own.iter().any(|name| ENCRYPTION_WORDS.iter().any(|word| name.contains(word)));
         let is_ledger = is_of_encryption && !has_name(DISTINGUISHED_NAMES) && !has_name(&["samaccountname"]);
         let switch = |name: &str| notes::own_name_of_switch(name).filter(|_| is_ledger);
-        let mut columns: Vec<_> =
-            own.iter().map(|name| (notes::is_note(name) && switch(name).is_none()).then_some(Note)).collect();
+        let mut columns: Vec<_> = own
+            .iter()
+            .map(|name| {
+                ((notes::is_note(name) && switch(name).is_none()) || is_join_type(name)).then_some(Note)
+            })
+            .collect();
         let mut choices = Vec::new();
         // In a table of machines, a date only tells the devices of one name apart.
         for (column, known) in
@@ -277,13 +291,14 @@ impl TableHeader {
             }
             // Beside a key, such a column is the machine's name only if its serial number is its id.
             let machine = columns.iter().position(|taken| *taken == Some(Machine));
-            if is_of_keys
-                && *column == Name
-                && !machine.is_some_and(|place| SERIALS.contains(&letters(names[place]).as_str()))
-            {
+            let is_by_serial =
+                machine.is_some_and(|place| SERIAL_COLUMNS.contains(&letters(names[place]).as_str()));
+            if is_of_keys && *column == Name && !is_by_serial {
                 continue;
             }
-            let mut known = known.iter().filter(|known| !is_ignored(known));
+            let more =
+                NAME_COLUMNS.iter().filter(|name| *column == Name && is_by_serial && is_host_column(name));
+            let mut known = known.iter().chain(more).filter(|known| !is_ignored(known));
             let free = |known: &&str| {
                 own.iter().position(|name| name == known).filter(|place| columns[*place].is_none())
             };
@@ -296,8 +311,14 @@ impl TableHeader {
         let (mut unknown, mut mapping, mut advice) = (DroppedFields::default(), Vec::new(), Vec::new());
         for (place, (name, folded)) in names.iter().zip(&own).enumerate() {
             let fallback = choices.iter().find(|(_, choice)| *choice == place).map(|(column, _)| *column);
-            if let Some(column) = columns[place].or(fallback) {
-                mapping.push(format!("{} = {}", column.label(folded), shown(name)));
+            let only_fallback = fallback.filter(|column| !columns.contains(&Some(*column)));
+            if let Some(column) = columns[place].or(only_fallback) {
+                // A right must not rest on a column that the summary does not show.
+                let others =
+                    choices.iter().filter(|(own, other)| column == User && *own == User && *other != place);
+                let others =
+                    String::from_iter(others.map(|(_, other)| format!(" or else {}", shown(names[*other]))));
+                mapping.push(format!("{} = {}{others}", column.label(folded), shown(name)));
             } else if let Some(column) = switch(folded) {
                 let name = shown(name);
                 advice.push(format!(
@@ -309,13 +330,36 @@ impl TableHeader {
                     "the column {name} assigns nobody; if all who are in it may get the keys, add --map user=\"{name}\""
                 ));
             }
-            if columns[place].is_none() && !folded.is_empty() {
+            if columns[place].or(fallback).is_none() && !folded.is_empty() {
                 unknown.add(name);
             }
         }
         let header = Self { kind, columns, names: own, choices, unknown, mapping, advice };
         header.check(names)?;
         Ok(header)
+    }
+
+    /// The name of the column that fills this field; empty if there is none.
+    pub(super) fn name_of(&self, column: ImportColumn) -> &str {
+        self.columns.iter().position(|own| *own == Some(column)).map_or("", |place| &self.names[place])
+    }
+
+    /// Whether the best column for the machine has serial numbers, and `--map` has not chosen it.
+    pub(super) fn is_by_serial(&self) -> bool {
+        SERIAL_COLUMNS.contains(&self.name_of(Machine))
+    }
+
+    /// What the names of the columns say about the ids and users of devices.
+    pub(super) fn device_notes(&self) -> DeviceNotes {
+        DeviceNotes {
+            // Beside our own name for the computer, the column is what the manual says.
+            has_uncertain_id: self.name_of(Device) == "deviceid" && self.name_of(Machine) != "machine",
+            // Intune's own list has serial numbers.
+            names_enroller: self.name_of(Device) == "azureaddeviceid"
+                && (self.has(ImportColumn::Serial) || self.is_by_serial())
+                && self.name_of(User) == "userprincipalname",
+            overrules_enroller: false,
+        }
     }
 
     /// Whether a column says which machine or key a row is about.

@@ -1,6 +1,8 @@
 //! The names of columns: our own, and those of common exports. These are scripts for Active Directory and Entra,
 //! `Get-BitLockerVolume`, `csvde`, Microsoft Graph, and the database of MBAM.
 
+pub(super) use strongroom_protocol::proto::computer_list::{NAME_COLUMNS, SERIAL_COLUMNS};
+
 use super::ImportColumn::{
     self, Class, Created, Date, Device, DistinguishedName, Domain, KeyId, Kind, Machine, Make, Model, Name,
     Os, Package, Parent, Protector, Secret, Serial, Time, TpmOwner, Type, Unit, User, Volume, VolumeType,
@@ -12,12 +14,7 @@ pub(super) type ColumnNames = &'static [&'static str];
 /// The columns of a table of keys.
 #[rustfmt::skip]
 pub(super) const KEY_COLUMNS: [(ImportColumn, ColumnNames); 19] = [
-    (Machine, &[
-        "machine", "computername", "pscomputername", "machinename", "devicename", "devicedisplayname", "computer",
-        "hostname", "pcname", "device", "host", "pc", "dnshostname", "serialnumber", "serial", "name", "displayname",
-        "netbiosname", "netbiosname0", "name0", "systemname", "endpointname", "assetname", "workstation", "fqdn",
-        "rechnername", "hardwareserial", "serialno", "servicetag", "udid",
-    ]),
+    (Machine, NAME_COLUMNS),
     (Volume, &["volume", "mountpoint", "driveletter", "drive", "volumeguid", "msfvevolumeguid", "volumeid"]),
     (VolumeType, &["volumetype", "drivetype", "bitlockerdrivetype"]),
     (Protector, &["keyprotectortype", "protectortype", "keyprotector", "protector", "keytype", "type"]),
@@ -52,7 +49,7 @@ pub(super) const KEY_COLUMNS: [(ImportColumn, ColumnNames); 19] = [
     (Device, DEVICES),
     (DistinguishedName, DISTINGUISHED_NAMES),
     (Parent, &["lastknownparent"]),
-    (Serial, SERIALS),
+    (Serial, SERIAL_COLUMNS),
     (Name, &["computername", "devicename", "hostname", "name", "displayname", "assetname", "systemname"]),
 ];
 
@@ -74,7 +71,7 @@ pub(super) const MACHINE_COLUMNS: [(ImportColumn, ColumnNames); 14] = [
     (Os, &["os", "operatingsystem"]),
     (Unit, &["ou", "organizationalunit", "organisationalunit", "orgunitpath"]),
     (User, USERS),
-    (Serial, SERIALS),
+    (Serial, SERIAL_COLUMNS),
     (Created, &[
         "created", "enrolleddatetime", "enrollmentdate", "registrationdatetime", "registrationtime", "createddatetime",
     ]),
@@ -94,22 +91,11 @@ pub(super) const ENCRYPTION_WORDS: [&str; 5] = ["bitlocker", "filevault", "encry
 /// Names of columns that give a machine its id only if no better column does.
 pub(super) const LAST_RESORTS: ColumnNames = &["name", "displayname", "dnshostname", "uuid"];
 
-/// Names of a column of serial numbers, in either table.
-pub(super) const SERIALS: ColumnNames = &[
-    "serial",
-    "serialnumber",
-    "serialno",
-    "servicetag",
-    "biosserialnumber",
-    "systemserialnumber",
-    "deviceserialnumber",
-];
-
 /// Names of a column of users, in either table. The user who signed in last is missing: that may be a
 /// technician.
 #[rustfmt::skip]
 const USERS: ColumnNames = &[
-    "user", "username", "owner", "userprincipalname", "upn", "primaryuser", "primaryuserupn", "assigneduser", "users",
+    "user", "owner", "userprincipalname", "upn", "primaryuser", "primaryuserupn", "username", "assigneduser", "users",
     "primaryuserprincipalname", "primaryusername", "primaryusers", "ownerupn", "owners", "registeredowner",
     "registeredowners", "deviceowner", "assignedto", "enduser", "endusers", "idpusername",
 ];

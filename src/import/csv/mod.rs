@@ -20,11 +20,12 @@ use std::collections::VecDeque;
 use std::io::Read;
 
 use strongroom_domain::values::ids::{Invalid, Timestamp};
+use strongroom_domain::values::secrets::check_is_none;
 
 pub(super) use self::records::RecordReader;
 use super::columns::{TableHeader, TableKind};
 use super::table::{FileHabits, RowReader, RowValues};
-use super::{FormatRows, ImportDefaults, ImportError, ImportRow, Reopen};
+use super::{DeviceNotes, FormatRows, ImportDefaults, ImportError, ImportRow, Reopen};
 
 /// Possible separators. The header decides, unless a line before it says which one it is.
 const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
@@ -66,10 +67,12 @@ impl<R: Read> CsvRows<R> {
             let header = TableHeader::read(&names, &defaults.mappings)?;
             // A title such as "Recovery keys" is also the name of a column. Nobody could find keys that have no names.
             if header.kind == TableKind::Keys && (is_title(values) || !header.names_its_rows()) {
-                return Err(Invalid::new(
-                    "header",
-                    "a column machine or key_id must stand beside the secrets: name one with --map machine=NAME",
-                ));
+                let option =
+                    if header.names.iter().any(|name| name == "id") { "key_id=ID" } else { "machine=NAME" };
+                let expected = format!(
+                    "a column machine or key_id must stand beside the secrets: name one with --map {option}"
+                );
+                return Err(Invalid::new("header", expected));
             }
             Ok(header)
         })?;
@@ -125,13 +128,16 @@ pub(super) fn find_header<R: Read, H>(
 ) -> Result<(H, u8), ImportError> {
     let mut separator = None;
     let mut titles = Vec::new();
+    // The first line with several values that is no header. It may begin the totals of a report, which an empty line ends.
+    let (mut refused, mut totals, mut follows_gap) = (None, 0, false);
     loop {
         let Some(line) = records.line()? else {
             let none = || (1, Invalid::new("header", "a line that names the columns is missing"));
-            let (line, invalid) = titles.into_iter().next().unwrap_or_else(none);
+            let (line, invalid) = refused.or(titles.into_iter().next()).unwrap_or_else(none);
             return Err(ImportError::Header { line, invalid });
         };
         if line.bytes.trim_ascii().is_empty() || line.bytes.starts_with(REMARK) {
+            follows_gap = true;
             continue;
         }
         if let Some(stated) = stated_separator(&line.bytes) {
@@ -144,15 +150,26 @@ pub(super) fn find_header<R: Read, H>(
         let (number, delimiter) = (line.number, separator.or_else(first).unwrap_or(other));
         records.put_back(line);
         let split = records.next(values, delimiter)?.map_or(Ok(()), |(_, split)| split);
+        let may_be_header = std::mem::replace(&mut follows_gap, values.are_blank()) || refused.is_none();
         match split.and_then(|()| read(values)) {
-            Ok(header) => {
+            Ok(header) if may_be_header => {
                 records.columns = values.ends.len();
                 return Ok((header, delimiter));
             }
-            Err(invalid) if titles.len() < TITLES_MAX && is_title(values) => {
+            Err(invalid) if refused.is_none() && titles.len() < TITLES_MAX && is_title(values) => {
                 titles.push((number, invalid));
             }
-            Err(invalid) => return Err(ImportError::Header { line: number, invalid }),
+            other => {
+                (refused, totals) = (refused.or(other.err().map(|invalid| (number, invalid))), totals + 1)
+            }
+        }
+        // A line with a key is no total, and must not be skipped.
+        let has_key =
+            |place| std::str::from_utf8(values.at(place)).is_ok_and(|text| check_is_none("", text).is_err());
+        if let Some((line, invalid)) =
+            refused.take_if(|_| totals > TITLES_MAX || (0..values.ends.len()).any(has_key))
+        {
+            return Err(ImportError::Header { line, invalid });
         }
     }
 }
@@ -208,6 +225,10 @@ impl<R: Read> FormatRows for CsvRows<R> {
             .inferred()
             .map(|first| format!("the {first} first in dates such as 03/12/2026"));
         self.table.header.mapping.iter().cloned().chain(order).collect()
+    }
+
+    fn device_notes(&self, _device: &str) -> DeviceNotes {
+        self.table.header.device_notes()
     }
 
     fn advice(&self) -> &[String] {

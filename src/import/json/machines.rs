@@ -2,10 +2,12 @@
 //! effect.
 
 use std::cmp::Ordering;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
 use strongroom_domain::values::typed::lower;
+
+use crate::import::DeviceNotes;
 
 /// Most references that are remembered.
 pub(super) const REFERENCES_MAX: usize = 1_000_000;
@@ -21,6 +23,14 @@ pub(super) struct ReferredMachine {
     pub(super) is_by_serial: bool,
     /// Separated by semicolons.
     pub(super) users: String,
+    /// It is a record of Intune that does not say who the primary user is.
+    pub(super) lacks_primary: bool,
+    /// The user who enrolled it in Intune. That does not change when it is handed over.
+    pub(super) enroller: String,
+    /// Its owner in Entra, who follows Intune's primary user; several if the records of Entra disagree.
+    pub(super) owners: BTreeSet<String>,
+    /// It is only the registration of somebody's work account.
+    pub(super) is_work_account: bool,
     pub(super) is_retired: Option<bool>,
     /// Of two records of one machine, the higher rank counts, and then the later enrolment.
     pub(super) rank: u8,
@@ -28,6 +38,25 @@ pub(super) struct ReferredMachine {
 }
 
 impl ReferredMachine {
+    /// The primary user, or else Entra's owner, or else the user who enrolled it.
+    pub(super) fn best_users(&self) -> &str {
+        match Vec::from_iter(&self.owners)[..] {
+            _ if !self.lacks_primary => &self.users,
+            [] => &self.enroller,
+            [owner] => owner,
+            _ => "",
+        }
+    }
+
+    pub(super) fn notes(&self) -> DeviceNotes {
+        let is_other = !self.enroller.is_empty() && lower(self.best_users()) != lower(&self.enroller);
+        DeviceNotes {
+            has_uncertain_id: false,
+            names_enroller: self.lacks_primary && self.owners.is_empty(),
+            overrules_enroller: is_other && !self.best_users().is_empty(),
+        }
+    }
+
     /// Whether only a key has named it, and no serial number or user is known.
     pub(super) fn has_only_name(&self) -> bool {
         self.rank == 0 && self.is_by_serial && self.serial.is_empty() && self.users.is_empty()
@@ -74,17 +103,27 @@ impl MachineIndex {
         let entry = self.machines.entry(reference.to_owned()).or_insert_with(|| Some(new.clone()));
         let Some(known) = entry.take() else { return };
         let is_retired = known.is_retired.max(new.is_retired);
+        let owners = &known.owners | &new.owners;
         let by_name = (&new.name, &new.serial).cmp(&(&known.name, &known.serial));
         let best = match (new.rank, new.enrolled_at).cmp(&(known.rank, known.enrolled_at)) {
             Ordering::Less => known,
             Ordering::Greater => new,
             Ordering::Equal if by_name.is_ne() && reference.len() != GUID_BYTES => return,
             Ordering::Equal => {
-                let users = if new.users == known.users { new.users.clone() } else { String::new() };
-                ReferredMachine { users, ..if by_name.is_gt() { new } else { known } }
+                let agreed =
+                    |one: &String, other: &String| if one == other { one.clone() } else { String::new() };
+                let (users, enroller) =
+                    (agreed(&new.users, &known.users), agreed(&new.enroller, &known.enroller));
+                let lacks_primary = new.lacks_primary && known.lacks_primary;
+                ReferredMachine {
+                    users,
+                    enroller,
+                    lacks_primary,
+                    ..if by_name.is_gt() { new } else { known }
+                }
             }
         };
-        *entry = Some(ReferredMachine { is_retired, ..best });
+        *entry = Some(ReferredMachine { is_retired, owners, ..best });
     }
 
     /// The id under which `machine` is stored, and the serial number beside it. Two machines of the source never get one id.

@@ -44,7 +44,7 @@ use super::dropped::DroppedFields;
 use super::fields::{Remarks, shown_text};
 use super::lines::LINE_MAX_BYTES;
 use super::table::{FIELD, FileHabits, RowReader};
-use super::{FormatRows, ImportDefaults, ImportError, ImportRecord, ImportRow, Reopen};
+use super::{DeviceNotes, FormatRows, ImportDefaults, ImportError, ImportRecord, ImportRow, Reopen};
 
 /// Most secrets of Crypt-Server whose approved requests are remembered.
 const APPROVED_MAX: usize = 1_000_000;
@@ -116,6 +116,11 @@ impl<R: Read> JsonRows<R> {
             return Err(Invalid::new(FIELD, expected));
         }
         let value = JsonValue::parse(&self.objects.bytes)?;
+        // The numbers of its requests would be read as the ids of the keys.
+        if value.has("responses") || ["id", "status", "body"].iter().all(|name| value.has(name)) {
+            let expected = "this is a reply to Graph's $batch: unwrap it first, with jq '.responses[].body'";
+            return Err(Invalid::new("json", expected));
+        }
         let mappings = &self.defaults.mappings;
         let of_vendor = VendorRecord::read(&value, mappings, &mut self.seen_mappings, &mut self.dropped);
         if !place.is_beside_list {
@@ -196,9 +201,13 @@ impl<R: Read> JsonRows<R> {
             machine = id.to_string();
         }
         if !shape.is_key() {
-            record.set("user", &referred.users);
+            record.set("user", referred.best_users());
         }
         record.set_machine(&machine, &serial, referred);
+        // Windows may back the computer's key up to a colleague's work account. The key is the computer's, and not his.
+        if shape.is_key() && referred.is_work_account {
+            ["user", "deviceid", "retired"].into_iter().for_each(|field| record.set(field, ""));
+        }
         let header = self.vendor_headers.of(&record, &[])?;
         let mut rows = RowReader::new(header, record.values()?).rows(line, &self.defaults, &mut self.habits);
         for row in rows.iter_mut().filter(|row| is_lone && matches!(row.record, ImportRecord::Key(_))) {
@@ -346,7 +355,12 @@ impl<R: Read> FormatRows for JsonRows<R> {
         device.parse::<KeyId>().is_err() && self.shapes.values().any(|shape| shape.vendor != Vendor::Graph)
     }
 
-    fn names_only_owner(&self, device: &str) -> bool {
-        matches!(self.machines.machine(device), Ok(Some(machine)) if machine.rank == vendors::RANK_OF_OWNERS)
+    fn device_notes(&self, device: &str) -> DeviceNotes {
+        self.machines
+            .machine(&device.to_ascii_lowercase())
+            .ok()
+            .flatten()
+            .map(ReferredMachine::notes)
+            .unwrap_or_default()
     }
 }

@@ -1,6 +1,6 @@
 //! One record of a JSON file, with its fields under the names that tables have.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use strongroom_domain::values::ids::{Invalid, MachineId};
 use strongroom_domain::values::secrets::check_is_none;
@@ -9,12 +9,12 @@ use strongroom_domain::values::typed::letters;
 use zeroize::Zeroizing;
 
 use super::machines::{ReferredMachine, is_id};
-use super::vendors::{Shape, Vendor};
+use super::vendors::{RANK_OF_ENTRA, Shape, Vendor};
 use crate::import::cells::is_null;
 use crate::import::columns::{ColumnMapping, ImportColumn, TableHeader};
 use crate::import::dropped::DroppedFields;
 use crate::import::lines::LINE_MAX_BYTES;
-use crate::import::table::{FIELD, RowValues, is_other_protector, missing_secret};
+use crate::import::table::{FIELD, RowValues, is_only_registered, is_other_protector, missing_secret};
 use crate::import::{SourceNotes, volumes};
 
 /// Put before the name of a field that must not be read as a column.
@@ -155,11 +155,19 @@ impl JsonRecord {
             // Only `--map` gives the others a column of that name.
             is_by_serial: shape.vendor != Vendor::Graph && text("machine").is_empty(),
             users: text("user").to_owned(),
+            lacks_primary: shape.has_enroller() && text("user").is_empty() && text("hasprimary").is_empty(),
+            enroller: text("enroller").to_owned(),
+            owners: BTreeSet::from_iter(
+                self.value("user").filter(|_| shape.rank == RANK_OF_ENTRA).map(str::to_owned),
+            ),
+            is_work_account: is_only_registered(text("trusttype")),
             is_retired: notes.is_retired,
             rank: shape.rank,
             enrolled_at: DateOrder::default().read(text("enrolled")).map(|time| time.at),
         };
-        self.fields.retain(|field| !["serial", "hostname", "enrolled"].contains(&field.folded.as_str()));
+        self.fields.retain(|field| {
+            !["serial", "hostname", "enrolled", "enroller", "hasprimary"].contains(&field.folded.as_str())
+        });
         machine
     }
 
@@ -240,7 +248,7 @@ impl JsonRecord {
             .iter()
             .any(|field| ImportColumn::User.is_called(&field.folded) && !field.value.is_empty())
         {
-            self.set("user", referred.users.split(';').next().unwrap_or_default());
+            self.set("user", referred.best_users().split(';').next().unwrap_or_default());
         }
         if let Some(is_retired) = referred.is_retired {
             self.set("retired", &is_retired.to_string());

@@ -51,7 +51,7 @@ fn jamf_key(id: &str, name: &str) -> Value {
 }
 
 #[test]
-fn the_records_of_entra_and_intune_for_one_device_are_joined_and_intune_names_the_user() {
+fn the_records_of_entra_and_intune_for_one_device_are_joined_and_the_owner_comes_before_the_enroller() {
     let key = |line: u8, user: &str| {
         format!(
             r"{line} PC-7001 operatingSystemVolume bitlocker-password {KEY_ID} corp.example\{user} 0 of {STAMP}"
@@ -63,7 +63,7 @@ fn the_records_of_entra_and_intune_for_one_device_are_joined_and_intune_names_th
     let rows = read(&[record!("entra-device"), json!({"value": graph_key()})]);
     assert_eq!(described(&rows), [machine(1, "owner7001"), key(2, "owner7001")]);
     let rows = read(&[graph_key(), record!("entra-device"), record!("intune-device")]);
-    assert_eq!(described(&rows), [key(1, "user7001"), machine(2, "user7001"), machine(3, "user7001")]);
+    assert_eq!(described(&rows), [key(1, "owner7001"), machine(2, "owner7001"), machine(3, "owner7001")]);
     assert!(rows.iter().all(|row| row.label.serial == "PCTEST7001" && row.notes.is_retired == Some(false)));
 }
 
@@ -187,7 +187,7 @@ fn every_sign_of_a_missing_key_is_a_fault() {
     let batch = json!({"responses": [{"body": graph_key()}, {"status": 429, "body": throttled}]});
     for (records, says) in [
         (vec![page("11"), page("11")], "the source counts 2"),
-        (vec![batch], "TooManyRequests"),
+        (vec![batch], "$batch"),
         (
             vec![json!({"message": "Not found", "errors": [{"name": "base", "reason": "no key"}]})],
             "is an error",

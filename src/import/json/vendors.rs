@@ -50,8 +50,10 @@ const SERVER: &str = "server";
 /// Enough of a digest to tell the servers of one company apart.
 const TAG_BYTES: usize = 4;
 
-/// Entra's owner of a device is whoever has set it up. Intune knows who uses it.
-pub(super) const RANK_OF_OWNERS: u8 = 1;
+/// Intune's record of a device outranks Entra's, because it has the serial number.
+pub(super) const RANK_OF_ENTRA: u8 = 1;
+/// The field that the manual's export adds to Intune's record, with the users that Graph lists under `managedDevices/ID/users`.
+const PRIMARY_USERS: &str = "primaryUsers";
 
 const MACHINE: Shape = Shape {
     name: "",
@@ -82,7 +84,8 @@ static SHAPES: [Shape; 9] = [
         marks: &["azureADDeviceId", "deviceName"],
         id: "azureADDeviceId",
         columns: &[
-            ("machine", "deviceName"), ("serial", "serialNumber"), ("user", "userPrincipalName"),
+            ("machine", "deviceName"), ("serial", "serialNumber"), ("user", "primaryUsers.userPrincipalName"),
+            ("user", PRIMARY_USERS), ("enroller", "userPrincipalName"),
             ("make", "manufacturer"), ("model", "model"), ("os", "operatingSystem"), ("type", "deviceType"),
             ("enrolled", "enrolledDateTime"),
         ],
@@ -96,9 +99,9 @@ static SHAPES: [Shape; 9] = [
             ("machine", "displayName"), ("user", "registeredOwners.userPrincipalName"),
             ("user", "registeredOwners.AdditionalProperties.userPrincipalName"), ("make", "manufacturer"),
             ("model", "model"), ("os", "operatingSystem"), ("account_enabled", "accountEnabled"),
-            ("deleted", "deletedDateTime"), ("enrolled", "registrationDateTime"), ("enrolled", "createdDateTime"),
+            ("deleted", "deletedDateTime"), ("enrolled", "registrationDateTime"), ("enrolled", "createdDateTime"), ("trust_type", "trustType"),
         ],
-        rank: RANK_OF_OWNERS,
+        rank: RANK_OF_ENTRA,
         ..MACHINE
     },
     Shape {
@@ -216,6 +219,10 @@ impl VendorRecord {
             }
         }
         record.merge_repeats();
+        // An empty list means a shared device, which has no primary user.
+        if matches!(value.member(PRIMARY_USERS), Some(JsonValue::List(_))) {
+            record.set("hasprimary", "true");
+        }
         for (mapping, is_seen) in mappings.iter().zip(seen) {
             let Some(text) = value.find(&|name| mapping.is_called(name)) else { continue };
             if mapping.is_of_machine()
@@ -249,6 +256,10 @@ impl VendorRecord {
 }
 
 impl Shape {
+    pub(super) fn has_enroller(&self) -> bool {
+        self.columns.iter().any(|(column, _)| *column == "enroller")
+    }
+
     pub(super) fn is_key(&self) -> bool {
         !self.lacks_key.is_empty()
     }

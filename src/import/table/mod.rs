@@ -8,15 +8,15 @@ use std::sync::Arc;
 use strongroom_client::Label;
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, with_domain_before};
 use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::{check_is_none, is_type_name};
+use strongroom_domain::values::secrets::{SecretKind, check_is_none, is_type_name, kind_of};
 use strongroom_domain::values::times::DateOrder;
 use strongroom_domain::values::typed::lower;
 use zeroize::Zeroizing;
 
 pub(super) use self::keys::{is_other_protector, missing_secret};
 use super::cells::{is_placeholder, means_no_key};
-use super::columns::{ImportColumn, TableHeader, TableKind, is_account};
-use super::dn::{DirectoryName, unit_of};
+use super::columns::{ImportColumn, TableHeader, TableKind, is_account, is_join_type};
+use super::dn::{DirectoryName, recovery_object, unit_of};
 use super::fields::{MachineFields, Remarks, shown_text};
 use super::guid::ByteOrder;
 use super::lines::LINE_MAX_BYTES;
@@ -194,6 +194,9 @@ impl RowReader {
             let remark = Invalid::new("os", "a phone or a tablet is left out");
             return Ok(vec![ImportRow::new(line, ImportRecord::Other, Some(remark))]);
         }
+        if self.is_work_account() {
+            return Ok(Vec::new());
+        }
         let mut remarks = Remarks::default();
         let (machines, domain) = self.machine_names(&name, &mut remarks)?;
         let users = self.users("users", &mut remarks);
@@ -214,12 +217,44 @@ impl RowReader {
         Ok(vec![ImportRow { device: self.device(), label: self.label(), notes: self.notes(&name), ..row }])
     }
 
+    /// Whether the row is the object that Entra makes for each user who adds a work account to a computer. It has the computer's
+    /// name, but that user need not be its owner. A device that Intune manages has a serial number.
+    fn is_work_account(&self) -> bool {
+        let is_registered = self.texts_in(is_join_type).any(is_only_registered);
+        is_registered && self.lossy(ImportColumn::Serial).is_empty() && !self.header.is_by_serial()
+    }
+
+    /// The host name in a row whose best column for the machine has serial numbers. Agents and most other sources know a computer by
+    /// its name, so that is the better id. A Mac is the exception, because its user chooses its name.
+    fn host_name(&self) -> Option<&str> {
+        let name = Some(self.lossy(ImportColumn::Name)).filter(|_| self.header.is_by_serial())?;
+        let is_apple =
+            |column| ["mac", "imac", "apple"].iter().any(|own| lower(self.lossy(column)).starts_with(own));
+        let secret = Secret::from(self.lossy(ImportColumn::Secret).to_owned());
+        let is_mac = [ImportColumn::Os, ImportColumn::Make, ImportColumn::Model].into_iter().any(is_apple)
+            || kind_of(&secret) == Some(SecretKind::FilevaultRecovery);
+        let is_id = name.parse::<MachineId>().is_ok_and(|id| id.check_is_one().is_ok());
+        (is_id && !is_mac && recovery_object(name).is_none()).then_some(name)
+    }
+
+    /// The texts in the columns whose names `are_wanted`.
+    fn texts_in(&self, are_wanted: fn(&str) -> bool) -> impl Iterator<Item = &str> {
+        let places = self.header.names.iter().enumerate().filter(move |(_, name)| are_wanted(name));
+        places.map(|(place, _)| text(self.values.at(place), "").unwrap_or_default())
+    }
+
     /// A name that does not parse is no error: the other columns may say all that is needed.
     fn directory_name(&self) -> DirectoryName {
         let machine = self.lossy(ImportColumn::Machine);
         match self.lossy(ImportColumn::DistinguishedName) {
             "" if is_distinguished(machine) => DirectoryName::parse(machine, "").unwrap_or_default(),
-            "" => DirectoryName::default(),
+            // `Get-ADObject` prints the name of a recovery object without its computer.
+            "" => match self.texts_in(|name| ["name", "cn"].contains(&name)).find_map(recovery_object) {
+                Some((made_at, id)) if !made_at.is_empty() => {
+                    DirectoryName { key_id: Some(id), made_at, ..DirectoryName::default() }
+                }
+                _ => DirectoryName::default(),
+            },
             dn => DirectoryName::parse(dn, self.lossy(ImportColumn::Parent)).unwrap_or_default(),
         }
     }
@@ -232,6 +267,7 @@ impl RowReader {
     ) -> Result<(Vec<&'a str>, &'a str), Invalid> {
         // The name is there, and saving the file again brings it out. Another id would split the machine.
         let best = text(self.value(ImportColumn::Machine), "machine")?;
+        let best = self.host_name().unwrap_or(best);
         let computer = name.computer.name.as_str();
         let best = if is_distinguished(best) && !computer.is_empty() { "" } else { best };
         let agrees = best.is_empty() || computer.is_empty() || is_of_host(best, computer);
@@ -245,7 +281,8 @@ impl RowReader {
             id.parse::<KeyId>().is_ok() || id.parse().is_ok_and(|id: MachineId| id.is_source_number())
         };
         let device = Some(self.lossy(ImportColumn::Device)).filter(is_source_id);
-        let names = [best, computer].into_iter().chain(others).chain(device);
+        let is_of_computer = |text: &&str| name.key_id.is_none() || recovery_object(text).is_none();
+        let names = [best, computer].into_iter().chain(others).chain(device).filter(is_of_computer);
         let domain = match self.first(ImportColumn::Domain, "domain", remarks) {
             "" if agrees => &name.computer.domain,
             domain => domain,
@@ -274,7 +311,13 @@ impl RowReader {
                 Err(invalid) => faults.push(invalid),
             }
         }
-        let Some(&(name, users)) = named.first() else {
+        // A name without a domain may be a display name, unless it is in our own column and has no space.
+        let is_own_name = |name: &str| ["user", "users"].contains(&name);
+        let is_clear = |(name, users): &&(&str, &str)| {
+            users.contains(['@', '\\'])
+                || (is_own_name(name) && users.split(';').all(|one| !one.trim().contains(' ')))
+        };
+        let Some(&(name, users)) = named.iter().find(is_clear).or(named.first()) else {
             faults.into_iter().for_each(|fault| remarks.add(fault));
             return "";
         };
@@ -285,8 +328,7 @@ impl RowReader {
                 && lower(other) != lower(users)
                 && !other.split([';', ',']).any(|one| lower(one.trim()) == lower(users))
         };
-        let is_own_name = ["user", "users"].contains(&name);
-        let Some((rival, _)) = named.iter().find(|(_, other)| !is_own_name && differs(other)) else {
+        let Some((rival, _)) = named.iter().find(|(_, other)| !is_own_name(name) && differs(other)) else {
             return users;
         };
         let expected = format!(
@@ -298,7 +340,8 @@ impl RowReader {
 
     /// No row is refused for its label: what a node would not take is left out.
     fn label(&self) -> Label {
-        let [serial, name] = [ImportColumn::Serial, ImportColumn::Name]
+        let serial = if self.host_name().is_some() { ImportColumn::Machine } else { ImportColumn::Serial };
+        let [serial, name] = [serial, ImportColumn::Name]
             .map(|column| shown_text("", self.lossy(column), &mut Remarks::default()).unwrap_or_default());
         let unit = match self.lossy(ImportColumn::Unit) {
             "" => self.directory_name().computer.unit,
@@ -353,6 +396,12 @@ fn written_text<'a>(value: &'a [u8], field: &str) -> Result<&'a str, Invalid> {
         return Err(Invalid::new(field, "this is the name of a .NET type, not its value"));
     }
     Ok(text)
+}
+
+/// Whether `join_type` is that of a device which has only registered a work account: Graph's word, or that of Entra's portal.
+pub(super) fn is_only_registered(join_type: &str) -> bool {
+    let join_type = lower(join_type);
+    join_type == "workplace" || join_type.ends_with(" registered")
 }
 
 /// Whether a column of names has a distinguished name, as some scripts write it.

@@ -6,7 +6,7 @@ use strongroom_domain::access::names::{NamedMachine, resolve};
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, ImportOutcome, Reply};
-use strongroom_domain::latest::{Denial, Rights};
+use strongroom_domain::latest::{Denial, Rights, StatedUsers};
 use strongroom_domain::machines::inventory::{Description, ImportedMachine};
 use strongroom_domain::machines::reported::facts::USERS_MAX;
 use strongroom_domain::machines::reported::words::MachineType;
@@ -35,6 +35,7 @@ impl Service {
         wire::check_count("machines", messages.len(), MACHINES_PER_ENTRY_MAX)?;
         let (mut machines, mut labels) = (Vec::new(), Vec::new());
         let (mut refusals, mut notes) = (Vec::new(), Vec::new());
+        let stated_users = StatedUsers::read(&self.node.view()?)?;
         for message in messages {
             let (serial, unit, noted) =
                 (message.serial.clone(), message.unit.clone(), wire::row_notes(message.notes));
@@ -42,10 +43,13 @@ impl Service {
                 self.require_level(FeatureLevel::VERSION_0_2)?;
             }
             refusals.push(match self.read_machine(message) {
-                Ok(machine) => {
+                Ok(mut machine) => {
                     let label =
                         MachineLabel::read(machine.machine.clone(), &machine.description.domain, "", &serial)
                             .in_unit(&unit);
+                    if !stated_users.count(&self.node.view()?, &label, &machine.users, noted.overrules)? {
+                        machine.users.clear();
+                    }
                     labels.extend(Some((machines.len(), label)).filter(|(_, label)| !label.is_blank()));
                     machines.push(machine);
                     notes.push(noted);

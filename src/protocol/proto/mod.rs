@@ -2,6 +2,8 @@
 #![allow(missing_docs, clippy::all)]
 
 mod advice;
+#[doc(hidden)]
+pub mod computer_list;
 pub mod csv;
 pub mod json;
 #[doc(hidden)]

@@ -9,7 +9,8 @@
 //! A key without its machine is stored under that id.
 //! A row that has both the id and the machine makes the id one of that machine's former ids. If keys have come first, their
 //! machine joins it. A machine that only imports know follows its GUID to a new name. Otherwise the id moves no key.
-//! A device whose name another device has brought in an earlier file is a machine of its own, under its GUID.
+//! A device whose name another device has brought in an earlier file is that machine if it is newer, or shares its serial number
+//! or a key. Otherwise it is a machine of its own, under its GUID.
 //! Wherever its keys are, the [listings](super::listings) keep them from the other's users.
 //!
 //! An id rests on the first imports that have stated it. When those are undone, the keys that came by it go back to it.
@@ -29,7 +30,7 @@ use super::enrolment::devices_of;
 use super::freed_name::Renames;
 use super::guesses::{Evidence, Guess};
 use super::labels::MachineLabel;
-use super::listings::{DeviceFact, Listing, Listings, Tie};
+use super::listings::{DeviceFact, Listing, Listings, Stated, Tie};
 use super::names::{NamedMachine, machines_of_host, resolve};
 use super::usage::Usage;
 use super::witnesses::witnesses_of_id;
@@ -43,7 +44,7 @@ use crate::{keys, machines};
 
 /// Most ids of sources that one machine keeps. Entra makes a new one with each installation, and the other former ids must stay.
 pub(crate) const SOURCE_IDS_MAX: usize = FORMER_IDS_MAX / 2;
-/// Most facts of one row: about its key, its machine, and the machine that has its name.
+/// Most facts of one row: about its key or its owner, its machine, and the machine that has its name.
 pub(crate) const FACTS_PER_ROW_MAX: usize = 3;
 /// What stands between the server and the number of a host of Fleet.
 pub const FLEET_INFIX: &str = "-host-fleet-";
@@ -97,6 +98,12 @@ pub struct RowDetails {
     pub seen_at: Option<Timestamp>,
     /// The users in the row.
     pub users: Vec<UserName>,
+    /// The ID is from a column that scripts also fill with Entra's object ID or Intune's own ID.
+    pub has_uncertain_id: bool,
+    /// The user in the row is the one who enrolled the device in Intune, and may have handed it over since.
+    pub names_enroller: bool,
+    /// The file names a better user than the one who enrolled the device.
+    pub overrules_enroller: bool,
 }
 
 /// What an import does with the row of a [`SourceLink`].
@@ -108,11 +115,11 @@ pub struct LinkPlan {
     pub news: Option<SourceLink>,
     /// The new facts of the row, which must be committed too.
     pub facts: Vec<DeviceFact>,
-    /// A newer device has named the users of the row's machine, or only a key that is out of use leads there.
-    /// So the row assigns nobody, and retires nothing.
+    /// A newer device has named the users of the row's machine, only a key that is out of use leads there, or the record of a
+    /// device that is kept apart has got users. So the row assigns nobody, and retires nothing.
     pub is_stale: bool,
-    /// A list with serial numbers, such as Intune's, has named the user of that device.
-    pub has_primary_user: bool,
+    /// The row names who enrolled the device, and an earlier import has named its owner. So the row assigns nobody.
+    pub has_owner: bool,
     /// Another machine has this number too.
     pub is_shared: bool,
 }
@@ -156,6 +163,14 @@ impl SourceLink {
         let mut others =
             named.former_ids.iter().chain(stated.keys()).filter(|own| !own.has_host_of(&self.source));
         let is_of_other_device = others.any(is_alike) && meant.as_ref() != Some(&id);
+        // Such an ID proves no second device, and must not keep a key from the user whom a better source names.
+        if row.has_uncertain_id
+            && meant.is_none()
+            && !(self.lacks_machine() || self.is_apart)
+            && (is_of_other_device || self.key.is_some())
+        {
+            return Ok(LinkPlan::default());
+        }
         let is_own_serial = |stated| named.serial.iter().chain([&id]).any(|known| known.has_host_of(stated));
         let has_serial = self.label.serial.iter().any(is_own_serial);
         let holders = self.holders_of_number(rows)?;
@@ -186,7 +201,9 @@ impl SourceLink {
                 stored => {
                     (stored.as_ref() == Some(&id) && !self.has_successor_on(rows, &id, row)?)
                         || has_serial
-                        || (row.shares_name && of_id.iter().all(|own| own.assignments.is_empty()))
+                        || (of_id.iter().all(|own| own.assignments.is_empty())
+                            && (row.shares_name
+                                || (is_of_other_device && self.is_newest_on(rows, &id, row)?)))
                 }
             };
             (is_of_other_device && !is_same).then(|| meant.unwrap_or_else(|| self.source.clone()))
@@ -195,12 +212,11 @@ impl SourceLink {
                 of_id.iter().flat_map(|own| &own.former_ids).any(|former| former.has_host_of(&id))
             })
         };
-        let is_described = |access: &MachineAccess| {
-            access.serial.is_some() && access.current().any(|own| own.source.is_import())
-        };
         let is_news = (machine.is_none() || self.lacks_machine() || self.is_apart)
             && self.change(rows, Some(import))?.is_some();
         let target = machine.as_ref().unwrap_or(&id);
+        let has_owner = row.names_enroller && self.has_owner_on(rows, target, row)?;
+        let row = &RowDetails { users: if has_owner { Vec::new() } else { row.users.clone() }, ..*row };
         Ok(LinkPlan {
             news: is_news.then(|| self.clone()),
             facts: self.new_facts(
@@ -209,8 +225,10 @@ impl SourceLink {
                 Some(target).filter(|own| !(self.is_apart || follows_void_key || own.is_stand_in())),
                 row,
             )?,
-            is_stale: follows_void_key || self.has_successor_on(rows, target, row)?,
-            has_primary_user: of_id.as_ref().is_some_and(is_described),
+            is_stale: follows_void_key
+                || (self.is_apart && named.current().next().is_some())
+                || self.has_successor_on(rows, target, row)?,
+            has_owner,
             is_shared,
             machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),
         })
@@ -222,15 +240,37 @@ impl SourceLink {
         machine: &MachineId,
         row: &RowDetails,
     ) -> Result<bool, StateError> {
-        let Some((device, usage)) = self.source.guid().zip(Usage::read(rows, &machine.row_key())?) else {
-            return Ok(false);
-        };
-        Ok(Listings::of(rows, &usage.listings)?.has_successor(&Listing::new(
-            device,
-            &row.users,
-            row.seen_at,
-            Tie::Own,
-        )))
+        let Some(own) = self.listing(row) else { return Ok(false) };
+        Ok(Listings::of(rows, &listings_of(rows, machine)?)?.has_successor(&own))
+    }
+
+    /// Whether the device is newer than all others of its name, as after a reinstallation.
+    fn is_newest_on<R: Rows>(
+        &self,
+        rows: &R,
+        machine: &MachineId,
+        row: &RowDetails,
+    ) -> Result<bool, StateError> {
+        let Some(own) = self.listing(row) else { return Ok(false) };
+        Ok(Listings::of(rows, &listings_of(rows, machine)?)?.are_older_than(&own))
+    }
+
+    fn has_owner_on<R: Rows>(
+        &self,
+        rows: &R,
+        machine: &MachineId,
+        row: &RowDetails,
+    ) -> Result<bool, StateError> {
+        let Some(own) = self.listing(row) else { return Ok(false) };
+        let listed = listings_of(rows, machine)?;
+        listed
+            .iter()
+            .try_fold(false, |has, other| Ok(has || other.names_owner_of(rows, own.device, own.seen_at)?))
+    }
+
+    /// Only Entra's devices have listings.
+    fn listing(&self, row: &RowDetails) -> Option<Listing> {
+        self.source.guid().map(|device| Listing::new(device, &row.users, row.seen_at, Tie::Own))
     }
 
     /// What the cluster learns from the row. `target` is the machine whose users it names.
@@ -248,6 +288,9 @@ impl SourceLink {
         if !self.lacks_machine() || !row.users.is_empty() {
             let tie = if self.label.serial.is_some() { Tie::Serial } else { Tie::Own };
             facts.extend(target.map(|target| listed(target.clone(), tie)));
+            // This is how Entra's own list states an owner, so a later file of Intune alone does not bring the enroller back.
+            let is_owner = row.overrules_enroller && tie == Tie::Serial && self.key.is_none();
+            facts.extend(target.filter(|_| is_owner).map(|target| listed(target.clone(), Tie::Own)));
             let named = resolve(rows, &self.label.machine, &self.label.domain)?.id();
             facts.extend((Some(&named) != target).then(|| listed(named, Tie::Namesake)));
         }
@@ -321,6 +364,10 @@ impl SourceLink {
         let meant = resolve(rows, &self.source, "")?;
         Ok((!matches!(meant, NamedMachine::New(_))).then(|| meant.id()))
     }
+}
+
+fn listings_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<Stated<Listing>>, StateError> {
+    Ok(Usage::read(rows, &machine.row_key())?.map(|own| own.listings).unwrap_or_default())
 }
 
 fn is_withheld<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {

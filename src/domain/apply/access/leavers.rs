@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::invitations::{end_access, end_self_service, is_token_of};
+use super::joiners;
 use super::people::{self, PEOPLE_PER_ENTRY_MAX};
 use crate::access::accounts::{DirectoryRun, ImportedAccount, Stakes};
 use crate::access::control::request::UserChange;
@@ -15,6 +16,7 @@ use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
 use crate::latest::AddedEvent;
+use crate::legacy;
 use crate::policy::Operation;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
@@ -41,7 +43,13 @@ pub(crate) fn import<S: State>(
     }
     let (mut outcomes, mut linked, mut stakes) = (Vec::new(), Vec::new(), Stakes::default());
     let mut ended = BTreeSet::new();
+    let moves_names = !legacy::ONLY_OFFICERS_MOVE_NAMES.holds(context.state)?;
     for account in accounts {
+        if moves_names && !joiners::free_former_names(context, account, &mut linked)? {
+            outcomes.push(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
+            continue;
+        }
+        let release = if moves_names { joiners::release_to_end(context.state, account)? } else { None };
         let mut outcome = link(context, account, &mut linked)?;
         let (mut has_freed_names, mut refused) = (false, None);
         for (name, person) in account.concerned(context.state)? {
@@ -69,6 +77,14 @@ pub(crate) fn import<S: State>(
         }
         if has_freed_names {
             outcome = link(context, account, &mut linked)?;
+        }
+        if let Some(released_at) = release
+            && joiners::end_release(context, account, released_at)?
+            && outcome == ImportOutcome::KnownBefore
+        {
+            // Nothing else has changed, so no other record tells of this.
+            linked.push(account.names.clone());
+            outcome = ImportOutcome::Noted;
         }
         outcomes.push(refused.unwrap_or(outcome));
     }

@@ -7,6 +7,7 @@ pub(super) mod denials;
 mod earlier;
 pub(super) mod enrolment;
 pub(super) mod invitations;
+mod joiners;
 pub(super) mod leavers;
 pub(super) mod machine_change;
 pub(super) mod people;

@@ -62,7 +62,12 @@ pub(crate) fn apply<S: State>(
     if before < FeatureLevel::VERSION_0_3 && level >= FeatureLevel::VERSION_0_3 {
         upgrade::queue_earlier_requests(context)?;
     }
-    context.state.put(&FeatureLevelRecord { level, raised_at: context.at });
+    // The rules for machines from level 12 read this time as the moment when they stopped applying.
+    let raised_at = match before >= FeatureLevel::VERSION_0_3 {
+        true => context.state.required::<FeatureLevelRecord>(ONLY_ROW)?.raised_at,
+        false => context.at,
+    };
+    context.state.put(&FeatureLevelRecord { level, raised_at });
     if before == FeatureLevel::VERSION_0_2 {
         access::upgrade::begin(context)?;
     }

@@ -2,8 +2,10 @@
 //!
 //! Whoever retires a machine speaks of the keys that it has then. A later key may be of a new computer with that name, so it is
 //! *held*: the purge waits until an officer has moved or withdrawn it, or until the machine has come back and is retired again.
-//! A salvage holds keys too, because a record may have had other keys in the lost history.
+//! A salvage holds keys too, because a record may have had other keys in the lost history. So does an import that has the key under
+//! another machine.
 
+use super::imports;
 use crate::access::freed_name::is_in_doubt;
 use crate::access::releases::recorded_since;
 use crate::access::rights::Rights;
@@ -11,7 +13,7 @@ use crate::apply::access::{access_of, edit_id};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::first_keys_of;
-use crate::keys::sources::{KeySources, Withdrawal};
+use crate::keys::sources::{ImportLog, KeySources, Withdrawal};
 use crate::legacy;
 use crate::reports::lookup;
 use crate::salvage::{Decision, LASTING, Subject};
@@ -36,7 +38,9 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, count: usize) -> Result<
     let (machine, doubt, mut held) = (&rights.machine, rights.doubt_about_purge(rows)?, Vec::new());
     for key in &first_keys_of(rows, machine, count)? {
         let is_withdrawn = KeySources::read(rows, key.id)?.withdrawal == Some(Withdrawal::ByOfficer);
-        if is_lasting(rows, key.id)? || (!is_withdrawn && (doubt.is_some() || is_held(rows, rights, key)?)) {
+        if is_lasting(rows, key.id)?
+            || (!is_withdrawn && (doubt.is_some() || is_held(rows, rights, key)? || is_elsewhere(rows, key)?))
+        {
             held.push(key.id.to_string());
         }
     }
@@ -48,8 +52,13 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, count: usize) -> Result<
     }
     let more = if held.len() > NAMED_MAX { " and more" } else { "" };
     held.truncate(NAMED_MAX);
+    let by_import = if legacy::KEYS_ELSEWHERE_CONFLICT.holds(rows)? {
+        ""
+    } else {
+        ", an import has them under another computer,"
+    };
     Err(Refusal::Conflict(format!(
-        "{machine} has keys that may still be needed, because they came after its retirement or a restore has lost a change: \
+        "{machine} has keys that may still be needed, because they came after its retirement{by_import} or a restore has lost a change: \
          {}{more}. Run `strongroom key withdraw` for each that no drive has, and `strongroom key move` for each of another \
          computer. If that has the same name, first rename and release this record. If {machine} itself is in use, run \
          `strongroom machine reactivate {machine}`",
@@ -72,6 +81,39 @@ fn is_held<R: Rows>(rows: &R, rights: &Rights, key: &KeyRecord) -> Result<bool, 
         && !(is_by_import && life.last_key_at.0 - since.0 < SAME_IMPORT_MS)
         && KeySources::read(rows, key.id)?.refiled_at > 0;
     Ok(is_late || was_moved_in || Subject::Hold(key.id).decided_at(rows)? >= Some(since))
+}
+
+/// Notes that the current import has `key` under another machine. The drive may have moved there, and this is its only key.
+pub(crate) fn note_elsewhere<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<(), StateError> {
+    if let Some(log) = imports::log(context)? {
+        Decision { at: log.began_at }.put(context.state, &elsewhere_row(key));
+    }
+    Ok(())
+}
+
+/// Whether the current import has [noted that](note_elsewhere).
+pub(crate) fn is_noted_elsewhere<S: State>(
+    context: &ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<bool, StateError> {
+    let Some(Decision { at }) = Decision::read(context.state, &elsewhere_row(key))? else { return Ok(false) };
+    Ok(imports::log(context)?.is_some_and(|log| log.began_at == at))
+}
+
+/// Whether the last such import still stands, and no officer has decided about the key. The time of its beginning identifies it.
+fn is_elsewhere<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    let Some(Decision { at }) = Decision::read(rows, &elsewhere_row(key))? else { return Ok(false) };
+    let logs: Vec<ImportLog> = rows.rows(&[], None, usize::MAX)?;
+    Ok(logs.iter().any(|log| log.began_at == at && log.undone_at.is_none())
+        && !KeySources::read(rows, key.id)?.is_vouched())
+}
+
+/// It has the machine, so it no longer counts once the key has moved.
+fn elsewhere_row(key: &KeyRecord) -> [u8; 32] {
+    Decision::key_of_kind(26).uuid(key.id.0).text(key.machine.as_str()).sha256()
 }
 
 /// Holds `key` if its machine is retired. Returns whether that is news.

@@ -245,3 +245,14 @@ proptest! {
         check_stays_out(salvaged(FeatureLevel::SUPPORTED, [&saved, &lost, &since]));
     }
 }
+
+#[test]
+fn raising_level_13_keeps_the_time_since_which_releases_are_recorded() {
+    let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_3);
+    let since = |fleet: &Fleet| crate::access::releases::recorded_since(&fleet.replica.state).unwrap();
+    let before = since(&fleet);
+    fleet.wait(1);
+    fleet.upgrade_in_steps();
+    assert_eq!(crate::state::features::feature_level(&fleet.replica.state).unwrap(), FeatureLevel::SUPPORTED);
+    assert_eq!(since(&fleet), before);
+}

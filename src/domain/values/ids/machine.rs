@@ -180,8 +180,15 @@ impl VolumeId {
     }
 
     /// Whether an import has named it by the type of a removable drive.
-    pub(crate) fn is_of_removable_type(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_of_removable_type(&self) -> bool {
         self.0.eq_ignore_ascii_case(GRAPH_VOLUMES[2])
+    }
+
+    /// Whether an import has given only the type of the drive, and that is not the system drive.
+    #[doc(hidden)]
+    pub fn is_of_data_type(&self) -> bool {
+        GRAPH_VOLUMES[1..].contains(&self.folded().as_str())
     }
 
     /// Its GUID, if an agent has named it as a volume that Windows does not start from.

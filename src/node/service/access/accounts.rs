@@ -41,7 +41,16 @@ impl Service {
         if !accounts.is_empty() {
             wire::check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
         }
-        let accounts = accounts.iter().map(account).collect::<Result<Vec<_>, _>>()?;
+        let mut accounts = accounts.iter().map(account).collect::<Result<Vec<_>, _>>()?;
+        if self.node.feature_level()? >= FeatureLevel::VERSION_0_4 {
+            let marked = self.read_state(move |view| {
+                for account in &mut accounts {
+                    account.is_renamed = account.is_rename(view)?;
+                }
+                Ok(accounts)
+            });
+            accounts = marked.await?;
+        }
         let command = caller.bulk_command(AnyAction::Added(AddedAction::ImportAccounts(accounts.clone())));
         let Trial { answer, has_effect, ended } = self.try_accounts(command.clone(), accounts).await?;
         let (reply, denial) = if has_effect && !dry_run {
@@ -106,5 +115,5 @@ impl Service {
 fn account(message: &latest::ImportedAccount) -> Result<ImportedAccount, Invalid> {
     let names = message.names.iter().map(|name| name.parse::<UserName>()).collect::<Result<_, _>>()?;
     let status = AccountStatus { is_disabled: message.disabled, is_expired: message.expired };
-    Ok(ImportedAccount { names, status, is_of_directory: message.of_directory })
+    Ok(ImportedAccount { names, status, is_of_directory: message.of_directory, is_renamed: false })
 }

@@ -26,14 +26,15 @@ use strongroom_protocol::proto::latest::{
     PersonFacts,
 };
 
+use super::namesakes::namesakes;
 use super::reasons::{self, Assignee};
 
 /// Most keys of a machine, and most machines of a person, in one answer.
 const LISTED_MAX: usize = 100;
 /// Most machines that are named for a shared secret.
 const SHARED_MAX: usize = 8;
-/// Machines that one page of lapsed assignments looks at.
-const PAGE_MACHINES: usize = 256;
+/// Machines that one page of a list looks at.
+pub(super) const PAGE_MACHINES: usize = 256;
 
 /// `None` if the machine is not known.
 pub(in crate::service) fn machine<R: Rows>(
@@ -82,6 +83,7 @@ pub(in crate::service) fn machine<R: Rows>(
     Ok(Some(MachineFacts {
         renamed_from: other_name(split.as_ref().map(|split| &split.old)).unwrap_or_default(),
         renamed_to: other_name(split.as_ref().map(|split| &split.new)).unwrap_or_default(),
+        namesakes: namesakes(rows, id, id)?.into_iter().map(String::from).collect(),
         machine: id.to_string(),
         names: access.all_names(rows)?,
         serial: access.serial.clone().map(String::from).unwrap_or_default(),
@@ -207,10 +209,15 @@ pub(super) fn lapsed<R: Rows>(
         let keys = Vec::from_iter(rights.current_keys(&keys));
         for person in Assignee::all(&rights) {
             let mut own = Vec::from_iter(rights.assignments.iter().filter(|own| person.is_called(&own.user)));
+            let answers = || person.answers(rows, (&rights, &domains), &keys);
             if own.iter().all(|own| own.end.is_some()) {
                 own.retain(|own| matches!(own.end, Some((_, EndCause::Lapsed))));
+                // Intune's UPN lapses if the agent reports the same person under her account name.
+                if !own.is_empty() && answers()?.iter().any(|(_, reason)| reason.gives_key()) {
+                    continue;
+                }
             } else {
-                let is_listed = lacks_key(&person.answers(rows, (&rights, &domains), &keys)?);
+                let is_listed = lacks_key(&answers()?);
                 own.retain(|own| is_listed && own.end.is_none());
             }
             // Each name of an account has an assignment of its own.

@@ -3,7 +3,9 @@
 mod accounts;
 pub(super) mod facts;
 mod known;
+mod namesakes;
 mod reasons;
+mod unassigned;
 
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
 use strongroom_domain::access::devices::TrustLevel;
@@ -57,7 +59,7 @@ impl Service {
         let is_correction = CORRECTIONS.contains(&request.change.as_str());
         let operation = if is_correction { Operation::Correct } else { Operation::ChangeAssignments };
         self.authorize_change(caller, operation).await?;
-        let ChangeMachineRequest { request_id, machine, change, target, reason, dry_run } = request;
+        let ChangeMachineRequest { request_id, machine, change, target, reason, dry_run, exact } = request;
         // What cannot be taken back needs a name of the machine, and not only something that a search finds.
         let is_final = matches!(change.as_str(), "merge" | "purge");
         let mut id = if is_final {
@@ -65,6 +67,10 @@ impl Service {
         } else {
             self.meant_machine(&Members::default(), &machine)?
         };
+        // A merge joins namesakes, and a release is about the name itself.
+        if !exact && !matches!(change.as_str(), "merge" | "release") {
+            self.check_has_no_namesake(&machine, &id)?;
+        }
         let action = if is_correction {
             let correction = self.correction_of(id.clone(), &change, &target, &reason)?;
             if let Correction::Rename { machine, to: result } | Correction::Merge { machine, into: result } =

@@ -3,12 +3,13 @@
 use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::apply::{ForeseenRow, ImportChanges, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::{AddedAction, RowDetails, SourceLink};
+use strongroom_domain::keys::sources::ImportLog;
+use strongroom_domain::latest::{AddedAction, RowDetails, SourceLink, StatedUsers};
 use strongroom_domain::machines::reported::facts::USERS_MAX;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
+use strongroom_domain::state::{LogPosition, Rows as _};
 use strongroom_domain::values::ids::{Invalid, MachineId, Timestamp};
 use strongroom_protocol::proto::latest::{
     self as proto, CountImportRequest, CountImportResponse, JoinSourcesRequest, JoinSourcesResponse,
@@ -41,7 +42,7 @@ impl Service {
                 let link = SourceLink { label: link.label.with_lost_zeros(view)?, ..link };
                 let plan = link.plan(view, import, &details(row))?;
                 joined.machine = plan.machine.map(String::from).unwrap_or_default();
-                joined.has_primary_user = plan.has_primary_user;
+                joined.has_owner = plan.has_owner;
                 joined.is_shared = plan.is_shared;
                 joined.is_stale = plan.is_stale;
                 news.extend(plan.news.filter(|link| !news.contains(link)));
@@ -75,18 +76,27 @@ impl Service {
         if !self.follows_imports(caller).await? {
             return Ok(CountImportResponse::default());
         }
-        let rows = Vec::from_iter(request.rows.into_iter().filter_map(|row| foreseen_row(row).ok()));
+        let mut rows = Vec::from_iter(request.rows.into_iter().filter_map(|row| foreseen_row(row).ok()));
         let (command, node) = (caller.import_command(Action::ImportMachines(Vec::new())), self.node.clone());
         let counted = on_own_thread(move || {
             let view = node.view()?;
             let (made, last) =
                 (ImportChanges::of(&view, command.request)?, view.position().unwrap_or_default());
+            let log =
+                view.row::<ImportLog>(&command.request.row_key())?.filter(|log| log.undone_at.is_none());
+            let stated_users = StatedUsers::read(&view)?;
+            for ForeseenRow { machine, label, notes, .. } in &mut rows {
+                if !stated_users.count(&view, label, &machine.users, notes.overrules)? {
+                    machine.users.clear();
+                }
+            }
             let mut copy = Transaction::over(view);
             command.foresee(&mut copy, LogPosition { index: last.index + 1, ..last }, rows)?;
             let with_rows = ImportChanges::of(&copy, command.request)?;
             Ok::<_, NodeError>(CountImportResponse {
                 made: Some(message(made)),
                 with_rows: Some(message(with_rows)),
+                keys: Some(log.map_or(0, |log| log.keys)),
             })
         });
         Ok(counted.await?)
@@ -117,6 +127,9 @@ fn details(row: &proto::SourceRow) -> RowDetails {
     RowDetails {
         shares_name: row.shares_name,
         is_replaced: row.is_replaced,
+        has_uncertain_id: row.has_uncertain_id,
+        names_enroller: row.names_enroller,
+        overrules_enroller: row.overrules_enroller,
         seen_at: row.seen_at_ms.map(Timestamp),
         users: row.users.iter().filter_map(|user| user.parse().ok()).take(USERS_MAX).collect(),
     }

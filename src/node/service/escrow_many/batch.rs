@@ -1,5 +1,6 @@
 //! Records that share a log entry: sealed together, committed together, answered one by one.
 
+use std::collections::HashMap;
 use std::mem::take;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use strongroom_domain::apply::{
 use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
 use strongroom_domain::command::filing::{Filing, Renaming, RowNotes, SealedCopy};
 use strongroom_domain::command::{Action, BatchedEscrow, EscrowAnswer, Escrowed, ImportedKey, Reply};
-use strongroom_domain::latest::Denial;
+use strongroom_domain::latest::{Denial, StatedUsers};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, RequestId};
@@ -52,6 +53,8 @@ pub(super) struct Batch {
     /// [`Batch::records`], sealed.
     sealed: Vec<ImportedKey>,
     sealed_bytes: usize,
+    /// Read when the first record names a user.
+    stated_users: Option<StatedUsers>,
     /// When the batch is committed at the latest.
     pub(super) due: Option<Instant>,
 }
@@ -101,6 +104,18 @@ impl Batch {
         }
         let label = MachineLabel::read(key.deposit.machine.clone(), &key.machine_domain, &name, &serial)
             .in_unit(&unit);
+        if key.deposit.user.is_some() {
+            let view = service.node.view()?;
+            let stated = self.stated_users.take().map_or_else(|| StatedUsers::read(&view), Ok)?;
+            if !self.stated_users.insert(stated).count(
+                &view,
+                &label,
+                key.deposit.user.as_slice(),
+                notes.overrules,
+            )? {
+                key.deposit.user = None;
+            }
+        }
         let record = BatchRecord { place, request, key, notes };
         if label.machine.is_stand_in()
             || label.machine.check_is_one().is_err()
@@ -220,13 +235,14 @@ impl Service {
     ) -> Result<EscrowManyResponse, ServiceError> {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let (mut sealings, mut sealed_again, mut left_out) = (Vec::new(), 0, None);
+        let mut other_machines = HashMap::new();
         if !batch.labelled.is_empty() {
             left_out = self.seal_labelled(&mut batch, caller).await?;
         }
         for _ in 0..ROUNDS_MAX {
             if batch.sealed.is_empty() {
                 let answers = batch.answers.into_iter().flatten().collect();
-                return Ok(EscrowManyResponse { answers, waiting_users: left_out });
+                return Ok(EscrowManyResponse { answers, waiting_users: left_out, other_machines });
             }
             let (records, keys) = (take(&mut batch.records), take(&mut batch.sealed));
             let noted = keys.iter().cloned().zip(records.iter().map(|record| record.notes)).collect();
@@ -254,7 +270,14 @@ impl Service {
                             "the key is stored under another machine: send it again at the end of the import";
                         batch.answers[record.place] = Some(refused(&ServiceError::aborted(why)));
                     }
-                    EscrowAnswer::Escrowed(escrowed) => batch.answers[record.place] = Some(kept(&escrowed)),
+                    EscrowAnswer::Escrowed(escrowed) => {
+                        if !key.escrow.machine.is_stand_in()
+                            && !escrowed.machine.has_host_of(&key.escrow.machine)
+                        {
+                            other_machines.insert(record.place as u32, escrowed.machine.to_string());
+                        }
+                        batch.answers[record.place] = Some(kept(&escrowed));
+                    }
                     EscrowAnswer::Refused(refusal) => {
                         batch.answers[record.place] = Some(refused(&refusal.into()));
                     }

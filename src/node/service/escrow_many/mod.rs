@@ -58,6 +58,9 @@ impl Service {
                 batch.add(record, &keyring, self)?;
             }
             let done = self.unless_removed(self.commit_batch(batch, caller)).await?;
+            let before = all.answers.len() as u32;
+            all.other_machines
+                .extend(done.other_machines.into_iter().map(|(place, own)| (before + place, own)));
             all.answers.extend(done.answers);
             all.waiting_users = done.waiting_users.or(all.waiting_users);
         }

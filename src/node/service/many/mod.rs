@@ -59,6 +59,33 @@ impl Service {
         Err(ServiceError::unavailable("the keys of this page keep changing: try again"))
     }
 
+    /// The first `limit` computers or keys that the file for boot media will lack. This reveals nothing.
+    pub(crate) async fn omitted_from_boot_media(
+        &self,
+        caller: &Caller,
+        id: &str,
+        limit: usize,
+    ) -> Result<Vec<LeftOutKey>, ServiceError> {
+        let (caller, id) = (self.authorize_many(caller)?, RequestId(wire::uuid("id", id)?));
+        let (mut omitted, mut after) = (Vec::new(), None);
+        loop {
+            let desk = caller.clone();
+            let read = self.read_many(move |view, open| {
+                Ok(match next_page(view, open, (&desk, id), after.as_ref(), true)? {
+                    Ok((_, page)) => Ok((described(view, page.left_out)?, page.next)),
+                    Err(refused) => Err(refused),
+                })
+            });
+            let (left_out, next) = read.await??;
+            omitted.extend(left_out);
+            if next.is_none() || omitted.len() >= limit {
+                omitted.truncate(limit);
+                return Ok(omitted);
+            }
+            after = next;
+        }
+    }
+
     /// `caller` as the advanced help desk.
     fn authorize_many(&self, caller: &Caller) -> Result<Caller, ServiceError> {
         let caller = self.in_best_role(caller, |role| (role == Role::HelpdeskAdvanced).then_some(0));
@@ -146,17 +173,10 @@ impl Service {
         } else {
             self.no_quorum().await?
         };
-        let (is_alone, desk) = (no_quorum.is_some(), caller.clone());
+        let (is_alone, desk, for_boot_media) = (no_quorum.is_some(), caller.clone(), request.for_boot_media);
         self.catch_up().await;
-        let chosen = self.read_many(move |view, open| {
-            let own = open.into_iter().find(|own| own.request.has_had_id(id) && own.is_of(&desk.identity));
-            let Some(many) = own else { return Ok(Err(ServiceError::from(many::gone(id)))) };
-            if let Err(waits) = many.second(&lookup::policy(view)?) {
-                return Ok(Err(ServiceError::refused(waits.into(), Some(waits))));
-            }
-            let page = many.page(view, &desk.source.members(view)?, after.as_ref(), now())?;
-            Ok(Ok((many, page)))
-        });
+        let chosen = self
+            .read_many(move |view, open| next_page(view, open, (&desk, id), after.as_ref(), for_boot_media));
         // Another node may know better.
         let (many, page) = chosen.await?.map_err(|error| if is_alone { error.degraded() } else { error })?;
         if !page.keys.is_empty() {
@@ -242,6 +262,26 @@ impl Service {
     }
 }
 
+/// The page after the machine `after` of the request `id` among the `open` ones, if it is the `desk`'s own and is granted.
+fn next_page(
+    view: &View,
+    open: Vec<ManyRequest>,
+    (desk, id): (&Caller, RequestId),
+    after: Option<&MachineId>,
+    for_boot_media: bool,
+) -> Result<Result<(ManyRequest, Page), ServiceError>, NodeError> {
+    let own = open.into_iter().find(|own| own.request.has_had_id(id) && own.is_of(&desk.identity));
+    let Some(many) = own else { return Ok(Err(ServiceError::from(many::gone(id)))) };
+    if let Err(waits) = many.second(&lookup::policy(view)?) {
+        return Ok(Err(ServiceError::refused(waits.into(), Some(waits))));
+    }
+    let mut page = many.page(view, &desk.source.members(view)?, after, now())?;
+    if for_boot_media {
+        page.fit_to_boot_media(view)?;
+    }
+    Ok(Ok((many, page)))
+}
+
 fn refused_alone(refusal: Refusal) -> ServiceError {
     if refusal == many::changed() {
         ServiceError::aborted(refusal.to_string())
@@ -283,6 +323,21 @@ fn open_page(
             }
         }
     }
+    Ok(RevealManyResponse {
+        keys,
+        left_out: described(view, left_out)?,
+        next: next.map(|last| last.to_string()).unwrap_or_default(),
+        page_machines: machines,
+        machines: many.request.machines,
+        revealed_at_ms: now().0,
+        freshness: None,
+    })
+}
+
+fn described(
+    view: &View,
+    left_out: Vec<(MachineId, Option<KeyId>, Omission)>,
+) -> Result<Vec<LeftOutKey>, NodeError> {
     let policy = lookup::policy(view)?;
     let need_of = |key| Need::of(view, &policy, key, now()).ok().flatten();
     let describe = |(machine, key, why): (MachineId, Option<KeyId>, Omission)| LeftOutKey {
@@ -294,13 +349,5 @@ fn open_page(
             None => why.to_string(),
         },
     };
-    Ok(RevealManyResponse {
-        keys,
-        left_out: left_out.into_iter().map(describe).collect(),
-        next: next.map(|last| last.to_string()).unwrap_or_default(),
-        page_machines: machines,
-        machines: many.request.machines,
-        revealed_at_ms: now().0,
-        freshness: None,
-    })
+    Ok(left_out.into_iter().map(describe).collect())
 }

@@ -39,11 +39,18 @@ impl Service {
         let members = caller.source.members(&self.node.view()?)?;
         let (mut found, mut unknown) = (BTreeSet::new(), Vec::new());
         for names in request.machines.chunks(STEP_NAMES) {
-            let (own, members) = (names.to_vec(), members.clone());
+            let with_serial = |name: &String| (name.clone(), request.serials.get(name).cloned());
+            let (own, members) = (Vec::from_iter(names.iter().map(with_serial)), members.clone());
             let read = self.read_state(move |view| {
-                let ids: Result<Vec<_>, _> =
-                    own.iter().map(|name| select::named(view, &members, name)).collect();
-                Ok(ids?)
+                let mut ids = Vec::new();
+                for (name, serial) in &own {
+                    let by_serial = serial.as_ref().map(|serial| select::named(view, &members, serial));
+                    ids.push(match by_serial.transpose()?.flatten() {
+                        None => select::named(view, &members, name)?,
+                        found => found,
+                    });
+                }
+                Ok(ids)
             });
             for (name, id) in names.iter().zip(read.await?) {
                 match id {

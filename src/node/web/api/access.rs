@@ -3,8 +3,9 @@
 use serde::Deserialize;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::latest::{
-    ChangeMachineRequest, ListLapsedRequest, ListLapsedResponse, MachineFacts, PersonFacts,
-    ReleasePersonRequest, ShowMachineRequest, ShowPersonRequest,
+    ChangeMachineRequest, ListLapsedRequest, ListLapsedResponse, ListUnassignedRequest,
+    ListUnassignedResponse, MachineFacts, PersonFacts, ReleasePersonRequest, ShowMachineRequest,
+    ShowPersonRequest,
 };
 use utoipa::ToSchema;
 
@@ -35,6 +36,9 @@ struct ChangeBody {
     /// Change nothing, and answer as if.
     #[serde(default)]
     dry_run: bool,
+    /// Change the record with this ID, even if another computer has the same name. Otherwise such a name is refused.
+    #[serde(default)]
+    exact: bool,
 }
 
 /// Change a machine, on record: its users, its devices, its name, or whether it is in use
@@ -43,10 +47,10 @@ struct ChangeBody {
     request_body = ChangeBody,
     responses((status = OK, description = "The computer after the change.", body = MachineFacts)))]
 pub(super) async fn change_machine(call: ApiCall) -> ApiResult {
-    let ChangeBody { change, target, reason, dry_run } = call.http.json()?;
+    let ChangeBody { change, target, reason, dry_run, exact } = call.http.json()?;
     let (request_id, machine) = (call.request_id(), call.http.id.clone());
     let (target, reason) = (target.unwrap_or_default(), reason.unwrap_or_default());
-    let message = ChangeMachineRequest { request_id, machine, change, target, reason, dry_run };
+    let message = ChangeMachineRequest { request_id, machine, change, target, reason, dry_run, exact };
     Ok(json_response(
         &call.service().change_machine(&call.caller(Operation::ChangeAssignments), message).await?,
     ))
@@ -61,6 +65,17 @@ pub(super) async fn list_lapsed(call: ApiCall) -> ApiResult {
     let caller = call.caller(Operation::ReadAssignments);
     let request = ListLapsedRequest { after: after.unwrap_or_default() };
     Ok(json_response(&call.service().list_lapsed(&caller, request).await?))
+}
+
+/// List the computers in use whose current key goes to nobody
+#[utoipa::path(get, path = "/api/v1/assignments/missing",
+    params(("after" = Option<String>, Query, description = "The field next of the page before.")),
+    responses((status = OK, description = "Those among 256 computers. Go on until next is null.", body = ListUnassignedResponse)))]
+pub(super) async fn list_unassigned(call: ApiCall) -> ApiResult {
+    let [after] = call.parameters(["after"])?;
+    let caller = call.caller(Operation::ReadAssignments);
+    let request = ListUnassignedRequest { after: after.unwrap_or_default() };
+    Ok(json_response(&call.service().list_unassigned(&caller, request).await?))
 }
 
 /// The names, the account and the machines of a person

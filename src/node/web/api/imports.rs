@@ -129,7 +129,7 @@ impl KeysBody {
     responses((status = OK, description = "The answer to each key.", body = ImportAnswer)))]
 pub(super) async fn import_keys(call: ApiCall) -> ApiResult {
     let message = EscrowManyRequest { records: call.http.json::<KeysBody>()?.records()? };
-    let EscrowManyResponse { answers, waiting_users } =
+    let EscrowManyResponse { answers, waiting_users, .. } =
         call.service().import_some_keys(&call.caller(Operation::EscrowMany), message).await?;
     let answer = |EscrowManyAnswer { answer }| match answer {
         Some(Answer::Kept(kept)) => ImportedKeyAnswer {

@@ -55,6 +55,7 @@ pub(super) async fn ask_many(call: ApiCall) -> ApiResult {
         group: body.group.unwrap_or_default(),
         unit: body.unit.unwrap_or_default(),
         list: body.list.unwrap_or_default(),
+        ..AskManyRequest::default()
     };
     Ok(json_response(&call.service().ask_many(&desk(&call), message).await?))
 }
@@ -109,7 +110,8 @@ impl<'a> RevealedObject<'a> {
 pub(super) async fn reveal_many(call: ApiCall) -> ApiResult {
     let RevealManyBody { after } = call.http.json()?;
     let (request_id, id) = (call.request_id(), call.http.id.clone());
-    let message = RevealManyRequest { request_id, id, after: after.unwrap_or_default() };
+    let message =
+        RevealManyRequest { request_id, id, after: after.unwrap_or_default(), for_boot_media: false };
     let page = call.service().reveal_many(&desk(&call), message).await?;
     let answer = RevealManyAnswer {
         keys: page.keys.iter().map(RevealedObject::of).collect::<Result<_, _>>()?,

@@ -85,6 +85,7 @@ pub(super) fn router() -> Router<OpaqueArc<Web>> {
         .routes(routes!(oversight::decide_exemption))
         .routes(routes!(access::show_machine, access::change_machine))
         .routes(routes!(access::list_lapsed))
+        .routes(routes!(access::list_unassigned))
         .routes(routes!(access::show_person))
         .routes(routes!(access::release_person))
         .routes(routes!(invitations::list_access))

@@ -3,8 +3,8 @@
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::proto::latest::{
-    ChangeKeyRequest, ChangeMachineRequest, MachineFacts, PersonFacts, ReleasePersonRequest,
-    ShowMachineRequest, ShowPersonRequest,
+    ChangeKeyRequest, ChangeMachineRequest, ListUnassignedRequest, ListUnassignedResponse, MachineFacts,
+    PersonFacts, ReleasePersonRequest, ShowMachineRequest, ShowPersonRequest,
 };
 
 use super::Overseer;
@@ -27,7 +27,9 @@ pub async fn change_machine(
             ChangeKeyRequest { request_id, key_id: target, change, machine, reason, dry_run: false };
         return by.service().change_key(&by.caller(Operation::Correct), message).await.map(drop);
     }
-    let message = ChangeMachineRequest { request_id, machine, change, target, reason, dry_run: false };
+    // The form is on the page of one record.
+    let message =
+        ChangeMachineRequest { request_id, machine, change, target, reason, dry_run: false, exact: true };
     by.service().change_machine(&by.caller(Operation::ChangeAssignments), message).await.map(drop)
 }
 
@@ -35,6 +37,12 @@ pub async fn person(by: Overseer<'_>, name: &str) -> Result<PersonFacts, Service
     let caller = by.caller(Operation::ReadAssignments);
     let request = ShowPersonRequest { name: name.to_owned() };
     by.service().show_person(&caller, request).await
+}
+
+pub async fn unassigned(by: Overseer<'_>, after: String) -> Result<ListUnassignedResponse, ServiceError> {
+    by.service()
+        .list_unassigned(&by.caller(Operation::ReadAssignments), ListUnassignedRequest { after })
+        .await
 }
 
 pub async fn known_people(by: Overseer<'_>, typed: &str) -> Result<Vec<UserName>, ServiceError> {

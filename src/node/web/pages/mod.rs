@@ -90,6 +90,7 @@ const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
     GET "/computers", STAFF, fleet::page;
     POST "/computers", CHANGERS, lists::act;
     GET "/computers/export", STAFF, fleet::export;
+    GET "/computers/unassigned", SEE_USERS, oversight::unassigned::page;
     GET "/computer", STAFF, machine::page;
     POST "/computer", STAFF, machine::request_exemption;
     POST "/computer/access", OFFICERS, machine::change_access;

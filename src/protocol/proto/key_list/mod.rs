@@ -1,4 +1,4 @@
-//! Many revealed keys as one file, for the command line and the portal: CSV for boot media, or sheets to print.
+//! Many revealed keys as one file, for the command line and the portal: CSV, CSV for boot media, or sheets to print.
 //!
 //! The file is made page by page, so that no program holds all keys at once.
 
@@ -7,6 +7,7 @@ mod sheets;
 mod tests;
 
 use data_encoding::BASE64;
+use strongroom_domain::access::control::many::is_for_boot_media;
 use strongroom_domain::values::ids::KeyId;
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::SecretKind;
@@ -23,11 +24,18 @@ const CSV_HEADER: &str = "KeyID,RecoveryKey,Machine,Volume,Note\n";
 #[derive(Debug, Clone)]
 pub enum KeyList {
     Csv,
+    /// As [`KeyList::Csv`], with nothing but BitLocker passwords. CrowdStrike's image builder stops at any other row.
+    BootMedia,
     /// One HTML document that loads nothing.
     Sheets(SheetWords),
 }
 
 impl KeyList {
+    /// Whether the keys are asked for with `for_boot_media`.
+    pub fn is_for_boot_media(&self) -> bool {
+        matches!(self, Self::BootMedia)
+    }
+
     /// The part of the file for `page`. The first page also begins the file, and the last one ends it.
     pub fn part(&self, page: &RevealManyResponse, is_first: bool) -> Secret {
         let mut pieces = Vec::<Secret>::new();
@@ -39,6 +47,15 @@ impl KeyList {
                 pieces.extend(
                     page.left_out.iter().map(|left| csv_cells(["", "", &left.machine, "", &left.why])),
                 );
+            }
+            Self::BootMedia => {
+                // A node of an older release also sends the other keys.
+                let is_usable = |key: &&RevealedKey| {
+                    let both = key.kind.parse().ok().zip(key.key_id.parse().ok());
+                    both.is_some_and(|(kind, id)| is_for_boot_media(kind, id))
+                };
+                pieces.extend(is_first.then(|| Secret::from(CSV_HEADER.to_owned())));
+                pieces.extend(page.keys.iter().filter(is_usable).map(csv_row));
             }
             Self::Sheets(words) => {
                 pieces.extend(is_first.then(|| Secret::from(words.head(page.revealed_at_ms))));

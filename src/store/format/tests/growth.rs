@@ -346,6 +346,7 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
         names: vec![name.clone()],
         status: AccountStatus::DISABLED,
         is_of_directory: false,
+        is_renamed: false,
     }];
     let action: latest::AnyAction = Grown::Added(latest::AddedAction::ImportAccounts(accounts));
     let event: latest::Event =
@@ -363,6 +364,16 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
     FormerHolder { until: Timestamp(3) }.put(&mut written, &[2]);
     DirectoryRun { at: Timestamp(4) }.put(&mut written, &[]);
     check("accounts of a directory", &(action, event, lost, written.0));
+}
+
+#[test]
+fn a_renamed_account_keeps_its_bytes() {
+    use strongroom_domain::access::accounts::{AccountStatus, ImportedAccount};
+
+    let (names, status) = (vec![r"CORP\ada".parse().unwrap()], AccountStatus::DISABLED);
+    let accounts = vec![ImportedAccount { names, status, is_of_directory: false, is_renamed: true }];
+    let action: latest::AnyAction = Grown::Added(latest::AddedAction::ImportAccounts(accounts));
+    check("renamed account", &action);
 }
 
 #[test]

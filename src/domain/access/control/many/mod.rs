@@ -35,6 +35,7 @@ use crate::policy::reason::check_reason;
 use crate::state::{Rows, StateError, features};
 use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
 use crate::values::refusal::Refusal;
+use crate::values::secrets::SecretKind;
 use crate::values::tally::DAY_MS;
 use crate::{access, keys, policy};
 
@@ -111,6 +112,10 @@ pub enum Omission {
     TooMany,
     #[error("this node cannot open the key: ask for it by itself")]
     Unreadable,
+    #[error(
+        "boot media take only BitLocker passwords that were stored with their key ID: ask for this key by itself"
+    )]
+    NotForBootMedia,
 }
 
 impl Omission {
@@ -126,8 +131,29 @@ impl Omission {
             Self::Scope => "scope",
             Self::TooMany => "too-many",
             Self::Unreadable => "unreadable",
+            Self::NotForBootMedia => "not-for-boot-media",
         }
     }
+}
+
+impl Page {
+    /// Leaves out the keys that boot media cannot use. They are then neither revealed nor rotated.
+    pub fn fit_to_boot_media<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        for id in std::mem::take(&mut self.keys) {
+            let key: KeyRecord = rows.required(&id.row_key())?;
+            if is_for_boot_media(key.kind, id) {
+                self.keys.push(id);
+            } else {
+                self.left_out.push((key.machine, Some(id), Omission::NotForBootMedia));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Boot media look up a BitLocker password by the ID on the disk.
+pub fn is_for_boot_media(kind: SecretKind, id: KeyId) -> bool {
+    kind == SecretKind::BitlockerPassword && !id.is_derived()
 }
 
 impl AskMany {

@@ -8,6 +8,7 @@
 //! | has another secret, and was only imported | a device of its machine | it is disputed, and the offer takes its id |
 //! | the same | such a device that has proved no key | the offer is disputed, and acknowledged |
 //! | rests on earlier imports alone | an import that overrules | it is moved, or withdrawn |
+//! | has the same ID and secret under another machine | any other import | it answers for the row, and no purge deletes it unseen |
 //! | is withdrawn | any | the offer takes its id |
 //! | has the same secret under another machine | a device, for a data volume | the disk is visiting: the offer is refused |
 //! | any other | any other | the offer is disputed, and refused |
@@ -26,6 +27,7 @@ use crate::command::{Escrow, Reply};
 use crate::keys::rotation::{first_keys_of, recent_keys_of};
 use crate::keys::sources::{KeySources, SecretRecord, Withdrawal};
 use crate::keys::{KeyRecord, KeyState};
+use crate::legacy;
 use crate::order::Order as _;
 use crate::reports::lookup;
 use crate::salvage::Subject;
@@ -39,6 +41,8 @@ pub(super) enum CopyCase {
     Stays,
     /// An import repeats this key, which answers.
     Repeated(Repeat),
+    /// It stays, and answers. The row supports neither its place nor a user.
+    Elsewhere,
     /// It belongs to the offer's machine.
     Moves,
     /// Its machine is another record of the same computer.
@@ -158,6 +162,14 @@ pub(super) fn classify_copy<S: State>(
     Ok(match offer.notes.rename {
         Renaming::Later if may_be_renamed => CopyCase::Deferred,
         Renaming::Now if may_be_renamed => CopyCase::RenamesMachine,
+        // A copy would add nothing, and a nightly export would fail for as long as its source has the key.
+        _ if is_repeated
+            && copy.id == escrow.key_id
+            && !offer.notes.overrules
+            && !legacy::KEYS_ELSEWHERE_CONFLICT.holds(context.state)? =>
+        {
+            CopyCase::Elsewhere
+        }
         _ if !may_overrule(context, offer, copy)? => CopyCase::Stays,
         _ if copy.id == escrow.key_id => CopyCase::Moves,
         _ => CopyCase::Overruled(import),

@@ -8,7 +8,7 @@ use crate::apply::access::{AccessEdit, access_of, denials};
 use crate::apply::control::leave::Leave;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{capacity, copies, rotation};
-use crate::apply::machines::{guesses, imports, machine, merge};
+use crate::apply::machines::{guesses, holds, imports, machine, merge};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -162,6 +162,10 @@ fn resolve_copy<S: State>(
     match case {
         CopyCase::Stays => {}
         CopyCase::Repeated(repeat) => return Ok(Some(answer_repeat(context, offer, repeat)?)),
+        CopyCase::Elsewhere => {
+            holds::note_elsewhere(context, copy)?;
+            return Ok(Some(Reply::Escrowed(store::escrowed(copy, true))));
+        }
         CopyCase::Deferred => return Ok(Some(Reply::Unfinished)),
         CopyCase::Moves if offer.import.is_some() => imports::claim_move(context, offer, copy, here())?,
         CopyCase::Moves => drop(refile::to_place(context, copy, here())?),
@@ -434,6 +438,10 @@ pub(super) fn note_sources<S: State>(
     }
     copies::note(context, key.id, key.fingerprint)?;
     let Some(import) = offer.import else { return Ok(()) };
+    // An import that has the key under another machine must not keep it here once the others are undone.
+    if key.machine != offer.escrow.machine && holds::is_noted_elsewhere(context, &key)? {
+        return Ok(());
+    }
     imports::claim(context, offer, &key, !kept.already_escrowed)?;
     // A correction also settles what earlier imports have disputed.
     let settles = offer.notes.overrules && !key.state.is_disputed_or_withdrawn();

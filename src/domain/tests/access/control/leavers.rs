@@ -18,7 +18,12 @@ fn account(names: &[&str], is_enabled: bool) -> ImportedAccount {
 
 /// A row of a table.
 pub(super) fn row(names: &[&str], status: AccountStatus) -> ImportedAccount {
-    ImportedAccount { names: names.iter().copied().map(user).collect(), status, is_of_directory: false }
+    ImportedAccount {
+        names: names.iter().copied().map(user).collect(),
+        status,
+        is_of_directory: false,
+        is_renamed: false,
+    }
 }
 
 pub(super) fn import_of(accounts: Vec<ImportedAccount>) -> AnyAction {

@@ -34,14 +34,14 @@ impl Fleet {
 }
 
 #[test]
-fn a_former_owner_keeps_only_the_keys_of_their_own_device() {
-    for new_owners in [&[ADA][..], &[]] {
+fn a_newer_device_is_the_same_computer_but_its_owner_gets_no_key_of_the_older_one() {
+    for (new_owners, of_kim, of_ada) in [(&[ADA][..], vec![], vec![2]), (&[], vec![1], vec![])] {
         let mut fleet = Fleet::staffed().with_pc(&[KIM]);
         fleet.list(1, &[THIEF]);
         assert_eq!(fleet.gets(KIM), [1, 2], "an older device changes nothing");
         fleet.import_lone_key(&device(2), 1);
         fleet.list(3, new_owners);
-        assert_eq!([fleet.gets(KIM), fleet.gets(ADA), fleet.gets(THIEF)], [vec![1], vec![], vec![]]);
+        assert_eq!([fleet.gets(KIM), fleet.gets(ADA), fleet.gets(THIEF)], [of_kim, of_ada, vec![]]);
     }
 }
 
@@ -63,7 +63,7 @@ fn devices_without_owners_take_no_key_from_the_user_of_another_source() {
     fleet.import_lone_key(&device(3), 2);
     assert_eq!(fleet.gets(KIM), [1, 2]);
     fleet.list(3, &[ADA]);
-    assert_eq!(fleet.gets(KIM), [1]);
+    assert_eq!([fleet.gets(KIM), fleet.gets(ADA)], [vec![], vec![2]]);
 }
 
 #[test]
@@ -113,9 +113,8 @@ fn a_table_gives_nobody_the_keys_of_an_owner_whose_device_has_lost_the_name() {
             fleet.list(number, owners);
         }
         fleet.import_users("PC-1", &[THIEF]);
-        // Key 2 came by the name alone, so it follows the newest device. Without an owner, that is the table's user's.
-        let by_name = newer.last().unwrap().is_empty().then_some(2);
-        assert_eq!(fleet.gets(THIEF), by_name.as_slice(), "{newer:?}");
+        // Key 2 came by the name alone, so it follows the newest device, whose user the table now names.
+        assert_eq!(fleet.gets(THIEF), [2], "{newer:?}");
     }
 }
 
@@ -125,7 +124,7 @@ fn an_undo_gives_back_what_a_wrong_file_has_kept_from_a_user() {
     let keys = fleet.import_lone_key(&device(7), 1);
     let lists = [fleet.list(3, &[ADA]), fleet.list(3, &[ADA])];
     for (import, expected) in [(lists[0], &[][..]), (lists[1], &[2]), (keys, &[1, 2])] {
-        fleet.undo_on(&device(3), import, &[1]);
+        fleet.undo_on("PC-1", import, &[1]);
         assert_eq!(fleet.gets(KIM), expected);
     }
 }

@@ -9,17 +9,35 @@ fn of_directory(line: Line, is_retired: bool) -> Line {
 }
 
 #[test]
-fn keys_under_each_others_machines_are_refused_with_the_way_out_and_moved_by_a_correction() {
+fn keys_under_each_others_machines_stay_there_until_a_correction_moves_them() {
     let mut fleet = Fleet::new();
     fleet.file(&[line("PC-1", 2, Some(ADA)), line("PC-2", 1, Some(BEN))]);
     let right = [line("PC-1", 1, Some(ADA)), line("PC-2", 2, Some(BEN))];
-    let why = format!("{:?}", fleet.file(&right).1[0]);
-    assert!(["under PC-2", "key move", "--correct"].iter().all(|word| why.contains(word)), "{why}");
+    let (_, answers) = fleet.file(&right);
+    assert!(matches!(&answers[0], EscrowAnswer::Escrowed(kept) if kept.machine == id("PC-2")), "{answers:?}");
+    assert_eq!((fleet.secrets_for(ADA), fleet.secrets_for(BEN)), (vec![2], vec![1]));
     fleet.file(&right.map(Line::overruling));
     assert_eq!(
         (fleet.secrets_for(ADA), fleet.secrets_for(BEN), fleet.findings()),
         (vec![1], vec![2], vec![])
     );
+}
+
+#[test]
+fn the_key_of_a_moved_drive_is_not_purged_with_its_former_computer() {
+    let mut fleet = Fleet::new();
+    fleet.file(&[line("PC-1", 1, Some(ADA)), line("PC-2", 2, Some(BEN))]);
+    fleet.file(&[line("PC-2", 1, Some(BEN))]);
+    fleet.retire("PC-1");
+    fleet.wait(30);
+    let why = format!("{:?}", fleet.purge("olga", "PC-1"));
+    assert!(why.contains("an import has them under another computer"), "{why}");
+    fleet.correct(Correction::MoveKey { key_id: key_id(1), to: id("PC-2") });
+    assert_eq!(
+        [fleet.purge("olga", "PC-1"), fleet.purge("otto", "PC-1")],
+        [Reply::Corrected, Reply::Corrected]
+    );
+    assert_eq!(fleet.keys(), ["PC-2 1=1 active", "PC-2 2=2 active"]);
 }
 
 #[test]
@@ -109,7 +127,7 @@ fn a_directory_renames_a_computer_unless_it_still_has_the_old_name() {
         line("PC-9", 2, None),
         line("PC-2", 2, None),
     ]));
-    assert_eq!(fleet.keys(), ["NEW 1=1 active", "NEW 3=3 active", "PC-2 2=2 active", "PC-9 *=2 disputed"]);
+    assert_eq!(fleet.keys(), ["NEW 1=1 active", "NEW 3=3 active", "PC-2 2=2 active"]);
     assert_eq!(fleet.secrets_for(ADA), [1, 3]);
     // A stale file renames nothing back, and the old name is free for another computer.
     fleet.file(&directory(&[line("OLD", 1, None)]));

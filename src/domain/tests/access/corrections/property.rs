@@ -83,7 +83,9 @@ proptest! {
         let (mut fleet, mut old_disks, right) = (Fleet::new(), Vec::new(), right_file(is_dated));
         let (before, after) = wrong.split_at(place.index(wrong.len() + 1));
         let mut imports = fleet.files(before, &mut old_disks);
-        let was_taken = fleet.file(&right).1.iter().all(|answer| matches!(answer, EscrowAnswer::Escrowed(_)));
+        let was_taken = fleet.file(&right).1.iter().zip(&right).all(|(answer, line)| {
+            matches!(answer, EscrowAnswer::Escrowed(kept) if kept.machine == id(line.machine))
+        });
         imports.extend(fleet.files(after, &mut old_disks));
         // Keys that move, and machines that go, are a good test of the kept figures too.
         let (secrets, mut census) = (fleet.secrets(), Follower::default());
@@ -92,7 +94,7 @@ proptest! {
             fleet.undo(imports.remove(next.index(imports.len())));
             census.check(&fleet.replica.state, fleet.now, &[]);
         }
-        // A row that was refused has assigned nobody.
+        // A row that was refused, or whose key was under another machine, has assigned nobody.
         if !was_taken {
             fleet.file(&right);
         }

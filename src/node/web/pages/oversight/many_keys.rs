@@ -6,11 +6,12 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter, try_unfold};
 use strongroom_domain::policy::ticket;
-use strongroom_domain::values::ids::{RequestId, Timestamp};
+use strongroom_domain::values::ids::{Invalid, RequestId, Timestamp};
 use strongroom_domain::values::secrets::check_is_none;
+use strongroom_protocol::proto::computer_list::{ComputerList, Purpose};
 use strongroom_protocol::proto::key_list::{KeyList, SheetWords, security_policy};
 use strongroom_protocol::proto::latest::{
-    AskManyRequest, AskManyResponse, GuardedRequest, RevealManyRequest,
+    AskManyRequest, AskManyResponse, GuardedRequest, LeftOutKey, RevealManyRequest,
 };
 
 use super::{answer, guarded, or_problem};
@@ -26,8 +27,8 @@ use crate::web::with_header;
 
 /// The kind of these requests in the queue.
 const KIND: &str = "reveal-many";
-/// What separates the names of a pasted list: it may be a column, a row or a sentence.
-const SEPARATORS: [char; 5] = ['\n', '\r', '\t', ',', ';'];
+/// Most omitted computers, and most unknown names, that a page lists.
+const LISTED_MAX: usize = 500;
 
 #[derive(Template)]
 #[template(path = "oversight/many_keys.html", config = "web/askama.toml")]
@@ -63,21 +64,27 @@ pub(in crate::web::pages) async fn form(v: &PageRequest) -> PageResult {
 async fn ask(v: &PageRequest, reason: &str) -> Result<AskManyResponse, ServiceError> {
     let reason = ticket::join(reason, v.field("ticket"))?;
     let [listed, pattern, group, unit] = ["machines", "pattern", "group", "unit"].map(|name| v.field(name));
-    let names =
-        listed.split(SEPARATORS).map(|name| name.trim().trim_matches('"')).filter(|name| !name.is_empty());
-    let machines = Vec::from_iter(names.map(str::to_owned));
-    // The page repeats a name that it does not know.
-    machines.iter().try_for_each(|name| check_is_none("machines", name))?;
+    // The page repeats the list.
+    check_is_none("machines", listed)?;
+    let list = ComputerList::read(listed, Purpose::Reveal)
+        .map_err(|fault| Invalid::new("machines", fault.to_string()))?;
+    if let (None, Some(fault)) = (list.computers.first(), list.skipped.first()) {
+        return Err(Invalid::new("machines", fault.to_string()).into());
+    }
     let message = AskManyRequest {
         request_id: v.request_id(&[&reason, listed, pattern, group, unit]),
         reason,
-        machines,
+        machines: list.names(),
+        serials: list.serials(),
         pattern: pattern.to_owned(),
         group: group.to_owned(),
         unit: unit.to_owned(),
         list: String::new(),
     };
-    v.service().ask_many(&v.http.caller(v.identity(ADVANCED_DESK)?), message).await
+    let mut asked = v.service().ask_many(&v.http.caller(v.identity(ADVANCED_DESK)?), message).await?;
+    asked.unknown.extend(list.skipped.iter().map(|fault| fault.place.to_string()));
+    asked.unknown.truncate(LISTED_MAX);
+    Ok(asked)
 }
 
 #[derive(Template)]
@@ -85,6 +92,8 @@ async fn ask(v: &PageRequest, reason: &str) -> Result<AskManyResponse, ServiceEr
 struct ManyKeysRequest<'a> {
     v: &'a PageRequest,
     request: &'a GuardedRequest,
+    /// What the file for boot media lacks, once the request is granted.
+    omitted: Vec<LeftOutKey>,
 }
 
 /// Shows how the visitor's own request stands.
@@ -94,7 +103,13 @@ pub(in crate::web::pages) async fn follow(v: &PageRequest) -> PageResult {
         shown => shown?,
     };
     let Some(request) = shown.request.filter(|request| is_own(v, request)) else { return guarded::closed(v) };
-    let page = answer(&ManyKeysRequest { v, request: &request }, None)?;
+    let mut omitted = Vec::new();
+    if !request.granted_by.is_empty() {
+        let caller = v.http.caller(v.identity(ADVANCED_DESK)?);
+        v.http.announce_long_answer();
+        omitted = v.service().omitted_from_boot_media(&caller, &request.id, LISTED_MAX).await?;
+    }
+    let page = answer(&ManyKeysRequest { v, request: &request, omitted }, None)?;
     Ok(if request.granted_by.is_empty() { reloading(v, page) } else { page })
 }
 
@@ -108,8 +123,12 @@ impl ManyKeysRequest<'_> {
 /// Sends all keys as one file. A page is revealed only when the browser reads on, so one that has left causes no more
 /// rotations. An error after the first page breaks the connection, so that nobody takes a part for the whole.
 pub(in crate::web::pages) async fn reveal(v: &PageRequest) -> PageResult {
-    let is_sheets = v.field("format") == "sheets";
-    let list = if is_sheets { KeyList::Sheets(sheet_words(v.language)) } else { KeyList::Csv };
+    let (list, file_name) = match v.field("format") {
+        "sheets" => (KeyList::Sheets(sheet_words(v.language)), None),
+        // CrowdStrike's image builder looks for this name, and goes on without keys if it is missing.
+        "boot-media" => (KeyList::BootMedia, Some("BitLockerKeys.csv")),
+        _ => (KeyList::Csv, Some("recovery-keys.csv")),
+    };
     let (service, caller) = (v.service().clone(), v.http.caller(v.identity(ADVANCED_DESK)?));
     let (id, form) = (v.http.id.clone(), v.request_id(&[&v.http.id]));
     let mut parts = try_unfold(Some(String::new()), move |after| {
@@ -119,8 +138,10 @@ pub(in crate::web::pages) async fn reveal(v: &PageRequest) -> PageResult {
             let Some(after) = after else { return Ok(None) };
             // Pressing a button again after a broken download is a retry of each page.
             let request_id = RequestId::derived(&[form.as_bytes(), after.as_bytes()]).to_string();
-            let is_first = after.is_empty();
-            let page = service.reveal_many(&caller, RevealManyRequest { request_id, id, after }).await?;
+            let (is_first, for_boot_media) = (after.is_empty(), list.is_for_boot_media());
+            let page = service
+                .reveal_many(&caller, RevealManyRequest { request_id, id, after, for_boot_media })
+                .await?;
             let part = list.part(&page, is_first).into_bytes();
             Ok::<_, ServiceError>(Some((part, Some(page.next).filter(|next| !next.is_empty()))))
         }
@@ -135,13 +156,13 @@ pub(in crate::web::pages) async fn reveal(v: &PageRequest) -> PageResult {
         first => first?,
     };
     let body = Body::from_stream(iter(first.map(Ok)).chain(parts));
-    Ok(if is_sheets {
+    Ok(if let Some(name) = file_name {
+        let csv = ([(CONTENT_TYPE, "text/csv; charset=utf-8")], body).into_response();
+        with_header(csv, "content-disposition", &format!("attachment; filename=\"{name}\""))
+    } else {
         let policy = format!("{}; frame-ancestors 'none'", security_policy());
         let sheets = ([(CONTENT_TYPE, "text/html; charset=utf-8")], body).into_response();
         with_header(sheets, "content-security-policy", &policy)
-    } else {
-        let csv = ([(CONTENT_TYPE, "text/csv; charset=utf-8")], body).into_response();
-        with_header(csv, "content-disposition", "attachment; filename=\"recovery-keys.csv\"")
     })
 }
 

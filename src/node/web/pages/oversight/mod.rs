@@ -22,6 +22,7 @@ pub mod person;
 mod pictures;
 pub mod rules;
 mod settings;
+pub mod unassigned;
 
 use std::borrow::Borrow;
 use std::fmt::Display;

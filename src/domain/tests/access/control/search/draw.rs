@@ -109,6 +109,7 @@ impl Search {
                 names,
                 status,
                 is_of_directory: true,
+                is_renamed: false,
             }]))
         } else {
             access(AccessAction::ImportPeople(vec![names]))

@@ -1,0 +1,79 @@
+//! The computers in use whose current key goes to nobody. Their users will be refused until an officer assigns them.
+
+use strongroom_domain::keys::lookup::origin;
+use strongroom_domain::keys::rotation::keys_of;
+use strongroom_domain::latest::{Reason, Rights, is_data_drive};
+use strongroom_domain::machines::MachineRecord;
+use strongroom_domain::policy::Operation;
+use strongroom_domain::reports::lookup;
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::values::ids::Timestamp;
+use strongroom_protocol::proto::latest::{ListUnassignedRequest, ListUnassignedResponse, UnassignedMachine};
+
+use super::facts::PAGE_MACHINES;
+use super::reasons::Assignee;
+use crate::service::authz::Caller;
+use crate::service::{Service, ServiceError, now};
+
+impl Service {
+    /// Returns one page of those computers.
+    pub async fn list_unassigned(
+        &self,
+        caller: &Caller,
+        ListUnassignedRequest { after }: ListUnassignedRequest,
+    ) -> Result<ListUnassignedResponse, ServiceError> {
+        self.authorize(caller, Operation::ReadAssignments)?;
+        if after.is_empty() {
+            self.catch_up().await;
+        }
+        let read = self.read_state(move |view| {
+            let (page, mut machines) =
+                (view.rows::<MachineRecord>(&[], Some(after.as_bytes()), PAGE_MACHINES)?, Vec::new());
+            for machine in page.iter().filter(|machine| !machine.id.is_stand_in()) {
+                machines.extend(unassigned(view, machine, now())?);
+            }
+            let next = page.last().filter(|_| page.len() == PAGE_MACHINES).map(|last| last.id.to_string());
+            Ok(ListUnassignedResponse { machines, next: next.unwrap_or_default() })
+        });
+        Ok(read.await?)
+    }
+}
+
+fn unassigned<R: Rows>(
+    rows: &R,
+    machine: &MachineRecord,
+    at: Timestamp,
+) -> Result<Option<UnassignedMachine>, StateError> {
+    let rights = Rights::read(rows, machine, at)?;
+    if rights.life.retirement().is_some() || rights.life.loss.is_some() {
+        return Ok(None);
+    }
+    let (keys, mut ranked) = (keys_of(rows, machine)?, Vec::new());
+    for known in rights
+        .current_keys(&keys)
+        .filter(|own| !own.key.volume.is_removable() && !own.key.volume.is_of_removable_type())
+    {
+        let key = &known.key;
+        let is_of_system = !is_data_drive(&key.volume) && !key.volume.is_of_data_type();
+        let made_at = origin(rows, key.id)?.map_or(key.escrowed_at, |origin| origin.made_at);
+        // The key of an unproved device may be a stranger's.
+        ranked.push(((is_of_system, !rights.withheld.contains(&key.id), made_at), known));
+    }
+    let Some((_, current)) = ranked.into_iter().max_by_key(|(rank, _)| *rank) else { return Ok(None) };
+    if !rights.holders(rows, current)?.is_empty() {
+        return Ok(None);
+    }
+    let (mut last_user, mut reason) = (String::new(), Reason::NoUser);
+    if let Some(person) = Assignee::all(&rights).first() {
+        last_user = person.name.to_string();
+        reason = person.answers(rows, (&rights, &lookup::policy(rows)?.domains), &[current])?[0].1;
+    }
+    Ok(Some(UnassignedMachine {
+        machine: machine.id.to_string(),
+        name: lookup::inventory(rows, &machine.id)?.map(|own| own.description.name).unwrap_or_default(),
+        serial: rights.serial.clone().map(String::from).unwrap_or_default(),
+        key_id: current.key.id.to_string(),
+        last_user,
+        reason: reason.code().to_owned(),
+    }))
+}

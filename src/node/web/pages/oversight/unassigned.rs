@@ -1,0 +1,45 @@
+//! The page of the computers whose current key goes to nobody.
+
+use askama::Template;
+use strongroom_domain::policy::Operation;
+use strongroom_protocol::proto::latest::UnassignedMachine;
+
+use super::answer;
+use crate::web::oversight::access;
+use crate::web::pages::PageResult;
+use crate::web::pages::page_request::PageRequest;
+use crate::web::pages::texts::Text;
+
+/// A page ends once it has this many computers.
+const ROWS_MIN: usize = 100;
+
+#[derive(Template)]
+#[template(path = "oversight/unassigned.html", config = "web/askama.toml")]
+struct UnassignedPage<'a> {
+    v: &'a PageRequest,
+    machines: Vec<UnassignedMachine>,
+    /// Where the next page begins; empty on the last.
+    next: String,
+    may_assign: bool,
+}
+
+pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
+    let by = v.overseer()?;
+    by.announce_long_answer(Operation::ReadAssignments);
+    let may_assign = by.may(Operation::ChangeAssignments);
+    let mut page = UnassignedPage { v, machines: Vec::new(), next: v.field("after").to_owned(), may_assign };
+    loop {
+        let part = access::unassigned(by, page.next).await?;
+        page.machines.extend(part.machines);
+        page.next = part.next;
+        if page.next.is_empty() || page.machines.len() >= ROWS_MIN {
+            return answer(&page, None);
+        }
+    }
+}
+
+impl UnassignedPage<'_> {
+    fn next_link(&self) -> String {
+        self.v.link("/computers/unassigned", &[], ("after", &self.next))
+    }
+}
