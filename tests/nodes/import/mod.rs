@@ -20,6 +20,7 @@ use crate::common::*;
 
 mod machines;
 mod orders;
+mod year;
 
 const HEADER: &str = "machine,volume,kind,key_id,secret,user\n";
 
