@@ -142,3 +142,6 @@ pub(crate) const ONLY_OFFICERS_MOVE_NAMES: LegacyRule = before(FeatureLevel::VER
 
 /// Up to level 13, a trusted device that lists a key ID becomes the successor of whichever device has stored that key.
 pub(crate) const LISTS_LINK_STRANGERS: LegacyRule = before(FeatureLevel::VERSION_0_4);
+
+/// Up to level 13, a machine that has had several devices in Entra does not follow the newest one to a new name.
+pub(crate) const OLD_DEVICES_STOP_RENAMES: LegacyRule = before(FeatureLevel::VERSION_0_4);

@@ -221,6 +221,12 @@ impl<'a> Listings<'a> {
         row.seen_at.is_some() && others.all(|own| own.seen_at < row.seen_at)
     }
 
+    /// Whether `device` has replaced other devices, which are all older.
+    pub(crate) fn is_newest(&self, device: Uuid) -> bool {
+        let others = self.devices(|own| own.device != device);
+        !others.is_empty() && others.into_iter().all(|other| self.compare(device, other).is_gt())
+    }
+
     /// Whether a newer device than that of `row` has given the machine other users.
     pub(crate) fn has_successor(&self, row: &Listing) -> bool {
         let all = Listings([&self.0[..], &[row]].concat());

@@ -1,10 +1,12 @@
 //! Decides what a row with a source's id changes. Nothing here writes.
 
 use super::{
-    SOURCE_IDS_MAX, SourceLink, has_no_device, is_withheld, renames_of, source_ids_of, stated_ids_of,
+    SOURCE_IDS_MAX, SourceLink, has_no_device, is_withheld, listings_of, renames_of, source_ids_of,
+    stated_ids_of,
 };
 use crate::access::control::need::KeyPast;
 use crate::access::freed_name::may_mix_two;
+use crate::access::listings::Listings;
 use crate::access::names::NamedMachine;
 use crate::access::rights::Rights;
 use crate::access::usage::Usage;
@@ -13,6 +15,7 @@ use crate::access::{FORMER_IDS_MAX, MachineAccess, lookup};
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, UNRECORDED};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
+use crate::legacy;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
@@ -144,6 +147,13 @@ impl SourceLink {
         Ok(found)
     }
 
+    /// Whether the other devices of `machine` are all older. They are what its earlier installations have left in Entra.
+    fn is_newest_device_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+        let Some(device) = self.source.guid() else { return Ok(false) };
+        Ok(!legacy::OLD_DEVICES_STOP_RENAMES.holds(rows)?
+            && Listings::of(rows, &listings_of(rows, machine)?)?.is_newest(device))
+    }
+
     /// What a row changes that has both the id and the machine.
     fn change_of_machine<R: Rows>(&self, rows: &R) -> Result<Option<LinkChange>, StateError> {
         let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
@@ -154,18 +164,15 @@ impl SourceLink {
         let Some(meant) = meant else { return Ok(takes_id.then_some(LinkChange::Id(None))) };
         let access = lookup::access(rows, &meant)?.unwrap_or_else(|| MachineAccess::none(meant.clone()));
         let has_id = access.former_ids.iter().any(|former| former.has_host_of(&self.source));
-        let is_only_imported = meant != id
-            && access.life.loss.is_none()
-            && access
-                .former_ids
-                .iter()
-                .all(|former| !former.is_source_id() || former.has_host_of(&self.source))
-            && has_no_device(rows, &meant)?;
+        let is_only_imported = meant != id && access.life.loss.is_none() && has_no_device(rows, &meant)?;
+        let is_only_id =
+            access.former_ids.iter().all(|former| !former.is_source_id() || former.has_host_of(&self.source));
         let holders = self.holders_of_number(rows)?;
         // Fleet and Jamf have one key for a machine, so two may come from two servers.
         let may_be_of_several =
             holders.len() > 1 || (holders.len() == 1 && first_keys_of(rows, &meant, 2)?.len() > 1);
         let has_only_keys = self.source.has_host_of(&meant)
+            && is_only_id
             && !may_be_of_several
             && access.assignments.is_empty()
             && access.serial.is_none()
@@ -173,6 +180,7 @@ impl SourceLink {
         let witnesses = Usage::read(rows, &meant.row_key())?.map(|own| witnesses_of_id(&own, &self.source));
         // A former name comes from an officer, or from a file that is older.
         let is_renamed = (has_id || (!is_known && self.source.has_host_of(&meant)))
+            && (is_only_id || self.is_newest_device_of(rows, &meant)?)
             // The row may have made its machine while the rename waited for a second person.
             && first_keys_of(rows, &id, 1)?.is_empty()
             && source_ids_of(rows, &id)?.is_empty()

@@ -126,7 +126,6 @@ impl Company {
         let (user, month, number) = (self.computers[place].user, self.month, self.number());
         let next_user = if self.dice.draw(3) == 0 && self.people[user].is_enabled { user } else { other };
         let (computer, choice) = (&mut self.computers[place], self.dice.draw(10));
-        let has_one_object = computer.objects.len() == 1;
         let fresh = |name: &str| EntraObject::new(number, name, month, next_user);
         match (choice, computer.objects.last_mut()) {
             (0 | 1, _) if !self.people[user].is_enabled => {
@@ -159,8 +158,7 @@ impl Company {
                 "a hand-over"
             }
             (6 | 7, Some(object)) => {
-                // A stale object under the old name would look like a second computer.
-                if choice == 7 && has_one_object {
+                if choice == 7 {
                     computer.name = format!("PC-R{number}");
                 }
                 let keys = [std::mem::take(&mut object.keys), vec![(number, month)]].concat();
