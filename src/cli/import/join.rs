@@ -58,15 +58,15 @@ impl ImportRun {
         client: &Client,
         records: &mut [(RecordLabel, (R, Label))],
     ) -> Result<(), ClientError> {
-        for chunk in records.chunks_mut(MACHINES_PER_ENTRY_MAX) {
-            let rows = Vec::from_iter(chunk.iter().filter_map(source_row));
-            if rows.is_empty() {
-                continue;
-            }
-            let answers = match client.join_sources(rows, !self.is_import()).await {
-                Err(_) if self.purpose == Purpose::Check => return Ok(()),
-                answers => answers?,
-            };
+        let mut answers = match self.ask(client, records).await {
+            Err(_) if self.purpose == Purpose::Check => return Ok(()),
+            answers => answers?,
+        };
+        // Entra's leftover of an earlier installation keeps the old name, and would create that computer again.
+        if self.is_import() && answers.iter().flatten().any(|answer| answer.is_rename) {
+            answers = self.ask(client, records).await?;
+        }
+        for (chunk, answers) in records.chunks_mut(MACHINES_PER_ENTRY_MAX).zip(answers) {
             for ((label, record), answer) in
                 chunk.iter_mut().filter(|(label, _)| label.source.is_some()).zip(answers)
             {
@@ -74,6 +74,24 @@ impl ImportRun {
             }
         }
         Ok(())
+    }
+
+    /// For each chunk of `records`, the answers to those that have a source's id.
+    async fn ask<R: Record>(
+        &self,
+        client: &Client,
+        records: &[(RecordLabel, (R, Label))],
+    ) -> Result<Vec<Vec<JoinedRow>>, ClientError> {
+        let mut answers = Vec::new();
+        for chunk in records.chunks(MACHINES_PER_ENTRY_MAX) {
+            let rows = Vec::from_iter(chunk.iter().filter_map(source_row));
+            answers.push(if rows.is_empty() {
+                Vec::new()
+            } else {
+                client.join_sources(rows, !self.is_import()).await?
+            });
+        }
+        Ok(answers)
     }
 
     fn follow(

@@ -120,6 +120,8 @@ pub struct LinkPlan {
     pub is_stale: bool,
     /// The row names who enrolled the device, and an earlier import has named its owner. So the row assigns nobody.
     pub has_owner: bool,
+    /// [`LinkPlan::news`] renames a machine.
+    pub is_rename: bool,
     /// Another machine has this number too.
     pub is_shared: bool,
 }
@@ -212,13 +214,14 @@ impl SourceLink {
                 of_id.iter().flat_map(|own| &own.former_ids).any(|former| former.has_host_of(&id))
             })
         };
-        let is_news = (machine.is_none() || self.lacks_machine() || self.is_apart)
-            && self.change(rows, Some(import))?.is_some();
+        let may_change = machine.is_none() || self.lacks_machine() || self.is_apart;
+        let change = if may_change { self.change(rows, Some(import))? } else { None };
         let target = machine.as_ref().unwrap_or(&id);
         let has_owner = row.names_enroller && self.has_owner_on(rows, target, row)?;
         let row = &RowDetails { users: if has_owner { Vec::new() } else { row.users.clone() }, ..*row };
         Ok(LinkPlan {
-            news: is_news.then(|| self.clone()),
+            news: change.is_some().then(|| self.clone()),
+            is_rename: matches!(change, Some(LinkChange::Rename(_))),
             facts: self.new_facts(
                 rows,
                 import,

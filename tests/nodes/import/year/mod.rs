@@ -18,22 +18,26 @@ const NOTES_MAX: usize = 16;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_year_of_the_manuals_export_gives_each_key_to_its_user() {
-    play(Export::OfManual, 1).await;
+    play_years(Export::OfManual, [1, 9]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_year_without_primary_users_gives_each_key_to_its_user() {
-    play(Export::WithoutPrimaryUsers, 2).await;
+    play_years(Export::WithoutPrimaryUsers, [2, 13]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_year_of_separate_files_gives_each_key_to_its_user() {
-    play(Export::ThreeFiles, 3).await;
+    play_years(Export::ThreeFiles, [3, 5]).await;
 }
 
-/// `STRONGROOM_SEED` chooses another year.
-async fn play(export: Export, usual_seed: u64) {
-    let seed = chosen_seed().unwrap_or(usual_seed);
+async fn play_years(export: Export, usual_seeds: [u64; 2]) {
+    for seed in seeds("year", usual_seeds) {
+        play(export, seed.number).await;
+    }
+}
+
+async fn play(export: Export, seed: u64) {
     let mut year = Year { test: one_node().await, company: Company::new(seed, export, COMPUTERS), seed };
     let policy = json!({ "users": { "never": [TECHNICIAN] } }).to_string();
     year.run("officer", &["policy", "set"], &policy);
@@ -43,12 +47,13 @@ async fn play(export: Export, usual_seed: u64) {
     for month in 0..=MONTHS {
         let released = if month == 0 { Vec::new() } else { year.company.live_a_month() };
         year.run("importer", &["import", "people", "--default-domain", "CORP"], &year.company.people_table());
+        for file in year.company.graph() {
+            year.run("importer", &["import", "json"], &file);
+        }
+        // An officer acts on the morning after the imports.
         for leaver in released {
             done(&year.test.strongroom("officer", &[1], &["person", "release", &year.company.upn(leaver)]));
             year.company.note_release(leaver);
-        }
-        for file in year.company.graph() {
-            year.run("importer", &["import", "json"], &file);
         }
         year.check_who_finds_keys().await;
         year.check_lists();
