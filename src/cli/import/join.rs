@@ -58,38 +58,56 @@ impl ImportRun {
         client: &Client,
         records: &mut [(RecordLabel, (R, Label))],
     ) -> Result<(), ClientError> {
-        let mut answers = match self.ask(client, records).await {
+        let rows = Vec::from_iter(records.iter().filter_map(source_row));
+        let mut answers = match self.ask(client, &rows).await {
             Err(_) if self.purpose == Purpose::Check => return Ok(()),
             answers => answers?,
         };
-        // Entra's leftover of an earlier installation keeps the old name, and would create that computer again.
-        if self.is_import() && answers.iter().flatten().any(|answer| answer.is_rename) {
-            answers = self.ask(client, records).await?;
+        if self.is_import() {
+            self.revise(client, &rows, &mut answers).await?;
         }
-        for (chunk, answers) in records.chunks_mut(MACHINES_PER_ENTRY_MAX).zip(answers) {
-            for ((label, record), answer) in
-                chunk.iter_mut().filter(|(label, _)| label.source.is_some()).zip(answers)
-            {
-                self.follow(label, record, &answer);
-            }
+        for ((label, record), answer) in
+            records.iter_mut().filter(|(label, _)| label.source.is_some()).zip(answers)
+        {
+            self.follow(label, record, &answer);
         }
         Ok(())
     }
 
-    /// For each chunk of `records`, the answers to those that have a source's id.
-    async fn ask<R: Record>(
+    /// Asks again where the cluster has answered before it had learnt what the other rows say. This concerns Entra's leftovers of
+    /// earlier installations, which keep the old name and the old owner of a renamed computer.
+    async fn revise(
         &self,
         client: &Client,
-        records: &[(RecordLabel, (R, Label))],
-    ) -> Result<Vec<Vec<JoinedRow>>, ClientError> {
+        rows: &[SourceRow],
+        answers: &mut Vec<JoinedRow>,
+    ) -> Result<(), ClientError> {
+        // Otherwise a leftover would create a computer with the old name.
+        if answers.iter().any(|answer| answer.is_rename) {
+            *answers = self.ask(client, rows).await?;
+        }
+        // Otherwise it would keep its owner assigned, although another row has handed the computer over.
+        let (assigning, outdated): (Vec<SourceRow>, Vec<&mut JoinedRow>) = rows
+            .iter()
+            .zip(answers)
+            .filter(|(row, answer)| !(row.users.is_empty() || answer.machine.is_empty() || answer.is_stale))
+            .map(|(row, answer)| (row.clone(), answer))
+            .unzip();
+        for (old, new) in outdated.into_iter().zip(self.ask(client, &assigning).await?) {
+            *old = new;
+        }
+        Ok(())
+    }
+
+    /// The answers to `rows`, in their order. A cluster whose feature level is too low gives none.
+    async fn ask(&self, client: &Client, rows: &[SourceRow]) -> Result<Vec<JoinedRow>, ClientError> {
         let mut answers = Vec::new();
-        for chunk in records.chunks(MACHINES_PER_ENTRY_MAX) {
-            let rows = Vec::from_iter(chunk.iter().filter_map(source_row));
-            answers.push(if rows.is_empty() {
-                Vec::new()
-            } else {
-                client.join_sources(rows, !self.is_import()).await?
-            });
+        for chunk in rows.chunks(MACHINES_PER_ENTRY_MAX) {
+            let more = client.join_sources(chunk.to_vec(), !self.is_import()).await?;
+            if more.len() != chunk.len() {
+                break;
+            }
+            answers.extend(more);
         }
         Ok(answers)
     }

@@ -148,16 +148,23 @@ impl SourceLink {
         import: RequestId,
         row: &RowDetails,
     ) -> Result<LinkPlan, StateError> {
-        if row.is_replaced {
-            return Ok(LinkPlan { facts: self.new_facts(rows, import, None, row)?, ..LinkPlan::default() });
-        }
-        let stored = self.place_of_key(rows, row)?;
         let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
         let access_of = |id: &MachineId| {
             Ok::<_, StateError>(lookup::access(rows, id)?.unwrap_or_else(|| MachineAccess::none(id.clone())))
         };
         let (named, of_id) = (access_of(&id)?, meant.as_ref().map(access_of).transpose()?);
+        // Entra's leftover of an earlier installation keeps the old name of a renamed computer.
+        let has_former_name =
+            !is_known && of_id.iter().flat_map(|own| &own.former_ids).any(|former| former.has_host_of(&id));
+        if row.is_replaced {
+            return Ok(LinkPlan {
+                machine: meant.filter(|_| has_former_name),
+                facts: self.new_facts(rows, import, None, row)?,
+                ..LinkPlan::default()
+            });
+        }
+        let stored = self.place_of_key(rows, row)?;
         let is_alike = |other: &MachineId| {
             other.is_source_id() && other.is_source_number() == self.source.is_source_number()
         };
@@ -210,9 +217,7 @@ impl SourceLink {
             };
             (is_of_other_device && !is_same).then(|| meant.unwrap_or_else(|| self.source.clone()))
         } else {
-            meant.filter(|_| {
-                of_id.iter().flat_map(|own| &own.former_ids).any(|former| former.has_host_of(&id))
-            })
+            meant.filter(|_| has_former_name)
         };
         let may_change = machine.is_none() || self.lacks_machine() || self.is_apart;
         let change = if may_change { self.change(rows, Some(import))? } else { None };
