@@ -63,38 +63,14 @@ impl ImportRun {
             Err(_) if self.purpose == Purpose::Check => return Ok(()),
             answers => answers?,
         };
-        if self.is_import() {
-            self.revise(client, &rows, &mut answers).await?;
+        // After a rename the other answers are out of date: a stale device would recreate the old name.
+        if self.is_import() && answers.iter().any(|answer| answer.is_rename) {
+            answers = self.ask(client, &rows).await?;
         }
         for ((label, record), answer) in
             records.iter_mut().filter(|(label, _)| label.source.is_some()).zip(answers)
         {
             self.follow(label, record, &answer);
-        }
-        Ok(())
-    }
-
-    /// Asks again where the cluster has answered before it had learnt what the other rows say. This concerns Entra's leftovers of
-    /// earlier installations, which keep the old name and the old owner of a renamed computer.
-    async fn revise(
-        &self,
-        client: &Client,
-        rows: &[SourceRow],
-        answers: &mut Vec<JoinedRow>,
-    ) -> Result<(), ClientError> {
-        // Otherwise a leftover would create a computer with the old name.
-        if answers.iter().any(|answer| answer.is_rename) {
-            *answers = self.ask(client, rows).await?;
-        }
-        // Otherwise it would keep its owner assigned, although another row has handed the computer over.
-        let (assigning, outdated): (Vec<SourceRow>, Vec<&mut JoinedRow>) = rows
-            .iter()
-            .zip(answers)
-            .filter(|(row, answer)| !(row.users.is_empty() || answer.machine.is_empty() || answer.is_stale))
-            .map(|(row, answer)| (row.clone(), answer))
-            .unzip();
-        for (old, new) in outdated.into_iter().zip(self.ask(client, &assigning).await?) {
-            *old = new;
         }
         Ok(())
     }

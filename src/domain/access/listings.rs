@@ -221,10 +221,17 @@ impl<'a> Listings<'a> {
         row.seen_at.is_some() && others.all(|own| own.seen_at < row.seen_at)
     }
 
-    /// Whether `device` has replaced other devices, which are all older.
+    /// Whether there are other devices, and all of them are older than `device`.
     pub(crate) fn is_newest(&self, device: Uuid) -> bool {
         let others = self.devices(|own| own.device != device);
         !others.is_empty() && others.into_iter().all(|other| self.compare(device, other).is_gt())
+    }
+
+    /// Whether the machine has a newer device than that of `row`.
+    pub(crate) fn has_newer_than(&self, row: &Listing) -> bool {
+        let all = Listings([&self.0[..], &[row]].concat());
+        let own = all.devices(|listing| listing.tie >= Tie::Own);
+        own.into_iter().any(|rival| all.compare(rival, row.device).is_gt())
     }
 
     /// Whether a newer device than that of `row` has given the machine other users.
@@ -331,19 +338,21 @@ impl<'a> Listings<'a> {
 }
 
 impl Stated<Listing> {
-    /// Whether it names Entra's owner of `device`, by an import that has run since the device was `enrolled_at`.
+    /// Whether it names Entra's owner of the device in `row`, by an import that has run since that device was enrolled.
+    /// The row is part of the import `current`, and its own listing does not count.
     pub(crate) fn names_owner_of<R: Rows>(
         &self,
         rows: &R,
-        device: Uuid,
-        enrolled_at: Option<Timestamp>,
+        row: &Listing,
+        current: RequestId,
     ) -> Result<bool, StateError> {
-        if self.fact.device != device || self.fact.tie != Tie::Own || self.fact.users.is_empty() {
+        if self.fact.device != row.device || self.fact.tie != Tie::Own || self.fact.users.is_empty() {
             return Ok(false);
         }
-        for import in &self.imports {
+        for import in self.imports.iter().filter(|&&import| import != current || self.fact.users != row.users)
+        {
             let log = rows.row::<ImportLog>(&import.row_key())?;
-            if log.is_some_and(|log| log.undone_at.is_none() && enrolled_at < Some(log.began_at)) {
+            if log.is_some_and(|log| log.undone_at.is_none() && row.seen_at < Some(log.began_at)) {
                 return Ok(true);
             }
         }

@@ -147,7 +147,7 @@ impl SourceLink {
         Ok(found)
     }
 
-    /// Whether the other devices of `machine` are all older. They are what its earlier installations have left in Entra.
+    /// Whether `machine` has other devices in Entra, and all are older than that of this row. Always false below level 14.
     fn is_newest_device_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
         let Some(device) = self.source.guid() else { return Ok(false) };
         Ok(!legacy::OLD_DEVICES_STOP_RENAMES.holds(rows)?

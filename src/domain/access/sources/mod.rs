@@ -9,6 +9,7 @@
 //! A key without its machine is stored under that id.
 //! A row that has both the id and the machine makes the id one of that machine's former ids. If keys have come first, their
 //! machine joins it. A machine that only imports know follows its GUID to a new name. Otherwise the id moves no key.
+//! If it has had several GUIDs, it follows the newest. The stale devices keep the old name in Entra, and change nothing here.
 //! A device whose name another device has brought in an earlier file is that machine if it is newer, or shares its serial number
 //! or a key. Otherwise it is a machine of its own, under its GUID.
 //! Wherever its keys are, the [listings](super::listings) keep them from the other's users.
@@ -115,8 +116,8 @@ pub struct LinkPlan {
     pub news: Option<SourceLink>,
     /// The new facts of the row, which must be committed too.
     pub facts: Vec<DeviceFact>,
-    /// A newer device has named the users of the row's machine, only a key that is out of use leads there, or the record of a
-    /// device that is kept apart has got users. So the row assigns nobody, and retires nothing.
+    /// A newer device has named the users of the row's machine or renamed it, only a key that is out of use leads there, or the
+    /// record of a device that is kept apart has got users. So the row assigns nobody, and retires nothing.
     pub is_stale: bool,
     /// The row names who enrolled the device, and an earlier import has named its owner. So the row assigns nobody.
     pub has_owner: bool,
@@ -154,11 +155,16 @@ impl SourceLink {
             Ok::<_, StateError>(lookup::access(rows, id)?.unwrap_or_else(|| MachineAccess::none(id.clone())))
         };
         let (named, of_id) = (access_of(&id)?, meant.as_ref().map(access_of).transpose()?);
-        // Entra's leftover of an earlier installation keeps the old name of a renamed computer.
+        // The stale device of an earlier installation keeps the old name of a renamed computer.
         let has_former_name =
             !is_known && of_id.iter().flat_map(|own| &own.former_ids).any(|former| former.has_host_of(&id));
+        let is_superseded = match meant.as_ref().zip(self.listing(row)).filter(|_| has_former_name) {
+            Some((machine, own)) => Listings::of(rows, &listings_of(rows, machine)?)?.has_newer_than(&own),
+            None => false,
+        };
         if row.is_replaced {
             return Ok(LinkPlan {
+                is_stale: is_superseded,
                 machine: meant.filter(|_| has_former_name),
                 facts: self.new_facts(rows, import, None, row)?,
                 ..LinkPlan::default()
@@ -222,7 +228,7 @@ impl SourceLink {
         let may_change = machine.is_none() || self.lacks_machine() || self.is_apart;
         let change = if may_change { self.change(rows, Some(import))? } else { None };
         let target = machine.as_ref().unwrap_or(&id);
-        let has_owner = row.names_enroller && self.has_owner_on(rows, target, row)?;
+        let has_owner = row.names_enroller && self.has_owner_on(rows, import, target, row)?;
         let row = &RowDetails { users: if has_owner { Vec::new() } else { row.users.clone() }, ..*row };
         Ok(LinkPlan {
             news: change.is_some().then(|| self.clone()),
@@ -234,6 +240,7 @@ impl SourceLink {
                 row,
             )?,
             is_stale: follows_void_key
+                || is_superseded
                 || (self.is_apart && named.current().next().is_some())
                 || self.has_successor_on(rows, target, row)?,
             has_owner,
@@ -266,14 +273,13 @@ impl SourceLink {
     fn has_owner_on<R: Rows>(
         &self,
         rows: &R,
+        import: RequestId,
         machine: &MachineId,
         row: &RowDetails,
     ) -> Result<bool, StateError> {
         let Some(own) = self.listing(row) else { return Ok(false) };
         let listed = listings_of(rows, machine)?;
-        listed
-            .iter()
-            .try_fold(false, |has, other| Ok(has || other.names_owner_of(rows, own.device, own.seen_at)?))
+        listed.iter().try_fold(false, |has, other| Ok(has || other.names_owner_of(rows, &own, import)?))
     }
 
     /// Only Entra's devices have listings.
