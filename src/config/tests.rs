@@ -209,8 +209,8 @@ fn every_problem_names_its_field_and_the_expected_value() {
         ("raft", "election_max_ms = 120001", "raft.election_max_ms", "to 120000"),
         ("raft", "snapshot_log_bytes = 1048575", "raft.snapshot_log_bytes", "from 1048576"),
         ("raft", "keep_entries = true", "raft.keep_entries", "not true"),
-        ("upgrade", "hold_feature_level = 0", "upgrade.hold_feature_level", "from 1 to 13, not 0"),
-        ("upgrade", "hold_feature_level = 14", "upgrade.hold_feature_level", "from 1 to 13, not 14"),
+        ("upgrade", "hold_feature_level = 0", "upgrade.hold_feature_level", "from 1 to 14, not 0"),
+        ("upgrade", "hold_feature_level = 15", "upgrade.hold_feature_level", "from 1 to 14, not 15"),
     ];
     for (section, line, field, expected) in cases {
         let found = problems(&with(section, line));

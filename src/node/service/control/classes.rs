@@ -9,6 +9,7 @@ const READ_ONLY: &[&str] = &[
     "AccessService/CompareMachines",
     "AccessService/ListAccounts",
     "AccessService/ListLapsed",
+    "AccessService/ListUnassigned",
     "AccessService/ShowMachine",
     "AccessService/ShowPerson",
     "AuditService/Checkpoints",
