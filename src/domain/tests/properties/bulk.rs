@@ -7,12 +7,13 @@ use super::commands::{batch, batch_of_one_keyring, commands};
 use super::play;
 use crate::apply::apply;
 use crate::command::{Action, BatchedEscrow, Command, EscrowAnswer, Reply};
+use crate::keys::sources::IndexProgress;
 use crate::reports::lookup;
 use crate::state::features::{FeatureLevel, FeatureLevelRecord};
 use crate::state::memory::Memory;
 use crate::state::{LogPosition, State as _};
 use crate::testing::command;
-use crate::values::ids::{RequestId, Role, Timestamp};
+use crate::values::ids::{KeyId, RequestId, Role, Timestamp};
 
 /// The state after `commands`, at a `level` that allows batches.
 fn state_after(commands: &[Command], level: FeatureLevel) -> Memory {
@@ -63,6 +64,8 @@ proptest! {
     #[test]
     fn a_key_that_is_twice_in_a_batch_is_stored_once(commands in commands(), batch in batch_of_one_keyring()) {
         let mut once = state_after(&commands, FeatureLevel::SUPPORTED);
+        // As in a real upgrade, the state says that the index of secrets still lacks the older keys.
+        once.put(&IndexProgress { after: KeyId(Uuid::nil()) });
         let mut twice = once.clone();
         let position = LogPosition { term: 1, index: 1_000 };
         let request = RequestId(Uuid::from_u128(u128::MAX - 1));
