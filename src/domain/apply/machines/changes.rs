@@ -1,4 +1,4 @@
-//! Counting what an import changes, and what it would change.
+//! Counts the changes that an import makes, and previews an import on a copy of the state.
 
 use std::collections::BTreeSet;
 
@@ -21,15 +21,15 @@ use crate::values::ids::{MachineId, RequestId, Timestamp};
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ImportChanges {
-    /// The machines that were not known.
+    /// The number of new computers.
     pub machines_added: u64,
-    /// Those of them that have the name of a known machine, and another serial number.
+    /// How many of the new computers have the name of an existing computer, but another serial number.
     pub namesakes_added: u64,
-    /// The machines that it has retired.
+    /// The number of computers that the import has retired.
     pub machines_retired: u64,
-    /// The users whom it has given a machine.
+    /// The number of times that it has assigned a user to a computer.
     pub assignments_added: u64,
-    /// The users from whom it has taken one.
+    /// The number of times that it has removed a user from a computer.
     pub assignments_ended: u64,
 }
 
@@ -47,7 +47,7 @@ impl ImportChanges {
     }
 }
 
-/// What one command has done to machines.
+/// The computers that one command of an import has added or retired.
 #[derive(Default)]
 pub(crate) struct ChangedMachines {
     pub added: BTreeSet<MachineId>,
@@ -63,32 +63,33 @@ pub(crate) fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), S
     if is_unchanged || legacy::UNCOUNTED_IMPORTS.holds(context.state)? {
         return Ok(());
     }
-    let mut all = ImportChanges::of(context.state, import)?;
-    all.machines_added += machines.added.iter().filter(|id| !id.is_stand_in()).count() as u64;
-    all.namesakes_added += machines.namesakes;
-    all.machines_retired += machines.retired;
+    let mut totals = ImportChanges::of(context.state, import)?;
+    totals.machines_added += machines.added.iter().filter(|id| !id.is_stand_in()).count() as u64;
+    totals.namesakes_added += machines.namesakes;
+    totals.machines_retired += machines.retired;
     for Listed { users, .. } in users {
-        all.assignments_added += users.added.len() as u64;
-        all.assignments_ended += users.ended.len() as u64;
+        totals.assignments_added += users.added.len() as u64;
+        totals.assignments_ended += users.ended.len() as u64;
     }
-    all.put(context.state, &import.row_key());
+    totals.put(context.state, &import.row_key());
     Ok(())
 }
 
-/// What a row of an import says of its machine. That of a key has no secret here.
+/// One row of an import preview: what the row says about its computer, without the secret of any key.
 pub struct ForeseenRow {
-    /// The machine and its users.
+    /// The computer and its users.
     pub machine: ImportedMachine,
-    /// Its serial number and unit.
+    /// The computer's serial number and OU.
     pub label: MachineLabel,
-    /// What the source knows about it.
+    /// The row's flags, such as whether the source has retired the computer.
     pub notes: RowNotes,
     /// When the key in the row was made.
     pub made_at: Option<Timestamp>,
 }
 
 impl Command {
-    /// Applies `rows` as a part of this command's import, to a `copy` of the state. A second person is taken to agree.
+    /// Previews an import: applies `rows` to a `copy` of the state, as a part of this command's import. Changes that
+    /// require approval are treated as approved.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.

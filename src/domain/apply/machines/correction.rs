@@ -1,4 +1,4 @@
-//! The corrections of an officer.
+//! Applies an officer's corrections, such as renaming a computer, moving a key or undoing an import.
 
 use super::{erase, freed_names, holds, imports, life, machine, merge, undo};
 use crate::access::life::RetiredBy;
@@ -37,7 +37,7 @@ pub(crate) fn apply<S: State>(
             return Err(Invalid::new("into", format!("another machine than {machine}")).into());
         }
         Correction::Merge { machine, into } => {
-            merge::join(context, &known(context, machine)?.id, &known(context, into)?.id)?
+            merge::join(context, &known_machine(context, machine)?.id, &known_machine(context, into)?.id)?
         }
         Correction::MoveKey { key_id, to } => {
             change_key(context, *key_id, |context, key| move_key(context, &key, to))?
@@ -47,21 +47,21 @@ pub(crate) fn apply<S: State>(
         })?,
         Correction::RestoreKey { key_id } => change_key(context, *key_id, restore)?,
         Correction::Retire { machine, reason } => {
-            change(context, machine, |context, edit| {
+            change_machine(context, machine, |context, edit| {
                 Ok(life::retire(context, edit, RetiredBy::Officer, reason)?)
             })?;
         }
         Correction::Lose { machine, reason, at } => {
-            change(context, machine, |context, edit| life::lose(context, edit, reason, *at))?
+            change_machine(context, machine, |context, edit| life::lose(context, edit, reason, *at))?
         }
-        Correction::Reactivate { machine } => change(context, machine, life::reactivate)?,
-        Correction::Rotate { machine } => rotate(context, &known(context, machine)?)?,
+        Correction::Reactivate { machine } => change_machine(context, machine, life::reactivate)?,
+        Correction::Rotate { machine } => rotate(context, &known_machine(context, machine)?)?,
         Correction::Purge { machine } => {
-            if erase::purge(context, &known(context, machine)?)? == Reply::Unfinished {
+            if erase::purge(context, &known_machine(context, machine)?)? == Reply::Unfinished {
                 return Ok(Reply::Unfinished);
             }
         }
-        // These come in steps, and repeating one changes nothing.
+        // These two take several commands, and repeating one changes nothing, so their requests are not remembered.
         Correction::Forget { name, machines } => return erase::forget(context, name, machines),
         Correction::UndoImport { .. } => {}
     }
@@ -84,32 +84,36 @@ fn check(correction: &Correction) -> Result<(), Invalid> {
     if count <= REFILED_PER_ENTRY_MAX { Ok(()) } else { Err(too_many()) }
 }
 
-fn known<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Result<MachineRecord, ApplyError> {
+fn known_machine<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: &MachineId,
+) -> Result<MachineRecord, ApplyError> {
     Ok(lookup::machine(context.state, id)?
         .ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")))?)
 }
 
-fn stored<S: State>(context: &ApplyContext<'_, S>, id: KeyId) -> Result<KeyRecord, ApplyError> {
+fn stored_key<S: State>(context: &ApplyContext<'_, S>, id: KeyId) -> Result<KeyRecord, ApplyError> {
     Ok(lookup::key(context.state, id)?.ok_or_else(|| Refusal::NotFound(format!("no key {id} is kept")))?)
 }
 
-fn change<S: State>(
+fn change_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     change: impl FnOnce(&mut ApplyContext<'_, S>, &mut AccessEdit) -> Result<(), ApplyError>,
 ) -> Result<(), ApplyError> {
-    let mut edit = AccessEdit::without_caller(context, &known(context, id)?)?;
+    let mut edit = AccessEdit::without_caller(context, &known_machine(context, id)?)?;
     change(context, &mut edit)?;
     Ok(edit.finish(context)?)
 }
 
-/// Corrects a key. It may be the last one that keeps its machine [in doubt](crate::access::freed_name).
+/// Applies `change` to a key, and then checks whether its computer is still [in doubt](crate::access::freed_name),
+/// because this may have been the last key that an officer had to review.
 fn change_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
     change: impl FnOnce(&mut ApplyContext<'_, S>, KeyRecord) -> Result<(), ApplyError>,
 ) -> Result<(), ApplyError> {
-    let key = stored(context, id)?;
+    let key = stored_key(context, id)?;
     let machine = key.machine.clone();
     change(context, key)?;
     Ok(freed_names::settle(context, &machine)?)
@@ -120,7 +124,7 @@ fn rename<S: State>(
     id: &MachineId,
     to: &MachineId,
 ) -> Result<(), ApplyError> {
-    known(context, id)?;
+    known_machine(context, id)?;
     to.check_is_one()?;
     if to.is_stand_in() {
         return Err(Invalid::new("to", "a name of a computer: this one stands for none").into());
@@ -131,7 +135,7 @@ fn rename<S: State>(
         }
         NamedMachine::New(_) => None,
     };
-    // A machine with many keys is renamed in several entries.
+    // Renaming a computer with many keys takes several log entries, so `to` may exist because this rename has begun.
     let has_begun = access_of(context, to)?.absorbing.as_ref() == Some(id);
     match other {
         _ if id == to => Ok(()),
@@ -155,14 +159,15 @@ fn move_key<S: State>(
     if machine == key.machine {
         return Ok(());
     }
-    // The device that has the disk may have sent the key already, with its own name for the volume.
+    // The target's device may already have sent the same secret, which is then stored as a disputed copy. Use the
+    // device's name for the volume, and withdraw the copy.
     let mut copies = Vec::new();
-    for known in recent_keys_of(context.state, &machine)?
+    for candidate in recent_keys_of(context.state, &machine)?
         .into_iter()
-        .filter(|known| known.key.fingerprint == key.fingerprint)
+        .filter(|candidate| candidate.key.fingerprint == key.fingerprint)
     {
-        let is_rival = KeySources::read(context.state, known.key.id)?.stands_for == Some(key.id);
-        copies.extend((is_rival && known.key.state == KeyState::Disputed).then_some(known.key));
+        let is_rival = KeySources::read(context.state, candidate.key.id)?.stands_for == Some(key.id);
+        copies.extend((is_rival && candidate.key.state == KeyState::Disputed).then_some(candidate.key));
     }
     let volume = copies.first().unwrap_or(key).volume.clone();
     let moved = refile::to_place(context, key, KeyPlace { key_id: key.id, machine, volume })?;
@@ -179,6 +184,7 @@ fn move_key<S: State>(
     Ok(())
 }
 
+/// Accepts a key. A disputed or withdrawn key is put into use, under the id with which it was sent.
 fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> Result<(), ApplyError> {
     if !key.state.is_disputed_or_withdrawn() {
         return restore_withheld(context, key);
@@ -195,21 +201,22 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
         } else {
             refile::to_place(context, &key, KeyPlace { key_id: id, ..key.place() })?;
         }
-        key = stored(context, id)?;
+        key = stored_key(context, id)?;
     }
     imports::vouch(context, &key)?;
     holds::note_filed(context, &key)?;
     let now = context.at;
-    edit(context, &known(context, &key.machine)?, |access| {
+    edit(context, &known_machine(context, &key.machine)?, |access| {
         access.usage.renames.accept(key.id, now);
         access.release_if_without_sender(key.id)
     })?;
     Ok(refile::change_state(context, key.id, Verdict::InUse, "")?)
 }
 
-/// Restores a key that is in use. That changes something only if it is withheld, [held](holds) or [in doubt](crate::access::freed_name).
+/// Accepts a key that is already in use. This only has an effect if the key is withheld, [held](holds) or [in
+/// doubt](crate::access::freed_name).
 fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
-    let mut edit = AccessEdit::without_caller(context, &known(context, &key.machine)?)?;
+    let mut edit = AccessEdit::without_caller(context, &known_machine(context, &key.machine)?)?;
     let was_in_doubt = edit.access.usage.renames.accept(key.id, context.at);
     let (key_id, machine, state) = (key.id, key.machine.clone(), key.state);
     let was_held = holds::is_lasting(context.state, key_id)?;
@@ -231,10 +238,10 @@ fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord)
     Ok(())
 }
 
-/// Asks for new keys in the way that every device knows: its keys count as seen.
+/// Requests a rotation by marking the computer's current keys as revealed, which every agent version understands.
 fn rotate<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineRecord) -> Result<(), ApplyError> {
     let (access, keys) = (access_of(context, &machine.id)?, keys_of(context.state, machine)?);
-    let to_rotate: Vec<KeyId> = access.current_keys(&keys).map(|known| known.key.id).collect();
+    let to_rotate: Vec<KeyId> = access.current_keys(&keys).map(|current| current.key.id).collect();
     if to_rotate.is_empty() {
         return Err(
             Refusal::Conflict(format!("{} has no key in use that could be replaced", machine.id)).into()

@@ -1,4 +1,5 @@
-//! Machines at feature levels 1 to 11. A machine has a plain list of users, and no row of access. One rule is of level 12.
+//! The rules for computers at feature levels 1 to 11, where a computer has a plain list of users and no access row.
+//! [`replace_computer`] is a rule of level 12.
 
 use super::{inventory, machine, review};
 use crate::apply::ApplyContext;
@@ -16,7 +17,7 @@ use crate::values::ids::{MachineId, Timestamp, UserName};
 /// The time at which imported users count as seen: before all users that a device or an escrow named.
 const NEVER_SEEN: Timestamp = Timestamp(0);
 
-/// The record of a machine that is first seen at `at`. The caller writes it.
+/// Creates the record of a computer that is first seen at `at`. The caller must write it.
 pub(super) fn new_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -30,15 +31,15 @@ pub(super) fn new_machine<S: State>(
     Ok(MachineRecord::first_heard_of(id.clone(), at))
 }
 
-/// Stores a row of an import. Its users are added to the list as long as that has space.
+/// Stores one row of an import. The row's users are added to the computer's list until that is full.
 pub(super) fn import_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     imported: &ImportedMachine,
 ) -> Result<ImportOutcome, StateError> {
-    let known = lookup::machine(context.state, id)?;
-    let (says_more, is_new) = (inventory::describe(context, id, imported)?, known.is_none());
-    let mut machine = machine::known_or_new(context, known, id, context.at)?;
+    let existing = lookup::machine(context.state, id)?;
+    let (has_new_details, is_new) = (inventory::describe(context, id, imported)?, existing.is_none());
+    let mut machine = machine::known_or_new(context, existing, id, context.at)?;
     let users_before = machine.users.len();
     for user in imported.users.iter().rev() {
         if machine.users.len() < USERS_PER_MACHINE_MAX && !machine.users.contains(user) {
@@ -51,10 +52,10 @@ pub(super) fn import_machine<S: State>(
     if has_changed {
         context.state.put(&machine);
     }
-    Ok(if says_more || has_changed { ImportOutcome::Noted } else { ImportOutcome::KnownBefore })
+    Ok(if has_new_details || has_changed { ImportOutcome::Noted } else { ImportOutcome::KnownBefore })
 }
 
-/// Moves all but the keys of a machine, and deletes it.
+/// Moves everything except the keys from the computer `from` to `into`, and deletes `from`.
 pub(super) fn join_rest<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: MachineRecord,
@@ -66,13 +67,13 @@ pub(super) fn join_rest<S: State>(
     review::join_records(context, (from, &domain), machine)
 }
 
-/// Adds users to a machine, with the rows by which they are found. The caller writes the machine's record.
+/// Adds users to a computer, and updates the index from users to computers. The caller must write `machine`.
 pub(crate) fn note_users<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &mut MachineRecord,
-    seen: Vec<(UserName, Timestamp)>,
+    users_seen: Vec<(UserName, Timestamp)>,
 ) {
-    for (user, at) in seen {
+    for (user, at) in users_seen {
         if !machine.users.contains(&user) {
             context.state.put_new(&UserMachine { user: user.clone(), machine: machine.id.clone() });
         }
@@ -82,7 +83,7 @@ pub(crate) fn note_users<S: State>(
     }
 }
 
-/// Takes all users off a machine, until a report, an escrow or an import names them again.
+/// Removes all users from a computer, until a report, an escrow or an import names them again.
 pub(crate) fn forget_users<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -100,17 +101,18 @@ pub(crate) fn forget_users<S: State>(
     machine::ask_for_whole_report(context, id)
 }
 
-/// Up to level 12, another serial number means another computer, although it may be a new mainboard.
+/// Treats a changed serial number as a different computer, even if only the mainboard was replaced (up to level 12).
 pub(super) fn replace_computer<S: State>(
     context: &ApplyContext<'_, S>,
     edit: &mut AccessEdit,
-    known: Option<&MachineRecord>,
+    existing: Option<&MachineRecord>,
 ) -> Result<(), StateError> {
-    let keys = known.map(|known| keys_of(context.state, known)).transpose()?.unwrap_or_default();
+    let keys = existing.map(|existing| keys_of(context.state, existing)).transpose()?.unwrap_or_default();
     // The new computer may have stored its keys since the last report of the old one.
     let reported_at = lookup::last_report(context.state, &edit.access.machine)?.map(|last| last.at);
-    let old = edit.access.current_keys(&keys).filter(|own| Some(own.key.escrowed_at) <= reported_at);
-    let keys = old.map(|own| own.key.id).collect();
+    let old_keys =
+        edit.access.current_keys(&keys).filter(|current| Some(current.key.escrowed_at) <= reported_at);
+    let keys = old_keys.map(|current| current.key.id).collect();
     edit.access.replace_computer(keys, context.at);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The only commands that delete: the purge of a machine, and forgetting a person.
+//! The only commands that erase data: purging a computer, and forgetting a person.
 
 use super::{holds, labels, machine, review};
 use crate::access::MachineAccess;
@@ -31,10 +31,10 @@ use crate::state::{Row, State, StateError};
 use crate::values::ids::{Identity, MachineId, UserName};
 use crate::values::refusal::Refusal;
 
-/// Most keys that one entry deletes.
+/// The maximum number of keys that one log entry deletes.
 const PURGED_PER_ENTRY_MAX: usize = 256;
 
-/// Notes the request of the first officer, or deletes the machine once a second person has agreed.
+/// Records the first officer's request to purge a computer, or deletes the computer once the request is approved.
 pub(crate) fn purge<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
@@ -53,18 +53,20 @@ pub(crate) fn purge<S: State>(
         return Err(Refusal::Conflict(why).into());
     }
     holds::check(context.state, &access, KEYS_PER_MACHINE_MAX + PURGED_PER_ENTRY_MAX)?;
-    let (by, is_earlier) = (context.by(), legacy::SIX_SECOND_PERSONS.holds(context.state)?);
-    let earlier = life.purge_asked_by(context.at).filter(|_| is_earlier).cloned();
+    let (by, has_legacy_approvals) = (context.by(), legacy::SIX_SECOND_PERSONS.holds(context.state)?);
+    let legacy_requester = life.purge_asked_by(context.at).filter(|_| has_legacy_approvals).cloned();
     if life.purge_asked_by(context.at).is_none() {
-        // The time is over, or the machine has got a key or was in use since anybody asked.
+        // Any earlier request has expired, or the computer has received a key or been in use since it was made.
         endings::strike(context, &Deed::Purge, id)?;
     }
     let wish = Wish::of(context, Deed::Purge, Some(id))?;
     let consent = wish.consent(context)?;
-    let first = consent.as_ref().map(|consent| consent.first().clone());
-    if let Some(first) = first.or(earlier.filter(|first| by.is_second_to(&first.person()))) {
+    let requester = consent.as_ref().map(|consent| consent.first().clone());
+    if let Some(requester) =
+        requester.or(legacy_requester.filter(|requester| by.is_second_to(&requester.person())))
+    {
         hand_over_ids(context, id)?;
-        let reply = delete(context, machine, &first)?;
+        let reply = delete(context, machine, &requester)?;
         if let Some(consent) = consent.filter(|_| reply != Reply::Unfinished) {
             consent.use_up(context)?;
         }
@@ -75,21 +77,21 @@ pub(crate) fn purge<S: State>(
         edit(context, machine, |access| access.life.purge_request = Some(request))?;
         context.audit(AuditEvent::PurgeRequested { machine: id.clone() });
     }
-    if !is_earlier {
+    if !has_legacy_approvals {
         consent::ask_as_released(context, wish)?;
     }
     Ok(Reply::Corrected)
 }
 
-/// Gives the ids of the next keys that are purged to their rivals on other machines. A search for an id that no key has
-/// would not find those.
+/// Before the next batch of keys is purged, gives each key's id to a disputed key of another computer that was sent
+/// with the same id. Otherwise a search for that id would no longer find the disputed key.
 fn hand_over_ids<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
     for key in first_keys_of(context.state, machine, PURGED_PER_ENTRY_MAX)? {
         for rival in KeySources::read(context.state, key.id)?.rivals {
             if let Some(rival) = lookup::key(context.state, rival)?
                 .filter(|rival| rival.state == KeyState::Disputed && rival.machine != *machine)
             {
-                // It stays disputed: nobody has said that it is right.
+                // The rival stays disputed, because nobody has confirmed that it is correct.
                 refile::displace(context, &key, Some(&rival))?;
                 break;
             }
@@ -142,7 +144,7 @@ fn delete<S: State>(
     Ok(Reply::Corrected)
 }
 
-/// Deletes what imports say about a machine, with its further names and its serial number.
+/// Deletes a computer's imported description and OU, its other names, its former ids and its serial number.
 pub(crate) fn forget_description<S: State>(
     context: &mut ApplyContext<'_, S>,
     access: &mut MachineAccess,
@@ -157,7 +159,7 @@ pub(crate) fn forget_description<S: State>(
     Ok(())
 }
 
-/// Removes the names of a person from `machines`. Without machines, it forgets the person.
+/// Removes all names of a person from `machines`. The last step has no `machines`, and deletes the person's own record.
 pub(crate) fn forget<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &UserName,
@@ -170,7 +172,7 @@ pub(crate) fn forget<S: State>(
     if changed > 0 || person.is_some() {
         context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
     }
-    // Also if nothing was left to erase: this finishes an erasure that `salvage` has brought back.
+    // Record the decision even if nothing was left to erase, to complete an erasure that a salvage has brought back.
     if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
         Subject::Person(name).decide(context.state, context.at);
         releases::forget(context.state, &names, context.at);
@@ -188,7 +190,7 @@ pub(crate) fn forget<S: State>(
     Ok(Reply::Corrected)
 }
 
-/// Removes `names` from `machines`, and returns how many of those had one.
+/// Removes `names` from `machines`, and returns how many of the computers had one of the names.
 pub(crate) fn forget_on<S: State>(
     context: &mut ApplyContext<'_, S>,
     names: &[UserName],

@@ -1,5 +1,8 @@
-//! What a rename, a merge, a moved key or a release means for a [lost rename](crate::access::freed_name). The salvage may be over, or
-//! still to come.
+//! Tracks how renames, merges, key moves and releases affect a [rename that a restore has
+//! lost](crate::access::freed_name).
+//!
+//! If the rename of PC-1 to PC-2 is lost and another computer is now called PC-1, that record may hold two computers,
+//! and is *in doubt*. The salvage that reveals this may run before or after these operations.
 
 use super::labels;
 use crate::access::freed_name::{NameUse, is_in_doubt, is_same_id};
@@ -17,49 +20,56 @@ use crate::reports::lookup;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{MachineId, Timestamp};
 
-/// Notes what the records `from` and `into` hold, before keys move between them.
+/// Records the names in use and the latest additions of both `from` and `into`, before keys move between them.
 pub(super) fn begin_move<S: State>(
     context: &mut ApplyContext<'_, S>,
     (from, into): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
     let now = context.at;
-    let meet = |rows: &S, rights: &mut Rights, other: &MachineId| {
-        // An officer may repeat the rename although the record is the namesake's by now, and a stale source may reverse it.
+    let prepare_record = |rows: &S, rights: &mut Rights, other: &MachineId| {
+        // Reopen a reviewed doubt if this move involves its names: an officer may repeat the rename although the record
+        // now belongs to the other computer with that name, and an outdated source may reverse the rename.
         if !from.has_host_of(into) {
-            for own in &mut rights.usage.renames.lost {
-                let has_had_name =
-                    rights.released.former_ids.iter().chain([from, into]).any(|id| id.has_host_of(&own.from));
-                own.is_sorted &=
-                    !(has_had_name && (own.to.has_host_of(other) || own.from.has_host_of(other)));
+            for lost in &mut rights.usage.renames.lost {
+                let has_had_name = rights
+                    .released
+                    .former_ids
+                    .iter()
+                    .chain([from, into])
+                    .any(|id| id.has_host_of(&lost.from));
+                lost.is_sorted &=
+                    !(has_had_name && (lost.to.has_host_of(other) || lost.from.has_host_of(other)));
             }
         }
         note_names(rows, rights, now)
     };
-    change(context, from, |rows, rights| meet(rows, rights, into))?;
-    if lookup::access(context.state, into)?.is_some_and(|own| own.absorbing.as_ref() == Some(from)) {
+    change(context, from, |rows, rights| prepare_record(rows, rights, into))?;
+    if lookup::access(context.state, into)?.is_some_and(|access| access.absorbing.as_ref() == Some(from)) {
         return Ok(());
     }
     change(context, into, |rows, rights| {
         rights.usage.renames.joined_at = Some(now);
-        meet(rows, rights, from)
+        prepare_record(rows, rights, from)
     })
 }
 
-/// Gives `into` the doubt of `from` together with a part of its keys.
+/// Copies the doubt about `from` to `into`, which receives some of its keys, unless this repeats the lost rename in
+/// time.
 pub(crate) fn share_doubt<S: State>(
     context: &mut ApplyContext<'_, S>,
     (from, into): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
-    let theirs = access_of(context, from)?;
+    let from_record = access_of(context, from)?;
     change(context, into, |rows, rights| {
-        if !theirs.is_in_time_for(rows, into)? {
-            rights.usage.renames.share_doubt_of(&theirs.usage.renames);
+        if !from_record.is_in_time_for(rows, into)? {
+            rights.usage.renames.share_doubt_of(&from_record.usage.renames);
         }
         Ok(())
     })
 }
 
-/// Whether the move, whose last key has gone, repeats a lost rename in time. Then all that has come until now is of one computer.
+/// Called after the last key has moved. Returns whether the move repeats a lost rename before anything new was added to
+/// the record. If so, everything that the record has received until now belongs to one computer.
 pub(super) fn note_repeat<S: State>(
     context: &mut ApplyContext<'_, S>,
     (from, into): (&MachineId, &MachineId),
@@ -67,15 +77,21 @@ pub(super) fn note_repeat<S: State>(
     let (now, is_in_time) = (context.at, access_of(context, from)?.is_in_time_for(context.state, into)?);
     if is_in_time {
         change(context, from, |_, rights| {
-            rights.usage.renames.lost.iter_mut().filter(|own| !own.is_sorted).for_each(|own| own.at = now);
+            rights
+                .usage
+                .renames
+                .lost
+                .iter_mut()
+                .filter(|lost| !lost.is_sorted)
+                .for_each(|lost| lost.at = now);
             Ok(())
         })?;
     }
     Ok(is_in_time)
 }
 
-/// Notes that `machine` gets a key whose age does not show whose it is: it comes from another machine, or no longer rests on what
-/// first brought it.
+/// Records that `machine` has a key whose escrow time does not show which computer it belongs to: the key comes from
+/// another record, or the import that first brought it is undone.
 pub(crate) fn take_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -87,7 +103,7 @@ pub(crate) fn take_key<S: State>(
     })
 }
 
-/// Notes that the former ids of `machine` are about to become free.
+/// Records the names in use by `machine`, before its former ids are released for other computers.
 pub(crate) fn release<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -99,7 +115,8 @@ pub(crate) fn release<S: State>(
     })
 }
 
-/// Ends the doubt about `machine`, if its lost renames are repeated in time, or if it is sorted.
+/// Ends the doubt about `machine` in one of two cases: its lost renames were repeated in time, or an officer's review
+/// is complete, which means that the record has one name and each of its keys is accepted or withdrawn.
 pub(crate) fn settle<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -112,18 +129,19 @@ pub(crate) fn settle<S: State>(
         (names_in_use(context.state, &edit.access)?, lookup::policy(context.state)?.domains);
     let is_in_time = edit.access.is_in_time_for(context.state, machine)?;
     let Rights { released: access, usage: Usage { renames, .. }, .. } = &mut edit.access;
-    // With more keys than can be accepted, some must move.
-    let mut others = first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX + 1)?;
-    others.retain(|key| !renames.accepted.contains(&key.id));
-    if is_in_time && !renames.open().any(|own| names.iter().any(|id| is_same_id(&domains, id, &own.from))) {
-        renames.guesses.iter_mut().filter(|own| own.casts_doubt()).for_each(Guess::close);
-        renames.lost.retain(|own| own.is_sorted);
+    // Read one key more than can be accepted, so that a record with too many keys stays in doubt until some are moved.
+    let mut unaccepted = first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX + 1)?;
+    unaccepted.retain(|key| !renames.accepted.contains(&key.id));
+    if is_in_time && !renames.open().any(|lost| names.iter().any(|id| is_same_id(&domains, id, &lost.from))) {
+        renames.guesses.iter_mut().filter(|guess| guess.casts_doubt()).for_each(Guess::close);
+        renames.lost.retain(|lost| lost.is_sorted);
     } else if names.iter().all(|id| id.has_host_of(machine))
-        && others.iter().all(|key| key.state == KeyState::Withdrawn)
+        && unaccepted.iter().all(|key| key.state == KeyState::Withdrawn)
     {
-        renames.lost.iter_mut().for_each(|own| (own.is_sorted, own.is_of_guess) = (true, false));
+        renames.lost.iter_mut().for_each(|lost| (lost.is_sorted, lost.is_of_guess) = (true, false));
         renames.guesses.iter_mut().for_each(Guess::close);
-        (renames.sorted_at, renames.unsorted) = (Some(context.at), others.iter().map(|key| key.id).collect());
+        (renames.sorted_at, renames.unsorted) =
+            (Some(context.at), unaccepted.iter().map(|key| key.id).collect());
         for id in access.former_ids.iter().chain(&access.serial).filter(|id| !id.has_host_of(machine)) {
             labels::free_id(context, machine, id);
         }
@@ -134,19 +152,21 @@ pub(crate) fn settle<S: State>(
     edit.finish(context)
 }
 
+/// Stores a [`NameUse`] for each current name of the computer, from which a later salvage judges a lost rename.
 fn note_names<R: Rows>(rows: &R, rights: &mut Rights, at: Timestamp) -> Result<(), StateError> {
     let MachineRecord { first_seen, .. } = rows.required(&rights.machine.row_key())?;
     let last = rights.arrivals(rows)?.into_iter().max();
     for id in names_in_use(rows, rights)? {
-        // What the other record had before a merge has not come under this id.
-        let noted_at = rights.usage.renames.uses.get(&id).filter(|_| id != rights.machine).map(|own| own.at);
+        // What the other record had before a merge did not arrive under this id, so only later arrivals count.
+        let noted_at =
+            rights.usage.renames.uses.get(&id).filter(|_| id != rights.machine).map(|name_use| name_use.at);
         let last_arrival = last.filter(|_| last > noted_at).unwrap_or_default();
         rights.usage.renames.note_use(id, NameUse { at, first_seen, last_arrival });
     }
     Ok(())
 }
 
-/// The ids that mean the machine, without those of sources.
+/// The current and former ids that still resolve to the computer, except source ids.
 fn names_in_use<R: Rows>(rows: &R, rights: &Rights) -> Result<Vec<MachineId>, StateError> {
     let mut names = Vec::new();
     for id in [&rights.machine].into_iter().chain(&rights.former_ids).filter(|id| !id.is_source_id()) {
@@ -155,7 +175,8 @@ fn names_in_use<R: Rows>(rows: &R, rights: &Rights) -> Result<Vec<MachineId>, St
     Ok(names)
 }
 
-/// Changes the usage of the machine `id`, if it is known, and the cluster stores that.
+/// Applies `change` to the computer's record, and writes the record if its [`Usage`] has changed. Does nothing if the
+/// computer is unknown, or below feature level 13.
 pub(super) fn change<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,

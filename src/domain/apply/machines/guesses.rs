@@ -1,4 +1,7 @@
-//! Stores the [guesses](crate::access::guesses) of imports, and the doubt about those that are refuted.
+//! Stores [guesses](crate::access::guesses), and puts a record in doubt when one of its guesses is refuted.
+//!
+//! A *guess* is a conclusion from imports that two names mean the same computer. For example, a key of PC-1 is imported
+//! again under PC-2, so PC-1 is renamed. If either import is undone, the record may hold two computers.
 
 use super::freed_names::{change, settle};
 use super::labels;
@@ -19,61 +22,65 @@ use crate::reports::lookup;
 use crate::state::{Row as _, Rows, State, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
 
-/// Lets `join` make one record of `from` and `to`, because of `evidence`. Returns the guess.
+/// Calls `join` to combine the records `from` and `to`, stores the guess that `evidence` justifies this, and returns
+/// it.
 pub(crate) fn make<S: State>(
     context: &mut ApplyContext<'_, S>,
     (from, to): (&MachineId, &MachineId),
     evidence: Evidence,
     join: impl FnOnce(&mut ApplyContext<'_, S>, &MachineId, &MachineId) -> Result<(), ApplyError>,
 ) -> Result<Guess, ApplyError> {
-    let (guess, by_id) = before_join(context, (from, to), evidence)?;
+    let (guess, id_imports) = prepare_guess(context, (from, to), evidence)?;
     let joined = join(context, from, to);
-    // The rest of the keys may never follow.
+    // Store the guess even if only some keys have moved, because the command may never be sent again for the rest.
     if joined.is_ok() || access_of(context, to)?.absorbing.as_ref() == Some(from) {
         note(context, to, guess.clone())?;
-        if guess.is_open() && !by_id.is_none() {
-            note(context, to, Guess { placed_by: by_id, ..guess.clone() })?;
+        if guess.is_open() && !id_imports.is_none() {
+            note(context, to, Guess { placed_by: id_imports, ..guess.clone() })?;
         }
     }
     joined.map(|()| guess)
 }
 
-/// The guess, and the witnesses of the source's id by which its key has come.
-fn before_join<S: State>(
+/// Builds the guess from the two records before they are combined. If the evidence is a key that was matched to its
+/// computer by a source id, also returns the imports that support that id.
+fn prepare_guess<S: State>(
     context: &ApplyContext<'_, S>,
     (from, to): (&MachineId, &MachineId),
     evidence: Evidence,
 ) -> Result<(Guess, Witnesses), StateError> {
     let (rows, old) = (&*context.state, access_of(context, from)?);
-    let others = old.imports.iter().filter(|row| Some(row.import) != context.import);
-    let until = just_before(lookup::machine(rows, to)?.map_or(context.at, |own| own.first_seen));
+    let other_imports = old.imports.iter().filter(|row| Some(row.import) != context.import);
+    let until = just_before(lookup::machine(rows, to)?.map_or(context.at, |record| record.first_seen));
     let joined_at = old.usage.renames.joined_at.max(renames_of(rows, to)?.joined_at);
-    let (placed_by, by_id) = match &evidence {
+    let (placed_by, id_imports) = match &evidence {
         Evidence::Key(id) => {
             let past = KeyPast::of(rows, *id)?;
             let placed_by = old.witnesses_of(rows, &rows.required(&id.row_key())?)?;
-            (placed_by, past.joined.map(|own| witnesses_of_id(&old.usage, &own.source)))
+            (placed_by, past.joined.map(|joined| witnesses_of_id(&old.usage, &joined.source)))
         }
         Evidence::Id(id) => (witnesses_of_id(&old.usage, id), None),
         Evidence::Row => Default::default(),
     };
     let mut guess = Guess {
         evidence,
-        named_at: others.map(|row| row.at).max().unwrap_or_default(),
-        // What has come from another record has brought its old time along.
+        named_at: other_imports.map(|row| row.at).max().unwrap_or_default(),
+        // Keys and users from another record keep their old timestamps, so after such a merge no time counts as safe.
         alone_until: if joined_at > Some(until) { Timestamp(0) } else { until },
         used_by: Witnesses::default(),
         placed_by,
         ..Guess::of_label((from, to), Witnesses::of(context.import), context.at)
     };
-    let (own, theirs) = (domain_of(rows, from)?, domain_of(rows, to)?);
-    let has_one_domain =
-        own.is_empty() || theirs.is_empty() || is_same_domain(&lookup::policy(rows)?.domains, &own, &theirs);
-    // Computers of one name are one anyway. A device joins only a record that has its name.
-    if has_one_domain && (context.import.is_none() || from.has_host_of(to)) {
+    let (from_domain, to_domain) = (domain_of(rows, from)?, domain_of(rows, to)?);
+    let domains_match = from_domain.is_empty()
+        || to_domain.is_empty()
+        || is_same_domain(&lookup::policy(rows)?.domains, &from_domain, &to_domain);
+    // No undo can refute the guess if both records have the same host name, or if a device caused the merge: a device
+    // only joins a record that has its name.
+    if domains_match && (context.import.is_none() || from.has_host_of(to)) {
         guess.close();
     }
-    Ok((guess, by_id.unwrap_or_default()))
+    Ok((guess, id_imports.unwrap_or_default()))
 }
 
 /// Adds `guess` to the record `machine`.
@@ -88,7 +95,8 @@ pub(super) fn note<S: State>(
     })
 }
 
-/// Notes that something comes to `machine` under `name`, which may be its serial number.
+/// Records that data has reached `machine` under `name`. If a guess links that name (such as a serial number) to the
+/// computer, the guess now counts as used.
 pub(super) fn use_label<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -104,18 +112,18 @@ pub(super) fn use_label<S: State>(
     })
 }
 
-/// Notes that a row of `import` has come to `machine` by the source's `id`, which it has because of the imports `said_by`.
+/// Records that a row of `import` was matched to `machine` by the source `id`. `id_imports` support that id.
 pub(super) fn use_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     (machine, id): (&MachineId, &MachineId),
-    said_by: Witnesses,
+    id_imports: Witnesses,
     import: Option<RequestId>,
 ) -> Result<(), StateError> {
     change(context, machine, |rows, rights| {
         let renames = &mut rights.usage.renames;
-        if let (None, Some(first)) = (renames.guess_of_label(id), said_by.all().first()) {
+        if let (None, Some(first)) = (renames.guess_of_label(id), id_imports.all().first()) {
             let at = rows.row::<ImportLog>(&first.row_key())?.map_or(Timestamp(0), |log| log.began_at);
-            renames.note_guess(Guess::of_label((machine, id), said_by, at));
+            renames.note_guess(Guess::of_label((machine, id), id_imports, at));
         }
         if !machine.has_host_of(id) {
             renames.use_label(id, import);
@@ -124,40 +132,43 @@ pub(super) fn use_id<S: State>(
     })
 }
 
-/// Notes that this import says what the guesses of `machine` do that are `meant`.
+/// Adds the current import to the supporting imports of each guess of `machine` that `is_confirmed` selects.
 pub(super) fn confirm<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
-    meant: impl Fn(&Guess) -> bool,
+    is_confirmed: impl Fn(&Guess) -> bool,
 ) -> Result<(), StateError> {
     let guesses = renames_of(context.state, machine)?.guesses;
-    let is_news = |import: &RequestId| guesses.iter().any(|own| meant(own) && own.said_by.lack(*import));
-    let Some(import) = context.import.filter(is_news) else { return Ok(()) };
-    revise(context, machine, |all| {
-        all.iter_mut().filter(|own| meant(own)).for_each(|own| own.said_by.add(import))
+    let adds_support =
+        |import: &RequestId| guesses.iter().any(|guess| is_confirmed(guess) && guess.said_by.lack(*import));
+    let Some(import) = context.import.filter(adds_support) else { return Ok(()) };
+    revise(context, machine, |guesses| {
+        guesses.iter_mut().filter(|guess| is_confirmed(guess)).for_each(|guess| guess.said_by.add(import))
     })
 }
 
-/// Takes the word of `import` back. If that may keep a key from its user, it can wait for a second person.
+/// Removes the support of `import` from the guesses of `machine`. If that could take a key from its user, it counts
+/// against the daily limit and may wait for approval. `are_rows_undone` says that the import's rows were taken back.
 pub(super) fn undo<S: State>(
     context: &mut ApplyContext<'_, S>,
     import: RequestId,
     machine: &MachineId,
-    are_rows_gone: bool,
+    are_rows_undone: bool,
 ) -> Result<(), StateError> {
     let guesses = renames_of(context.state, machine)?.guesses;
-    let refutes =
-        |own: &Guess| own.is_used() && [own.said_by.all(), own.placed_by.all()].contains(&&[import][..]);
+    let refutes = |guess: &Guess| {
+        guess.is_used() && [guess.said_by.all(), guess.placed_by.all()].contains(&&[import][..])
+    };
     if guesses.is_empty() || (guesses.iter().any(refutes) && !may_change(context, machine, String::new())?) {
         return Ok(());
     }
-    let used = guesses.iter().filter(|own| are_rows_gone && own.used_by.all().contains(&import));
-    let is_use_gone = match used.map(|own| own.alone_until).min() {
+    let used = guesses.iter().filter(|guess| are_rows_undone && guess.used_by.all().contains(&import));
+    let is_use_gone = match used.map(|guess| guess.alone_until).min() {
         Some(since) => !may_have_key_of(context, import, machine, since)?,
         None => false,
     };
-    revise(context, machine, |all| {
-        for guess in all {
+    revise(context, machine, |guesses| {
+        for guess in guesses {
             guess.said_by.strike(import);
             guess.placed_by.strike(import);
             if is_use_gone {
@@ -167,7 +178,8 @@ pub(super) fn undo<S: State>(
     })
 }
 
-/// Whether an imported key from after the time `since` is in use that no other import than `import` answers for.
+/// Whether `machine` has an imported key that was escrowed after `since`, is not withdrawn, and is supported by no
+/// import other than `import`.
 fn may_have_key_of<S: State>(
     context: &ApplyContext<'_, S>,
     import: RequestId,
@@ -179,7 +191,7 @@ fn may_have_key_of<S: State>(
         if key.escrowed_at > since
             && key.state != KeyState::Withdrawn
             && rights.rests_on_imports(&key)
-            && rights.witnesses_of(context.state, &key)?.all().iter().all(|own| *own == import)
+            && rights.witnesses_of(context.state, &key)?.all().iter().all(|supporter| *supporter == import)
         {
             return Ok(true);
         }
@@ -187,28 +199,30 @@ fn may_have_key_of<S: State>(
     Ok(false)
 }
 
-/// Notes that `evidence` has gone from the record `machine` to the record `to`.
+/// Records that `evidence` has moved from `machine` to `to`. A move back to the old name refutes the guesses based on
+/// it.
 pub(crate) fn note_moved<S: State>(
     context: &mut ApplyContext<'_, S>,
     (machine, to): (&MachineId, &MachineId),
     evidence: &Evidence,
 ) -> Result<(), StateError> {
-    if renames_of(context.state, machine)?.guesses.iter().all(|own| own.evidence != *evidence) {
+    if renames_of(context.state, machine)?.guesses.iter().all(|guess| guess.evidence != *evidence) {
         return Ok(());
     }
     let domains = lookup::policy(context.state)?.domains;
-    let is_reversed = |own: &&mut Guess| {
-        own.evidence == *evidence && !own.said_by.is_none() && is_same_id(&domains, &own.from, to)
+    let is_reversed = |guess: &&mut Guess| {
+        guess.evidence == *evidence && !guess.said_by.is_none() && is_same_id(&domains, &guess.from, to)
     };
-    revise(context, machine, |all| {
-        all.iter_mut()
+    revise(context, machine, |guesses| {
+        guesses
+            .iter_mut()
             .filter(is_reversed)
-            .for_each(|own| (own.said_by, own.was_reversed) = (Witnesses::GONE, true))
+            .for_each(|guess| (guess.said_by, guess.was_reversed) = (Witnesses::GONE, true))
     })
 }
 
-/// Lets `edit` change the guesses of `machine`. Then the record is in doubt for each refuted one, and for no other.
-/// A refuted label that nothing has used becomes free instead.
+/// Applies `edit` to the guesses of `machine`, and then updates the record so that exactly the refuted guesses put it
+/// in doubt. A refuted guess that nothing has used causes no doubt; its serial number or source id is freed instead.
 fn revise<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -218,7 +232,7 @@ fn revise<S: State>(
     change(context, machine, |rows, rights| {
         let mut guesses = std::mem::take(&mut rights.usage.renames.guesses);
         edit(&mut guesses);
-        for guess in guesses.iter_mut().filter(|own| own.is_refuted()) {
+        for guess in guesses.iter_mut().filter(|guess| guess.is_refuted()) {
             if rights.is_reported(guess) {
                 guess.close();
             } else if guess.placed_by.are_gone() && was_only_a_name(rows, rights, guess)? {
@@ -226,47 +240,52 @@ fn revise<S: State>(
             }
         }
         replace_doubts(&mut rights.usage.renames, &guesses);
-        guesses.retain(|own| own.evidence != Evidence::Row || own.is_open());
+        guesses.retain(|guess| guess.evidence != Evidence::Row || guess.is_open());
         rights.usage.renames.guesses = guesses;
         Ok(())
     })?;
     let rights = access_of(context, machine)?;
-    for own in
-        rights.usage.renames.guesses.iter().filter(|own| own.is_void() && !before.guesses.contains(own))
+    for guess in
+        rights.usage.renames.guesses.iter().filter(|guess| guess.is_void() && !before.guesses.contains(guess))
     {
-        labels::serial_rows(machine, &own.to).for_each(|row| context.state.delete::<MachineName>(&row.key()));
+        labels::serial_rows(machine, &guess.to)
+            .for_each(|row| context.state.delete::<MachineName>(&row.key()));
     }
-    // An officer may have renamed it back already.
+    // An officer may already have given the computer its old name back, which ends the doubt.
     if rights.is_in_time_for(context.state, machine)? { settle(context, machine) } else { Ok(()) }
 }
 
+/// Removes the doubts that came from `guesses` (unless the list is full), and adds those that the guesses cause now.
 fn replace_doubts(renames: &mut Renames, guesses: &[Guess]) {
-    let doubts = || guesses.iter().map(|own| (own, own.doubt()));
+    let doubts = || guesses.iter().map(|guess| (guess, guess.doubt()));
     let joined_by = |guess: &Guess| Some(guess.at).filter(|_| guess.evidence != Evidence::Row);
     let is_full = renames.open().count() == FREED_NAMES_MAX;
     for (guess, doubt) in doubts().filter(|_| !is_full) {
-        if renames.lost.extract_if(.., |own| own.is_like(&doubt)).count() > 0 {
+        if renames.lost.extract_if(.., |lost| lost.is_like(&doubt)).count() > 0 {
             renames.joined_at = renames.joined_at.max(joined_by(guess));
         }
     }
-    for (guess, doubt) in doubts().filter(|(own, _)| own.casts_doubt()) {
-        // The doubt begins before all that the rename has joined, so the old users keep the old keys.
+    for (guess, doubt) in doubts().filter(|(guess, _)| guess.casts_doubt()) {
+        // Date the doubt before everything that the rename brought in, so that the earlier users keep the earlier keys.
         renames.joined_at =
             renames.joined_at.map(|at| if Some(at) == joined_by(guess) { doubt.at } else { at });
         renames.note(doubt);
     }
-    // If the evidence was misfiled, not even those are of one computer.
-    let misfiled = guesses.iter().filter(|own| own.placed_by.are_gone()).map(|own| own.at).max();
+    // If the evidence was under the wrong computer to begin with, even those users and keys may not belong together.
+    let misfiled = guesses.iter().filter(|guess| guess.placed_by.are_gone()).map(|guess| guess.at).max();
     renames.joined_at = renames.joined_at.max(misfiled);
     if renames.in_doubt_since().is_none() {
         renames.accepted.clear();
     }
 }
 
-/// Whether nothing is left of the machine `from` but the keys that have come under `to` as well.
+/// Whether nothing remains of the computer `guess.from` except keys that were also imported under `guess.to`.
 fn was_only_a_name<R: Rows>(rows: &R, rights: &Rights, guess: &Guess) -> Result<bool, StateError> {
     if resolve(rows, &guess.from, "")?.id() == rights.machine
-        || rights.assignments.iter().any(|own| !own.source.is_import() && own.rights_from < guess.at)
+        || rights
+            .assignments
+            .iter()
+            .any(|assignment| !assignment.source.is_import() && assignment.rights_from < guess.at)
         || rights.imports.iter().any(|row| row.at <= guess.named_at)
     {
         return Ok(false);
@@ -278,7 +297,7 @@ fn was_only_a_name<R: Rows>(rows: &R, rights: &Rights, guess: &Guess) -> Result<
             && guess.evidence != Evidence::Key(key.id)
             && !claims
                 .iter()
-                .any(|own| own.import.is_some_and(|import| guess.said_by.all().contains(&import)))
+                .any(|claim| claim.import.is_some_and(|import| guess.said_by.all().contains(&import)))
         {
             return Ok(false);
         }

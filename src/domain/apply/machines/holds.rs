@@ -1,9 +1,9 @@
-//! Keeps a purge from deleting a key that may still be needed.
+//! Prevents a purge from deleting a key that may still be needed.
 //!
-//! Whoever retires a machine speaks of the keys that it has then. A later key may be of a new computer with that name, so it is
-//! *held*: the purge waits until an officer has moved or withdrawn it, or until the machine has come back and is retired again.
-//! A salvage holds keys too, because a record may have had other keys in the lost history. So does an import that has the key under
-//! another machine.
+//! A retirement covers only the keys that the computer has at that time. A later key may belong to a new computer with
+//! the same name, so it is *held*: the purge is refused until an officer moves or withdraws the key, or until the
+//! computer is reactivated and retired again. A salvage also holds keys, because the lost changes may have given the
+//! record other keys. So does an import that lists the key under another computer.
 
 use super::imports;
 use crate::access::freed_name::is_in_doubt;
@@ -23,14 +23,14 @@ use crate::values::ids::{KeyId, MachineId, Timestamp};
 use crate::values::refusal::Refusal;
 use crate::values::tally::{DAY_MS, HOUR_MS};
 
-/// An import may retire a computer this long before it has sent all its keys.
+/// A key that arrives within this time after an import has retired its computer counts as part of the same import.
 const SAME_IMPORT_MS: u64 = HOUR_MS;
-/// A key that was made this long before a source retired its computer is not of a successor.
+/// A key that was created this long before an import retired its computer cannot belong to a successor.
 const OLD_KEY_MS: u64 = 30 * DAY_MS;
-/// Most keys that a refusal names.
-const NAMED_MAX: usize = 8;
+/// The maximum number of key ids that a refusal lists.
+const KEYS_IN_REFUSAL_MAX: usize = 8;
 
-/// Refuses the purge of a machine if one of its first `count` keys is held.
+/// Refuses the purge of a computer if one of its first `count` keys is held.
 pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, count: usize) -> Result<(), ApplyError> {
     if legacy::PURGE_TAKES_ANY_KEY.holds(rows)? {
         return Ok(());
@@ -39,7 +39,8 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, count: usize) -> Result<
     for key in &first_keys_of(rows, machine, count)? {
         let is_withdrawn = KeySources::read(rows, key.id)?.withdrawal == Some(Withdrawal::ByOfficer);
         if is_lasting(rows, key.id)?
-            || (!is_withdrawn && (doubt.is_some() || is_held(rows, rights, key)? || is_elsewhere(rows, key)?))
+            || (!is_withdrawn
+                && (doubt.is_some() || is_held(rows, rights, key)? || is_imported_elsewhere(rows, key)?))
         {
             held.push(key.id.to_string());
         }
@@ -50,8 +51,8 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, count: usize) -> Result<
     if let Some(lost) = doubt.filter(|lost| !lost.is_purge()) {
         return Err(lost.refusal(machine).into());
     }
-    let more = if held.len() > NAMED_MAX { " and more" } else { "" };
-    held.truncate(NAMED_MAX);
+    let more = if held.len() > KEYS_IN_REFUSAL_MAX { " and more" } else { "" };
+    held.truncate(KEYS_IN_REFUSAL_MAX);
     let by_import = if legacy::KEYS_ELSEWHERE_CONFLICT.holds(rows)? {
         ""
     } else {
@@ -67,15 +68,16 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, count: usize) -> Result<
     .into())
 }
 
-/// Whether no retirement of its machine covers `key`.
+/// Whether `key` is not covered by the current retirement of its computer, or the computer is not retired.
 fn is_held<R: Rows>(rows: &R, rights: &Rights, key: &KeyRecord) -> Result<bool, StateError> {
     let (life, is_by_import) = (&rights.life, rights.is_retired_by_import(rows)?);
-    let Some(since) = life.retirement().map(|own| own.since) else { return Ok(true) };
+    let Some(since) = life.retirement().map(|retirement| retirement.since) else { return Ok(true) };
     let made_at = lookup::origin(rows, key.id)?.map(|origin| origin.made_at);
     let is_old = made_at.is_some_and(|at| since.0.saturating_sub(at.0) > OLD_KEY_MS);
-    let came_with_it = key.escrowed_at.0.saturating_sub(since.0) < SAME_IMPORT_MS && made_at <= Some(since);
-    let is_late = key.escrowed_at >= since && !(is_by_import && (is_old || came_with_it));
-    // Level 12 has not stored which key it moved in.
+    let is_of_same_import =
+        key.escrowed_at.0.saturating_sub(since.0) < SAME_IMPORT_MS && made_at <= Some(since);
+    let is_late = key.escrowed_at >= since && !(is_by_import && (is_old || is_of_same_import));
+    // Level 12 did not record which key was moved in after the retirement, so any key that was ever moved is held.
     let was_moved_in = since < life.last_key_at
         && life.last_key_at <= recorded_since(rows)?
         && !(is_by_import && life.last_key_at.0 - since.0 < SAME_IMPORT_MS)
@@ -83,7 +85,8 @@ fn is_held<R: Rows>(rows: &R, rights: &Rights, key: &KeyRecord) -> Result<bool, 
     Ok(is_late || was_moved_in || Subject::Hold(key.id).decided_at(rows)? >= Some(since))
 }
 
-/// Notes that the current import has `key` under another machine. The drive may have moved there, and this is its only key.
+/// Records that the current import lists `key` under another computer. The drive may have moved to that computer, and
+/// this may be its only key.
 pub(crate) fn note_elsewhere<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -94,7 +97,7 @@ pub(crate) fn note_elsewhere<S: State>(
     Ok(())
 }
 
-/// Whether the current import has [noted that](note_elsewhere).
+/// Whether the current import has already called [`note_elsewhere`] for `key`.
 pub(crate) fn is_noted_elsewhere<S: State>(
     context: &ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -103,27 +106,29 @@ pub(crate) fn is_noted_elsewhere<S: State>(
     Ok(imports::log(context)?.is_some_and(|log| log.began_at == at))
 }
 
-/// Whether the last such import still stands, and no officer has decided about the key. The time of its beginning identifies it.
-fn is_elsewhere<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+/// Whether the last import that listed `key` under another computer is not undone, and no officer has decided where the
+/// key belongs. The import is identified by its start time.
+fn is_imported_elsewhere<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
     let Some(Decision { at }) = Decision::read(rows, &elsewhere_row(key))? else { return Ok(false) };
     let logs: Vec<ImportLog> = rows.rows(&[], None, usize::MAX)?;
     Ok(logs.iter().any(|log| log.began_at == at && log.undone_at.is_none())
         && !KeySources::read(rows, key.id)?.is_vouched())
 }
 
-/// It has the machine, so it no longer counts once the key has moved.
+/// The row key for [`note_elsewhere`]. It includes the key's computer, so the row stops applying when the key moves.
 fn elsewhere_row(key: &KeyRecord) -> [u8; 32] {
     Decision::key_of_kind(26).uuid(key.id.0).text(key.machine.as_str()).sha256()
 }
 
-/// Holds `key` if its machine is retired. Returns whether that is news.
+/// Holds `key` if its computer is retired. Returns whether that changed anything.
 pub(crate) fn hold<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<bool, StateError> {
     let since =
-        lookup::access(context.state, &key.machine)?.and_then(|own| Some(own.life.retirement()?.since));
+        lookup::access(context.state, &key.machine)?.and_then(|access| Some(access.life.retirement()?.since));
     since.map_or(Ok(false), |since| extend(context, key.id, since))
 }
 
-/// Holds `key` until an officer moves, accepts or withdraws it, or until it reaches `home`. Returns whether that is news.
+/// Holds `key` until an officer moves, accepts or withdraws it, or until it reaches `home`, the computer that had it in
+/// the lost changes. Returns whether the hold is new.
 pub(crate) fn hold_for<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: KeyId,
@@ -140,7 +145,7 @@ pub(super) fn is_lasting<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateErr
     Ok(Subject::Hold(key).decided_at(rows)? == Some(LASTING))
 }
 
-/// Whether a lost move keeps `key` from the users of its machine.
+/// Whether `key` is withheld from the users of its computer because a restore has lost its move to another one.
 pub(crate) fn awaits_move<S: State>(
     context: &ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -149,7 +154,8 @@ pub(crate) fn awaits_move<S: State>(
         && access_of(context, &key.machine)?.usage.renames.unsorted.contains(&key.id))
 }
 
-/// Notes that somebody has filed `key` under its machine now.
+/// Resets the hold of `key` after its computer was decided: lifts any old hold, and holds it if that computer is
+/// retired.
 pub(super) fn note_filed<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -158,7 +164,8 @@ pub(super) fn note_filed<S: State>(
     hold(context, key).map(drop)
 }
 
-/// Notes that a key has moved to another machine. An import may have the stale place, so a hold and a doubt go along.
+/// Updates the hold of a key that has moved to another computer. An import may be outdated, so if one has moved the
+/// key, its hold and its doubt move with it, unless it has reached its [home](is_home).
 pub(crate) fn note_moved<S: State>(
     context: &mut ApplyContext<'_, S>,
     old: &KeyRecord,
@@ -174,30 +181,31 @@ pub(crate) fn note_moved<S: State>(
     hold(context, new).map(drop)
 }
 
-/// Whether a lost history has `key` on `machine`. A record in doubt may only have the name of that one.
+/// Whether the lost changes had `key` on `machine`. False for a record in doubt, which may only share that name.
 pub(crate) fn is_home<R: Rows>(rows: &R, key: KeyId, machine: &MachineId) -> Result<bool, StateError> {
     Ok(Subject::Home(key, machine).decided_at(rows)?.is_some() && !is_in_doubt(rows, machine)?)
 }
 
-/// Ends the doubt that a lost move has cast on `key`.
+/// Ends the doubt about `key` that a lost move has caused.
 fn end_doubt<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     key: KeyId,
 ) -> Result<(), StateError> {
     if is_lasting(context.state, key)? {
-        edit_id(context, machine, |access| access.usage.renames.unsorted.retain(|own| *own != key))?;
+        edit_id(context, machine, |access| access.usage.renames.unsorted.retain(|id| *id != key))?;
     }
     Ok(())
 }
 
-/// Notes that a rename or a merge is about to take `key` from the machine `from`.
+/// Updates the hold of `key` before a rename or a merge takes it from `from`. `key.machine` is already the new
+/// computer.
 pub(super) fn note_merged<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: &Rights,
     key: &KeyRecord,
 ) -> Result<(), StateError> {
-    // A record that takes a former id back is still the other computer.
+    // A record that is renamed back to one of its former ids is still not the computer that the lost changes meant.
     if is_home(context.state, key.id, &key.machine)? && !from.former_ids.contains(&key.machine) {
         end_doubt(context, &from.machine, key.id)?;
         end_doubt(context, &key.machine, key.id)?;
@@ -210,7 +218,7 @@ pub(super) fn note_merged<S: State>(
             && into
                 .life
                 .retirement()
-                .is_some_and(|own| context.at.0.saturating_sub(own.since.0) < SAME_IMPORT_MS)
+                .is_some_and(|retirement| context.at.0.saturating_sub(retirement.since.0) < SAME_IMPORT_MS)
     };
     if !is_linked && (from.usage.renames.in_doubt_since().is_some() || is_held(context.state, from, key)?) {
         hold(context, key)?;
@@ -227,7 +235,7 @@ pub(crate) fn change_id<S: State>(
     lift(context, old)?.map(|until| extend(context, new, until)).transpose().map(drop)
 }
 
-/// Ends the stored hold of `key`, and returns it.
+/// Removes the stored hold of `key`, and returns the time up to which it applied.
 pub(crate) fn lift<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: KeyId,
@@ -239,7 +247,7 @@ pub(crate) fn lift<S: State>(
     Ok(until)
 }
 
-/// Holds `key` against every retirement up to the time `until`. Returns whether that is news.
+/// Holds `key` against every retirement that begins up to the time `until`. Returns whether that extends the hold.
 fn extend<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: KeyId,

@@ -1,4 +1,5 @@
-//! The record of an import, and what it claims about keys and machines. [`undo`](super::undo) takes that back.
+//! Records each import, and its *claims*: the computer and volume under which it listed each key. [`undo`](super::undo)
+//! uses these records to take an import back.
 
 use super::{guesses, life};
 use crate::access::control::need::KeyPast;
@@ -20,15 +21,14 @@ use crate::reports::lookup;
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Role, Timestamp, UserName};
 
-/// Notes that the command is part of an import, and records that import if it is new. An undone one that is run again
-/// counts as new.
+/// Marks the command as part of an import, and logs the import if it is new. An undone import that runs again is new.
 pub(crate) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
     let id = context.command.request;
     if legacy::NO_IMPORT_LOG.holds(context.state)? {
         return Ok(());
     }
     context.import = Some(id);
-    if log(context)?.is_none_or(|known| known.undone_at.is_some()) {
+    if log(context)?.is_none_or(|log| log.undone_at.is_some()) {
         context.state.put(&ImportLog {
             id,
             by: context.by().clone(),
@@ -43,7 +43,7 @@ pub(crate) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), S
     Ok(())
 }
 
-/// Counts what the command has added.
+/// Adds the keys and computers of this command to the totals of its import.
 pub(crate) fn count<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: usize,
@@ -64,7 +64,7 @@ pub(crate) fn log<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<Impo
     Ok(context.import.map(|id| context.state.row(&id.row_key())).transpose()?.flatten())
 }
 
-/// Whether nothing but this import has named the machine.
+/// Whether the computer is unknown, or known only from the current import.
 pub(crate) fn is_new_machine<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
@@ -75,7 +75,8 @@ pub(crate) fn is_new_machine<S: State>(
         && access_of(context, id)?.named_by().all(|import| Some(import) == context.import))
 }
 
-/// Notes what a row says about the users of its machine, whose record is written. Returns whether that stands.
+/// Applies what a row says about the users of its computer, whose record must already be written. Returns false if the
+/// change of users was left out because it waits for approval.
 pub(crate) fn state_users<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
@@ -87,7 +88,7 @@ pub(crate) fn state_users<S: State>(
     if edit.access.named_by().next().is_none()
         && let Some(machine) = lookup::machine(context.state, &id)?
         && log(context)?.is_none_or(|log| machine.first_seen < log.began_at)
-        // The imports that made a machine may all be undone.
+        // A record that has been retired may come from imports that are all undone.
         && edit.access.life.retirements.is_empty()
     {
         edit.access.note_state_before_imports(machine.first_seen);
@@ -96,11 +97,11 @@ pub(crate) fn state_users<S: State>(
     edit.access.replace_users_of_single_keys(context.state, users, made_at.unwrap_or(at), at)?;
     let (users, overrules) = (edit.access.under_barred_names(context.state, users)?, notes.overrules);
     edit.access.apply_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
-    let stands = edit.settle_users(context)?;
-    batch::owners_changed(context, edit).map(|()| stands)
+    let is_applied = edit.settle_users(context)?;
+    batch::owners_changed(context, edit).map(|()| is_applied)
 }
 
-/// Notes that the import of `offer` has named `key`, and what it knows of it.
+/// Records the claim of the offer's import on `key`, and applies the row's flags for a disclosed or invalid key.
 pub(crate) fn claim<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -111,7 +112,7 @@ pub(crate) fn claim<S: State>(
     let only_follows = offer.only_follows(key) && !legacy::ANY_ROW_CLAIMS.holds(context.state)?;
     let import = match () {
         () if is_new => offer.import,
-        // A key without claims is there to stay.
+        // A key without claims does not depend on imports, and a row without a computer does not say where it belongs.
         () if sources.claims.is_empty() || only_follows => None,
         () => claimant(context, offer, key)?,
     };
@@ -122,10 +123,10 @@ pub(crate) fn claim<S: State>(
             context.state.put(&sources);
         }
     }
-    // A row may rename only if it has the machine's own name.
+    // The row confirms an earlier rename only if it is allowed to rename, and has the computer's current id.
     if sources.refiled_at > 0 && offer.notes.rename != Renaming::Never && offer.escrow.machine == key.machine
     {
-        guesses::confirm(context, &key.machine, |own| own.is_said_by_key(key))?;
+        guesses::confirm(context, &key.machine, |guess| guess.is_said_by_key(key))?;
     }
     if offer.notes.is_disclosed {
         copies::disclose(context, key, context.at)?;
@@ -137,34 +138,36 @@ pub(crate) fn claim<S: State>(
         && (is_new || leave::may_change(context, &key.machine, format!("key {} counts as invalid", key.id))?)
     {
         refile::change_state(context, key.id, Verdict::Disputed, "its source knows that it is invalid")?;
-        let (withdrawal, judged) =
+        let (withdrawal, updated) =
             (offer.import.map(Withdrawal::Overruled), KeySources::read(context.state, key.id)?);
-        context.state.put(&KeySources { withdrawal, ..judged });
+        context.state.put(&KeySources { withdrawal, ..updated });
     }
     Ok(())
 }
 
-/// The import of `offer`, unless its row has only an id of Entra that the machine lacks, so that `key` has led its user there.
+/// The import that gets a claim on `key`, normally that of `offer`. `None` if the row has only an Entra id that the
+/// computer lacks: the key itself then matched the row to the computer, so the row is no evidence of where the key
+/// belongs.
 fn claimant<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
     key: &KeyRecord,
 ) -> Result<Option<RequestId>, StateError> {
     for device in KeyPast::of(context.state, key.id)?.devices {
-        let is_its = |id: &MachineId| id.guid() == Some(device.fact);
-        let has_id = offer.import.is_some_and(|own| device.imports.contains(&own));
-        if (has_id || device.imports.len() >= CLAIMS_MAX)
-            && renames_of(context.state, &key.machine)?.guesses.iter().any(|own| is_its(&own.to))
-            && !source_ids_of(context.state, &key.machine)?.iter().chain([&key.machine]).any(is_its)
+        let is_device_id = |id: &MachineId| id.guid() == Some(device.fact);
+        let row_has_id = offer.import.is_some_and(|import| device.imports.contains(&import));
+        if (row_has_id || device.imports.len() >= CLAIMS_MAX)
+            && renames_of(context.state, &key.machine)?.guesses.iter().any(|guess| is_device_id(&guess.to))
+            && !source_ids_of(context.state, &key.machine)?.iter().chain([&key.machine]).any(is_device_id)
         {
-            // A full list does not say whether this row has the id.
-            return Ok((!has_id).then_some(UNRECORDED));
+            // If the device's list of imports is full, it is unknown whether this row has the id.
+            return Ok((!row_has_id).then_some(UNRECORDED));
         }
     }
     Ok(offer.import)
 }
 
-/// Changes the state of a key that the offer has sent again. If an undo took its last claim, it rests on this one.
+/// Changes the state of a key that was sent again. If an undo removed its last claim, it now depends on this import.
 pub(crate) fn revive<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -189,7 +192,7 @@ fn claim_of<S: State>(context: &ApplyContext<'_, S>, offer: &Offer<'_>, key: &Ke
     }
 }
 
-/// Moves `key` by the word of an import.
+/// Moves `key` because an import says so, and records a claim that overrules the earlier ones.
 pub(crate) fn claim_move<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -204,7 +207,7 @@ pub(crate) fn claim_move<S: State>(
     Ok(())
 }
 
-/// Notes where a key without claims is, so that an undo can bring it back there.
+/// Records the current computer and volume of a key without claims, so that an undo can move it back there.
 pub(crate) fn keep_first_place<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -216,7 +219,7 @@ pub(crate) fn keep_first_place<S: State>(
     Ok(())
 }
 
-/// Notes that an import of a lost history may have filed the salvaged `key`.
+/// Records that the salvaged `key` may have come from an unknown import among the lost changes.
 pub(crate) fn claim_salvaged<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -229,7 +232,7 @@ pub(crate) fn claim_salvaged<S: State>(
     Ok(())
 }
 
-/// Notes that an officer has decided the place of `key`. No undo changes it.
+/// Records that an officer has decided which computer `key` belongs to. No undo changes that.
 pub(crate) fn vouch<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<(), StateError> {
     let claims = vec![KeyClaim { overrules: true, ..lasting_claim(context, key)? }];
     let sources = KeySources::read(context.state, key.id)?;
@@ -237,6 +240,7 @@ pub(crate) fn vouch<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord
     Ok(())
 }
 
+/// A claim for the current computer and volume of `key` that belongs to no import, and so cannot be undone.
 fn lasting_claim<S: State>(context: &ApplyContext<'_, S>, key: &KeyRecord) -> Result<KeyClaim, StateError> {
     let made_at = lookup::origin(context.state, key.id)?.map(|KeyOrigin { made_at, .. }| made_at);
     Ok(KeyClaim {

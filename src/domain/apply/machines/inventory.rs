@@ -1,8 +1,8 @@
-//! Storing what an importer knows of machines.
+//! Stores the descriptions and users of computers that an importer sends.
 //!
-//! Imports never replace what a device reported: they have a row of their own and count as no contact.
-//! Imported users replace those of earlier imports. Importing the same again changes nothing, so the request is not
-//! remembered.
+//! An import never replaces what a device has reported: the imported description has its own row, and does not count as
+//! a check-in. Imported users replace those of earlier imports. Repeating an import changes nothing, so the request id
+//! is not remembered.
 
 use super::{earlier, imports, machine};
 use crate::access::control;
@@ -19,7 +19,7 @@ use crate::reports::lookup;
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Timestamp};
 
-/// Most machines of one command.
+/// The maximum number of computers in one command.
 pub const MACHINES_PER_ENTRY_MAX: usize = 256;
 
 pub(crate) fn apply<'m, S: State>(
@@ -35,7 +35,7 @@ pub(crate) fn apply<'m, S: State>(
     Ok(Reply::MachinesImported(outcomes))
 }
 
-/// Stores one row. `made_at` is the date of the key, if the row stands for one.
+/// Stores one row of an import. `made_at` is the creation date of the row's key, if the row has one.
 pub(super) fn note<S: State>(
     context: &mut ApplyContext<'_, S>,
     imported: &ImportedMachine,
@@ -49,12 +49,12 @@ pub(super) fn note<S: State>(
     if legacy::NO_ASSIGNMENTS.holds(context.state)? {
         return earlier::import_machine(context, id, imported);
     }
-    let known = lookup::machine(context.state, id)?;
-    let mut edit = AccessEdit::of(context, id, known.as_ref())?;
-    let is_new = known.is_none();
+    let record = lookup::machine(context.state, id)?;
+    let mut edit = AccessEdit::of(context, id, record.as_ref())?;
+    let is_new = record.is_none();
     let may_name = is_new || may_describe(context, &mut edit.access, imported)?;
-    let says_more = may_name && describe(context, id, imported)?;
-    machine::note_machine(context, known, id, Vec::new())?;
+    let has_new_details = may_name && describe(context, id, imported)?;
+    machine::note_machine(context, record, id, Vec::new())?;
     let before = (edit.access.users(), edit.access.life.clone());
     imports::state_users(context, &mut edit, (&imported.users, notes), (made_at, false))?;
     if may_name {
@@ -62,10 +62,15 @@ pub(super) fn note<S: State>(
     }
     let has_changed = (edit.access.users(), edit.access.life.clone()) != before;
     edit.finish(context)?;
-    Ok(if is_new || says_more || has_changed { ImportOutcome::Noted } else { ImportOutcome::KnownBefore })
+    Ok(if is_new || has_new_details || has_changed {
+        ImportOutcome::Noted
+    } else {
+        ImportOutcome::KnownBefore
+    })
 }
 
-/// Whether the description may replace the stored one, by which a group or a pattern for approvals may know the machine.
+/// Whether the imported description may replace the stored one now. The change can require approval, because groups and
+/// approval patterns may match the computer by its description.
 fn may_describe<S: State>(
     context: &mut ApplyContext<'_, S>,
     access: &mut Rights,
@@ -83,19 +88,19 @@ fn may_describe<S: State>(
             && names::may_regroup(context, access, (&access.unit, Some(&described)))?))
 }
 
-/// Adds the imported description to the stored one, and returns whether that has changed.
+/// Merges the imported description into the stored one, and returns whether the stored one has changed.
 pub(super) fn describe<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     imported: &ImportedMachine,
 ) -> Result<bool, StateError> {
-    let before = lookup::inventory(context.state, id)?.map(|kept| kept.description).unwrap_or_default();
+    let before = lookup::inventory(context.state, id)?.map(|row| row.description).unwrap_or_default();
     let description = imported.description.clone().or(&before);
-    let says_more = description != before;
-    if says_more {
+    let has_changed = description != before;
+    if has_changed {
         let name = description.name.clone();
         context.state.put(&InventoryRecord { machine: id.clone(), description });
         machine::note_reported_name(context, id, &before.name, &name)?;
     }
-    Ok(says_more)
+    Ok(has_changed)
 }

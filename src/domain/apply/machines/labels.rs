@@ -1,5 +1,7 @@
-//! Storing the names and serial numbers of machines. A node proposes this before the keys or reports that carry them,
-//! because a key is sealed for its machine. Repeating it changes nothing.
+//! Stores *labels*: the name, serial number, TPM state and OU that a device or an importer gives for a computer.
+//!
+//! A node proposes a label before the keys or reports that came with it, because the label can decide which computer a
+//! key is sealed for. Repeating a label changes nothing.
 
 use super::{earlier, guesses, imports, machine, merge};
 use crate::access::guesses::Guess;
@@ -44,26 +46,26 @@ pub(super) fn store<S: State>(
     context: &mut ApplyContext<'_, S>,
     label: &MachineLabel,
 ) -> Result<(), ApplyError> {
-    // A device stays with the machine in its certificate, whatever serial number it states.
+    // A device always belongs to the computer in its certificate, whatever serial number it reports.
     let is_import = is_importer(context);
     let domain = domain_by(context.by(), &label.domain);
-    let named = machine::addressed(context, &label.machine, domain)?;
-    let id = if is_import { label.place(context.state)?.id() } else { named.clone() };
-    if is_import && id != named && label.renamed_machine(context.state)?.is_some() {
-        adopt_name(context, &named, &id)?;
+    let id_by_name = machine::addressed(context, &label.machine, domain)?;
+    let id = if is_import { label.place(context.state)?.id() } else { id_by_name.clone() };
+    if is_import && id != id_by_name && label.renamed_machine(context.state)?.is_some() {
+        adopt_name(context, &id_by_name, &id)?;
     }
-    let known = lookup::machine(context.state, &id)?;
-    let mut edit = AccessEdit::of(context, &id, known.as_ref())?;
-    if known.is_none() {
-        context.imported.machines.namesakes += u64::from(id != named);
+    let existing = lookup::machine(context.state, &id)?;
+    let mut edit = AccessEdit::of(context, &id, existing.as_ref())?;
+    if existing.is_none() {
+        context.imported.machines.namesakes += u64::from(id != id_by_name);
         machine::note_domain(context, &id, if domain.is_empty() { label.machine.parts().1 } else { domain })?;
         machine::note_machine(context, None, &id, Vec::new())?;
     }
-    let name = if label.name.is_empty() && id != named { label.machine.as_str() } else { &label.name };
+    let name = if label.name.is_empty() && id != id_by_name { label.machine.as_str() } else { &label.name };
     let serial = label.serial.as_ref().map_or("", MachineId::as_str);
     let namings = [Naming::Name(name), Naming::Name(serial), Naming::Unit(&label.unit)];
-    let [takes_name, takes_serial, takes_unit] = names::may_name(context, &mut edit.access, namings)?;
-    let name = if takes_name { name } else { "" };
+    let [may_set_name, may_set_serial, may_set_unit] = names::may_name(context, &mut edit.access, namings)?;
+    let name = if may_set_name { name } else { "" };
     if !edit.access.is_authoritative(edit.device) {
         edit.access.claim_name(name);
     } else if !name.is_empty() {
@@ -77,28 +79,29 @@ pub(super) fn store<S: State>(
         }
     }
     if let Some(serial) = label.serial.as_ref().filter(|serial| {
-        takes_serial
+        may_set_serial
             && (edit.access.note_serial(edit.device, serial, is_import)
                 || (is_import && edit.access.has_undone_serial(serial)))
     }) {
         if let Some(old) = edit.access.serial.replace(serial.clone()) {
             serial_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
             if edit.access.is_by_name {
-                earlier::replace_computer(context, &mut edit, known.as_ref())?;
+                earlier::replace_computer(context, &mut edit, existing.as_ref())?;
             }
         }
-        // Only an importer's serial number is a name under which keys are stored, and only if it means nothing yet.
-        let meant = resolve(context.state, serial, "")?;
-        let is_name = is_import && matches!(meant, NamedMachine::New(_));
+        // A serial number becomes a name under which keys can be stored only if it comes from an importer, and does not
+        // already resolve to a computer. Otherwise it is only searchable.
+        let resolved = resolve(context.state, serial, "")?;
+        let is_name = is_import && matches!(resolved, NamedMachine::New(_));
         put_name(context, serial_rows(&id, serial).find(|row| row.is_told != is_name));
         if !edit.access.is_by_name {
             let renames = &mut edit.access.usage.renames;
-            renames.guesses.retain(|own| own.is_used() || !own.is_of_label(serial));
+            renames.guesses.retain(|guess| guess.is_used() || !guess.is_of_label(serial));
             if is_name {
-                renames.labelled_at = renames.labelled_at.max(known.as_ref().map(|_| context.at));
+                renames.labelled_at = renames.labelled_at.max(existing.as_ref().map(|_| context.at));
             }
-            // An officer may type any serial number.
-            if is_name || (is_import && meant.id() != id) {
+            // Record a guess even if the serial number resolves to another computer, because an officer may type any.
+            if is_name || (is_import && resolved.id() != id) {
                 renames.note_guess(Guess::of_label((&id, serial), Witnesses::of(context.import), context.at));
             }
         }
@@ -107,10 +110,10 @@ pub(super) fn store<S: State>(
         edit.access.tpm = label.tpm;
     }
     if is_import
-        && takes_unit
+        && may_set_unit
         && !label.unit.is_empty()
         && (label.unit != edit.access.unit || unit_awaits_undo(context.state, &id)?)
-        && (known.is_none() || names::may_regroup(context, &edit.access, (&label.unit, None))?)
+        && (existing.is_none() || names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
         edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
         edit.access.usage.unit_import = context.import.filter(|_| !edit.access.is_by_name);
@@ -118,20 +121,20 @@ pub(super) fn store<S: State>(
     let confirms = context.import.is_some_and(|import| edit.access.is_news_for_guess(import, label));
     edit.finish(context)?;
     if confirms {
-        guesses::confirm(context, &id, |own| own.is_said_by_label(label))?;
+        guesses::confirm(context, &id, |guess| guess.is_said_by_label(label))?;
     }
     Ok(())
 }
 
-/// Makes the new `name` of a renamed computer one of its machine's own, since its device and an importer agree. A reinstallation
-/// enrols under that name.
+/// Makes the new `name` of a renamed computer resolve to its record `id`, because its device and an importer agree on
+/// the name. After a reinstallation, the computer enrols under that name.
 fn adopt_name<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
     id: &MachineId,
 ) -> Result<(), ApplyError> {
     if lookup::machine(context.state, name)?.is_some() {
-        // It has no keys, so nothing must be sealed.
+        // The record under the new name has no keys, so the merge needs no resealing.
         return merge::join(context, name, id);
     }
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
@@ -142,7 +145,7 @@ fn adopt_name<S: State>(
     Ok(edit.finish(context)?)
 }
 
-/// Frees a former id or the serial number of `machine` for others. A search still finds the machine by it.
+/// Frees a former id or the serial number of `machine` for other computers. A search still finds `machine` by it.
 pub(crate) fn free_id<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId, id: &MachineId) {
     for row in serial_rows(machine, id) {
         if row.is_told {
@@ -153,17 +156,19 @@ pub(crate) fn free_id<S: State>(context: &mut ApplyContext<'_, S>, machine: &Mac
     }
 }
 
-/// The two rows by which a serial number or a former id may find its machine: as a name of its own, or in a search alone.
+/// The two possible index rows for a serial number or a former id: one that resolves it to the computer like its own
+/// name, and one (`is_told`) that only a search uses.
 pub(crate) fn serial_rows(machine: &MachineId, serial: &MachineId) -> impl Iterator<Item = MachineName> {
-    let told = machine.reported_name(serial.as_str(), FeatureLevel::VERSION_0_2);
-    told.into_iter().flat_map(|row| [MachineName { is_told: false, ..row.clone() }, row])
+    let search_row = machine.reported_name(serial.as_str(), FeatureLevel::VERSION_0_2);
+    search_row.into_iter().flat_map(|row| [MachineName { is_told: false, ..row.clone() }, row])
 }
 
-/// The rows by which the further names, the former ids and the serial number of a machine may find it.
+/// All index rows that may exist for a computer's other names, former ids and serial number.
 pub(crate) fn name_rows(access: &MachineAccess) -> Vec<MachineName> {
-    let told =
+    let search_rows =
         access.names.iter().filter_map(|name| access.machine.reported_name(name, FeatureLevel::VERSION_0_2));
-    told.chain(access.serial.iter().chain(&access.former_ids).flat_map(|id| serial_rows(&access.machine, id)))
+    search_rows
+        .chain(access.serial.iter().chain(&access.former_ids).flat_map(|id| serial_rows(&access.machine, id)))
         .collect()
 }
 

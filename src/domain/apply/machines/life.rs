@@ -1,4 +1,4 @@
-//! Retiring a machine, noting its loss, and bringing it back.
+//! Retires a computer, marks it as lost, and reactivates it.
 
 use super::machine;
 use crate::access::control::Deed;
@@ -15,23 +15,23 @@ use crate::state::{State, StateError};
 use crate::values::ids::{Invalid, RequestId, Timestamp};
 use crate::values::tally::DAY_MS;
 
-/// A directory does not retire a machine whose device has called within this time. It may have moved to another one.
+/// An import does not retire a computer that has checked in within this time: it may have moved to another directory.
 const IN_USE_DAYS: u64 = 30;
 
-/// Retires a machine. Finishing the edit ends its assignments.
+/// Retires a computer. Its assignments end when the caller finishes `edit`.
 pub(crate) fn retire<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     cause: RetiredBy,
     reason: &str,
 ) -> Result<(), StateError> {
-    // Note it now, because an officer's word replaces the cause.
+    // Record that an import began the retirement now, because an officer's confirmation overwrites the cause below.
     if edit.access.is_retired_by_import(context.state)? {
         edit.access.note_retired_by_import();
     }
     let (machine, life) = (edit.access.machine.clone(), &mut edit.access.life);
     match life.retirements.last_mut().filter(|last| last.until.is_none()) {
-        // No import ends the retirement that an officer has confirmed.
+        // An officer confirms the retirement, so that no import can end it.
         Some(last) if cause == RetiredBy::Officer && last.cause != cause => {
             (last.cause, last.reason) = (cause, reason.to_owned())
         }
@@ -43,7 +43,7 @@ pub(crate) fn retire<S: State>(
     Ok(())
 }
 
-/// Ends the retirement of a machine, if there is one. After a mistake its assignments come back too.
+/// Ends the computer's retirement, if there is one. With `was_mistake`, the assignments that it ended are restored too.
 pub(crate) fn bring_back<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
@@ -56,7 +56,7 @@ pub(crate) fn bring_back<S: State>(
     }
 }
 
-/// Ends the retirement and the loss of a machine, by the word of an officer.
+/// Ends a computer's retirement and clears its Lost status, at an officer's request.
 pub(crate) fn reactivate<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
@@ -71,7 +71,7 @@ pub(crate) fn reactivate<S: State>(
     Ok(())
 }
 
-/// Notes that an import names the machine, and whether its source has retired it.
+/// Retires or reactivates a computer that an import names. `is_retired` is its status in the source, if that gives one.
 pub(crate) fn note_source<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
@@ -104,7 +104,7 @@ pub(crate) fn note_source<S: State>(
     Ok(())
 }
 
-/// Brings a machine back if `import` is what retired it.
+/// Reactivates a computer if `import` retired it.
 pub(crate) fn undo_source<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
@@ -123,35 +123,36 @@ pub(crate) fn undo_source<S: State>(
     Ok(())
 }
 
-/// Notes that a machine was lost at the time `at`, or now, with the state that it had then.
+/// Marks a computer as lost at the time `at` (by default, now), and records whether it was encrypted at that time.
 pub(crate) fn lose<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     reason: &str,
     at: Option<Timestamp>,
 ) -> Result<(), ApplyError> {
-    let (machine, known) = (edit.access.machine.clone(), edit.access.life.loss.as_ref());
+    let (machine, earlier_loss) = (edit.access.machine.clone(), edit.access.life.loss.as_ref());
     if at.is_some_and(|at| at.0 > context.at.0.saturating_add(DAY_MS)) {
         return Err(Invalid::new("on", "a day that is not in the future").into());
     }
-    // Saying it again must not replace the evidence by what a thief has reported since.
-    if known.is_some_and(|known| at.is_none_or(|at| at == known.at)) {
+    // Reporting the same loss again must not replace the evidence with what a thief's use has reported since.
+    if earlier_loss.is_some_and(|earlier_loss| at.is_none_or(|at| at == earlier_loss.at)) {
         return Ok(());
     }
-    // Whoever has agreed that it was found did not know of this loss.
+    // Cancel any request to clear the Lost status, because its approver did not know of this loss.
     endings::strike(context, &Deed::EndLoss, &machine)?;
     let at = at.unwrap_or(context.at).min(context.at);
     let contact = lookup::last_contact(context.state, &machine)?;
-    let then = StateAt::then(&lookup::compliance_changes(context.state, &machine)?, contact.as_ref(), at);
-    let last_report = then.reported_at.zip(then.state).map(|(reported_at, state)| {
+    let state_at_loss =
+        StateAt::then(&lookup::compliance_changes(context.state, &machine)?, contact.as_ref(), at);
+    let last_report = state_at_loss.reported_at.zip(state_at_loss.state).map(|(reported_at, state)| {
         let mut fixed = state.volumes.iter().filter(|volume| volume.kind != VolumeKind::Removable).peekable();
-        let is_safe = fixed.peek().is_some()
+        let is_protected = fixed.peek().is_some()
             && fixed.all(|volume| {
                 volume.conversion == Conversion::Encrypted && volume.protection == Protection::On
             });
-        (reported_at, is_safe)
+        (reported_at, is_protected)
     });
-    let (reason, was_encrypted) = (reason.to_owned(), last_report.map(|(_, is_safe)| is_safe));
+    let (reason, was_encrypted) = (reason.to_owned(), last_report.map(|(_, is_protected)| is_protected));
     edit.access.life.loss = Some(Loss { at, reason: reason.clone(), last_report });
     context.audit(AuditEvent::MachineLost { machine, lost_at: at, reason, was_encrypted });
     Ok(())

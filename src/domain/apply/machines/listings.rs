@@ -1,4 +1,5 @@
-//! Storing what imports say about [Entra's devices](crate::access::listings). Repeating it changes nothing.
+//! Stores what imports say about [Entra devices](crate::access::listings): which computer name a device has, and which
+//! keys belong to it. Storing the same fact twice changes nothing.
 
 use crate::access::control::{self, need::KeyPast};
 use crate::access::listings::{DeviceFact, Stated};
@@ -12,27 +13,27 @@ use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{MachineId, Timestamp};
 
-/// Stores `fact`, unless its machine or key is unknown.
+/// Stores `fact`, unless its computer or key is unknown.
 pub(super) fn store<S: State>(
     context: &mut ApplyContext<'_, S>,
     fact: &DeviceFact,
 ) -> Result<(), StateError> {
-    let (import, is_controlled) = (context.command.request, control::is_on(context.state)?);
-    // Each key of a device repeats its listing.
+    let (import, has_two_person_control) = (context.command.request, control::is_on(context.state)?);
+    // An export repeats the listing of a device in the row of each of its keys.
     if !fact.is_news(context.state, import)? {
         return Ok(());
     }
     match fact {
         DeviceFact::Listed(machine, listing) => {
             let (before, mut new) = (access_of(context, machine)?, Stated::by(import, listing.clone()));
-            if is_controlled {
+            if has_two_person_control {
                 let mut after = access_of(context, machine)?;
                 after.usage.listings = before.listings_with(context.state, new.clone())?;
                 for key in first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX)? {
                     let past = KeyPast::of(context.state, key.id)?;
                     if takes_from_user(context.state, &key, (&before, &past), (&after, &past))? {
-                        let what = format!("it has the name of the device {}", listing.device);
-                        new.waits_since = wait(context, machine, what)?;
+                        let description = format!("it has the name of the device {}", listing.device);
+                        new.waits_since = pending_since(context, machine, description)?;
                         break;
                     }
                 }
@@ -43,13 +44,13 @@ pub(super) fn store<S: State>(
         DeviceFact::Key(id, device) => {
             let key: KeyRecord = context.state.required(&id.row_key())?;
             let (before, mut new) = (KeyPast::of(context.state, *id)?, Stated::by(import, *device));
-            if is_controlled {
+            if has_two_person_control {
                 let rights = access_of(context, &key.machine)?;
                 let after =
                     KeyPast { devices: before.devices_with(context.state, new.clone())?, ..before.clone() };
                 if takes_from_user(context.state, &key, (&rights, &before), (&rights, &after))? {
                     new.waits_since =
-                        wait(context, &key.machine, format!("it has keys of the device {device}"))?;
+                        pending_since(context, &key.machine, format!("it has keys of the device {device}"))?;
                 }
             }
             KeyPast { devices: before.devices_with(context.state, new)?, ..before }
@@ -59,16 +60,16 @@ pub(super) fn store<S: State>(
     }
 }
 
-/// Whether a change keeps `key` from a user of its machine.
+/// Whether a current user of the computer would lose `key`, because the change shows it to be another Entra device's.
 fn takes_from_user<R: Rows>(
     rows: &R,
     key: &KeyRecord,
     before: (&Rights, &KeyPast),
     after: (&Rights, &KeyPast),
 ) -> Result<bool, StateError> {
-    for own in before.0.current() {
-        if after.0.is_of_other_device(rows, own, (key, after.1))?
-            && !before.0.is_of_other_device(rows, own, (key, before.1))?
+    for assignment in before.0.current() {
+        if after.0.is_of_other_device(rows, assignment, (key, after.1))?
+            && !before.0.is_of_other_device(rows, assignment, (key, before.1))?
         {
             return Ok(true);
         }
@@ -76,11 +77,16 @@ fn takes_from_user<R: Rows>(
     Ok(false)
 }
 
-/// Counts a change against the importer's daily limit. Beyond it, returns the start of this import, which may have assigned a new user.
-fn wait<S: State>(
+/// Counts a change against the importer's daily limit, and returns `None` if it is within the limit. Otherwise returns
+/// the start of this import: until it is approved, the change applies only to the users and keys added since then.
+fn pending_since<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
-    what: String,
+    description: String,
 ) -> Result<Option<Timestamp>, StateError> {
-    if leave::may_change(context, machine, what)? { Ok(None) } else { leave::began_at(context).map(Some) }
+    if leave::may_change(context, machine, description)? {
+        Ok(None)
+    } else {
+        leave::began_at(context).map(Some)
+    }
 }

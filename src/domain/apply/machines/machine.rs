@@ -1,4 +1,4 @@
-//! Storing what is heard of machines: contacts, names and users.
+//! Resolves computer names, and stores a computer's basic data: its record, names, domain and last check-in.
 
 use super::{earlier, guesses};
 use crate::access::MachineAccess;
@@ -17,21 +17,21 @@ use crate::state::growth::AddedRow as _;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 
-/// The `known` record of a machine, or a new one, first seen at `at`. The caller writes it.
+/// Returns the `existing` record of a computer, or a new one that is first seen at `at`. The caller must write it.
 pub(crate) fn known_or_new<S: State>(
     context: &mut ApplyContext<'_, S>,
-    known: Option<MachineRecord>,
+    existing: Option<MachineRecord>,
     id: &MachineId,
     at: Timestamp,
 ) -> Result<MachineRecord, StateError> {
-    if let Some(known) = known {
-        return Ok(known);
+    if let Some(existing) = existing {
+        return Ok(existing);
     }
     if legacy::NEWCOMER_TAKES_NAME.holds(context.state)? {
         return earlier::new_machine(context, id, at);
     }
     context.imported.machines.added.extend(context.import.map(|_| id.clone()));
-    // A name without a domain stays with the machine that had it first.
+    // Record the order of arrival: the host name without a domain keeps resolving to the computer that had it first.
     if !id.parts().1.is_empty() {
         let earlier_namesakes = machines_of_host(context.state, id.parts().0)?.len();
         if earlier_namesakes > 0 {
@@ -44,8 +44,8 @@ pub(crate) fn known_or_new<S: State>(
     Ok(MachineRecord::first_heard_of(id.clone(), at))
 }
 
-/// The id of the machine that `name` means; a new id if there is none. `domain` is empty if it is not given
-/// apart from the name.
+/// Resolves `name` to a computer's id, which is a new id if no computer has that name. `domain` is empty unless the
+/// caller has given it separately from the name. Also stores a newly learned domain, and notes any use of a guess.
 pub(crate) fn addressed<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
@@ -67,8 +67,8 @@ pub(crate) fn addressed<S: State>(
     guesses::use_label(context, &id, name).map(|()| id)
 }
 
-/// Stores that the device or an import changed the name of a machine from `before` to `after`. The caller has
-/// written the row with the new name.
+/// Updates the name index after a device or an import has changed a computer's name from `before` to `after`. The
+/// caller must already have written the row with the new name.
 pub(crate) fn note_reported_name<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -81,7 +81,7 @@ pub(crate) fn note_reported_name<S: State>(
     let names = reported_names(context.state, machine)?;
     // The device may still use the name that the import dropped, or the other way round.
     let level = lookup::feature_level(context.state)?;
-    // Two computers of one machine report by turns.
+    // If two devices of one record report in turn under different names, both names must stay in the index.
     let device = context.command.source.device();
     let is_in_use = Usage::read(context.state, &machine.row_key())?
         .is_some_and(|usage| usage.has_other_named(device, before));
@@ -94,14 +94,14 @@ pub(crate) fn note_reported_name<S: State>(
     Ok(())
 }
 
-/// Stores the domain of a machine, unless it is known already.
+/// Stores the domain of a computer, unless it already has one.
 pub(crate) fn note_domain<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     domain: &str,
 ) -> Result<(), StateError> {
-    let known = lookup::inventory(context.state, machine)?;
-    let mut description = known.map(|known| known.description).unwrap_or_default();
+    let inventory = lookup::inventory(context.state, machine)?;
+    let mut description = inventory.map(|inventory| inventory.description).unwrap_or_default();
     if real_domain(&description.domain).is_empty() && !real_domain(domain).is_empty() {
         domain.clone_into(&mut description.domain);
         context.state.put(&InventoryRecord { machine: machine.clone(), description });
@@ -109,18 +109,18 @@ pub(crate) fn note_domain<S: State>(
     Ok(())
 }
 
-/// Stores a contact of a machine, known or not, with the users seen on it and its last report. If nothing
-/// else is new, only the time is written.
+/// Stores a check-in of a new or existing computer, with the users seen on it and its last report. If nothing else has
+/// changed, only the small [`LastContact`] row is written.
 pub(crate) fn note_contact<S: State>(
     context: &mut ApplyContext<'_, S>,
-    known: Option<MachineRecord>,
+    existing: Option<MachineRecord>,
     id: &MachineId,
-    seen: Vec<(UserName, Timestamp)>,
-    said: Option<LastReport>,
+    users_seen: Vec<(UserName, Timestamp)>,
+    last_report: Option<LastReport>,
 ) -> Result<(), StateError> {
-    let is_known = known.is_some();
-    note_machine(context, known, id, seen)?;
-    let contact = LastContact { machine: id.clone(), at: context.at, said };
+    let is_known = existing.is_some();
+    note_machine(context, existing, id, users_seen)?;
+    let contact = LastContact { machine: id.clone(), at: context.at, said: last_report };
     if is_known {
         context.state.put(&contact);
     } else {
@@ -129,30 +129,36 @@ pub(crate) fn note_contact<S: State>(
     Ok(())
 }
 
-/// Stores a machine, known or not, without updating its last contact. Only [earlier levels](earlier) pass users in
-/// `seen`; today they are assignments.
+/// Stores a new or existing computer without counting a check-in. Only [earlier feature levels](earlier) pass
+/// `users_seen`; the current level stores users as assignments.
 pub(crate) fn note_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
-    known: Option<MachineRecord>,
+    existing: Option<MachineRecord>,
     id: &MachineId,
-    seen: Vec<(UserName, Timestamp)>,
+    users_seen: Vec<(UserName, Timestamp)>,
 ) -> Result<(), StateError> {
-    let before = known.clone();
-    let mut machine = known_or_new(context, known, id, context.at)?;
-    earlier::note_users(context, &mut machine, seen);
+    let before = existing.clone();
+    let mut machine = known_or_new(context, existing, id, context.at)?;
+    earlier::note_users(context, &mut machine, users_seen);
     if before.as_ref() != Some(&machine) {
         context.state.put(&machine);
     }
     Ok(())
 }
 
-/// Has the next report stored whole, even if it is the same as the last one.
+/// Clears the digest of the last report, so that the next report is stored in full even if it is unchanged.
 pub(crate) fn ask_for_whole_report<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
 ) -> Result<(), StateError> {
-    if let Some(LastContact { machine, at, said: Some(said) }) = lookup::last_contact(context.state, id)? {
-        context.state.put(&LastContact { machine, at, said: Some(LastReport { digest: [0; 32], ..said }) });
+    if let Some(LastContact { machine, at, said: Some(last_report) }) =
+        lookup::last_contact(context.state, id)?
+    {
+        context.state.put(&LastContact {
+            machine,
+            at,
+            said: Some(LastReport { digest: [0; 32], ..last_report }),
+        });
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Giving a machine another id, or joining it with another record of the same computer. First its keys move, some in each
-//! entry, and then everything else.
+//! Renames a computer, or merges two records of the same computer. The keys move first, a limited number in each log
+//! entry, because each must be resealed. Everything else moves after the last key.
 
 use super::{freed_names, holds, labels, machine, review};
 use crate::access::names::MachineName;
@@ -18,7 +18,7 @@ use crate::state::{Row, State, StateError};
 use crate::values::ids::MachineId;
 use crate::values::sealed::sealed_bytes;
 
-/// Renames `from`. Its old name is free for another computer, unless a device has called under it.
+/// Renames `from`. The old name becomes free for another computer, unless a device has enrolled or checked in under it.
 pub(crate) fn rename<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: &MachineId,
@@ -29,7 +29,7 @@ pub(crate) fn rename<S: State>(
     Ok(())
 }
 
-/// Joins `from` with `into`. Both names mean that machine from now on.
+/// Merges `from` into `into`. Both names resolve to the merged computer from now on.
 pub(crate) fn join<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: &MachineId,
@@ -38,7 +38,7 @@ pub(crate) fn join<S: State>(
     join_as(context, from, into, true)
 }
 
-/// As [`join`], for a machine that only keys have named. Its name is free for another computer.
+/// Like [`join`], for a record that has nothing but keys. Its name becomes free for another computer.
 pub(crate) fn join_keys<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: &MachineId,
@@ -68,13 +68,13 @@ fn move_all<S: State>(
     batch::flush(context, from)?;
     batch::flush(context, into)?;
     let mut fingerprints = Vec::new();
-    // The second round finds no keys, or no sealings for them.
+    // A second iteration either finds no more keys, or returns early because the command has no sealings for them.
     while let keys = next_keys(context, from)?
         && !keys.is_empty()
     {
         let moves = keys.iter().map(|key| (key, KeyPlace { machine: into.clone(), ..key.place() })).collect();
-        let (moved, theirs) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
-        // The rest may never follow.
+        let (moved, from_record) = (refile::sealed_for(context, moves)?, access_of(context, from)?);
+        // The remaining keys may never follow, so a partial move must carry approval requirements and doubts along.
         let is_partial = first_keys_of(context.state, from, keys.len() + 1)?.len() > keys.len();
         if is_partial {
             keys.iter().try_for_each(|key| need::keep_with_key(context, key, false))?;
@@ -85,7 +85,7 @@ fn move_all<S: State>(
         }
         for (old, new) in keys.iter().zip(&moved) {
             need::note_former_machine(context, old)?;
-            holds::note_merged(context, &theirs, new)?;
+            holds::note_merged(context, &from_record, new)?;
             refile::store(context, old, new)?;
             let mut sources = KeySources::read(context.state, new.id)?;
             sources
@@ -96,12 +96,12 @@ fn move_all<S: State>(
             context.state.put(&sources);
         }
         edit_id(context, into, |access| {
-            keys.iter().for_each(|key| access.copy_restrictions(&theirs, key.id));
+            keys.iter().for_each(|key| access.copy_restrictions(&from_record, key.id));
         })?;
         fingerprints.extend(keys.iter().map(|key| key.fingerprint));
     }
     begin(context, from, into, is_rename)?;
-    // A merge that makes up for a lost rename frees the name as that did.
+    // A merge that repeats a lost rename frees the old name, as the rename did.
     let is_freed = freed_names::note_repeat(context, (from, into))? && has_no_device(context.state, from)?;
     review::join_rest(context, context.state.required(&from.row_key())?, into, is_rename || keeps_name)?;
     for row in labels::serial_rows(into, from) {
@@ -120,26 +120,26 @@ fn move_all<S: State>(
         .try_for_each(|fingerprint| copies::update_shared_marks(context, fingerprint))?)
 }
 
-/// Notes that the keys of `from` are on their way to `into`. A rename takes the life of the machine along.
+/// Records that the keys of `from` are moving to `into`. A rename also copies the retirements and the Lost status.
 fn begin<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: &MachineId,
     into: &MachineId,
     is_rename: bool,
 ) -> Result<(), StateError> {
-    // The access of a machine that an older release stored is converted from its keys, so it needs them.
+    // A record from an older release is converted using its keys, so convert it before they move.
     edit_id(context, from, |_| ())?;
     freed_names::begin_move(context, (from, into))?;
-    let (known, theirs) = (lookup::machine(context.state, into)?, access_of(context, from)?);
-    machine::note_machine(context, known, into, Vec::new())?;
+    let (existing, from_record) = (lookup::machine(context.state, into)?, access_of(context, from)?);
+    machine::note_machine(context, existing, into, Vec::new())?;
     edit_id(context, into, |access| {
         if access.absorbing.replace(from.clone()).is_none() && is_rename {
-            access.life = theirs.released.life;
+            access.life = from_record.released.life;
         }
     })
 }
 
-/// As many keys of a machine as one command can move.
+/// The next keys of a computer, as many as one command can move.
 fn next_keys<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,

@@ -1,4 +1,4 @@
-//! The commands that import, correct and erase machines.
+//! The commands that import, correct and erase computers. The code calls a computer a *machine*.
 
 pub(super) mod changes;
 pub(super) mod correction;

@@ -1,12 +1,12 @@
-//! Migration of machines that releases below feature level 7 stored.
+//! Migrates the computers that were stored below feature level 7.
 //!
-//! Those releases knew a machine by its id alone. A machine with two names was stored as two, and none has
-//! rows for its other names. The leader goes over all machines once, works out the
-//! [migration](MachineMigration) of each and proposes it. Here it is done, if it is still due.
+//! Those releases knew a computer only by its id. So a computer with two names was stored twice, and no computer has
+//! index rows for its other names. The leader scans all computers once, and proposes the [migration](MachineMigration)
+//! that each needs. This module applies the migration if it is still needed.
 //!
-//! Two records of one machine are joined: first their keys, some at a time, sealed for the machine that
-//! stays; then everything else, with an audit record. Repeating a step changes nothing, so the migration may
-//! stop anywhere and begin again.
+//! Two records of one computer are merged in steps: first the keys, in batches, resealed for the record that stays;
+//! then everything else, with an audit record. Repeating a step changes nothing, so the migration can be interrupted
+//! and restarted at any point. Renames and merges share the last step, [`join_rest`].
 
 use super::{earlier, labels, machine};
 use crate::access::MachineAccess;
@@ -34,17 +34,17 @@ use crate::state::{Row, Rows, State, StateError};
 use crate::values::ids::{Invalid, MachineId};
 use crate::values::typed::lower;
 
-/// Most machines of one command.
+/// The maximum number of computers in one command.
 pub const REVIEWED_PER_ENTRY_MAX: usize = 256;
 
-/// The migration that a machine needs.
+/// The migration that a computer needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MachineMigration {
-    /// None.
+    /// No migration is needed.
     Nothing,
-    /// Write the rows for its names.
+    /// Write the index rows for its names.
     Names,
-    /// Join it with this machine.
+    /// Merge it into this computer.
     Join(MachineId),
 }
 
@@ -64,7 +64,7 @@ pub fn due<S: Rows>(rows: &S, machine: &MachineId) -> Result<MachineMigration, S
     Ok(MachineMigration::Nothing)
 }
 
-/// The rows by which a machine is found under its names.
+/// The index rows for a computer's id and its reported names.
 pub(crate) fn names_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
     Ok(id.name().into_iter().chain(names::reported_names(rows, id)?).collect())
 }
@@ -78,20 +78,20 @@ pub(crate) fn apply<S: State>(
         let expected = format!("at most {REVIEWED_PER_ENTRY_MAX} at once, not {}", machines.len());
         return Err(Invalid::new("machines", expected).into());
     }
-    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    let key_version = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
     if machines.is_empty() && context.state.row::<ReviewRecord>(ONLY_ROW)?.is_none() {
         context.state.put(&ReviewRecord { done_at: context.at });
     }
     for ReviewedMachine { machine, into, keys } in machines {
-        let Some(known) = lookup::machine(context.state, machine)? else { continue };
+        let Some(record) = lookup::machine(context.state, machine)? else { continue };
         match (due(context.state, machine)?, into) {
             (MachineMigration::Names, None) => {
                 names_of(context.state, machine)?.iter().for_each(|name| context.state.put(name));
             }
-            (MachineMigration::Join(same), Some(into)) if same == *into => {
-                join(context, known, into, keys, current)?
+            (MachineMigration::Join(duplicate), Some(into)) if duplicate == *into => {
+                join(context, record, into, keys, key_version)?
             }
-            // The state changed since the leader looked. It looks again.
+            // The state has changed since the leader's scan. The leader will check this computer again.
             _ => {}
         }
     }
@@ -104,27 +104,27 @@ fn join<S: State>(
     machine: MachineRecord,
     into: &MachineId,
     keys: &[ResealedKey],
-    current: u32,
+    key_version: u32,
 ) -> Result<(), StateError> {
     let older: Vec<OlderKey> = context.state.rows(&OlderKey::prefix(&machine.id), None, FIND_ROWS_MAX)?;
-    let mut own: Vec<MachineKey> =
+    let mut target_keys: Vec<MachineKey> =
         context.state.rows(&MachineKey::prefix(into), None, KEYS_PER_MACHINE_MAX)?;
     for resealed in keys {
         let Some(key) = lookup::key(context.state, resealed.key_id)?.filter(|key| key.machine == machine.id)
         else {
             continue;
         };
-        let Some(key) = reseal::with_new_sealing(key, resealed, current) else { continue };
+        let Some(key) = reseal::with_new_sealing(key, resealed, key_version) else { continue };
         context.state.delete::<MachineKey>(&MachineKey::row_key(&machine.id, key.id));
         for row in older.iter().filter(|row| row.key_id == key.id) {
             context.state.delete::<OlderKey>(&row.key());
         }
-        if older.iter().any(|row| row.key_id == key.id) || !capacity::free_slot(context, &mut own)? {
+        if older.iter().any(|row| row.key_id == key.id) || !capacity::free_slot(context, &mut target_keys)? {
             capacity::archive(context, into, key.id)?;
         } else {
             let row = MachineKey { machine: into.clone(), key_id: key.id, fingerprint: key.fingerprint };
             context.state.put_new(&row);
-            own.push(row);
+            target_keys.push(row);
         }
         context.state.put(&KeyRecord { machine: into.clone(), ..key });
     }
@@ -138,12 +138,13 @@ fn join<S: State>(
     Ok(())
 }
 
-/// Moves all but the keys of a machine, and deletes it. Unless it `shows_use`, a retired `into` stays retired.
+/// Moves everything except the keys from `from` to `into`, and deletes `from`. A retired `into` is reactivated only if
+/// `from` is not retired and `may_reactivate` is set.
 pub(crate) fn join_rest<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: MachineRecord,
     into: &MachineId,
-    shows_use: bool,
+    may_reactivate: bool,
 ) -> Result<(), StateError> {
     if legacy::NO_ASSIGNMENTS.holds(context.state)? {
         return earlier::join_rest(context, from, into);
@@ -151,31 +152,34 @@ pub(crate) fn join_rest<S: State>(
     let domain = delete_names(context, &from.id)?;
     let machine: MachineRecord = context.state.required(&into.row_key())?;
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    let mut theirs = Rights::read(context.state, &from, context.at)?;
-    // A record has one serial number. If another goes on meaning it, a release or a purge must know of that.
-    if let Some((own, other)) = edit.access.serial.as_ref().zip(theirs.serial.clone())
-        && !(edit.access.is_by_name || own.has_host_of(&other) || from.id.has_host_of(&other))
-        && names::resolve(context.state, &other, "")?.id() == from.id
+    let mut from_record = Rights::read(context.state, &from, context.at)?;
+    // A record has only one serial number. If that of `from` differs and keeps resolving to the computer, keep it as a
+    // former id, so that a release or a purge frees it.
+    if let Some((into_serial, from_serial)) = edit.access.serial.as_ref().zip(from_record.serial.clone())
+        && !(edit.access.is_by_name
+            || into_serial.has_host_of(&from_serial)
+            || from.id.has_host_of(&from_serial))
+        && names::resolve(context.state, &from_serial, "")?.id() == from.id
     {
-        theirs.former_ids.push(other);
+        from_record.former_ids.push(from_serial);
     }
-    move_labels(context, &theirs, into)?;
+    move_labels(context, &from_record, into)?;
     // One computer is in use if either of its records is.
-    if shows_use && theirs.life.retirement().is_none() {
+    if may_reactivate && from_record.life.retirement().is_none() {
         super::life::bring_back(context, &mut edit, false);
     }
-    let are_both_imported = !theirs.imports.is_empty() && !edit.access.imports.is_empty();
-    edit.access.absorb(theirs);
+    let are_both_imported = !from_record.imports.is_empty() && !edit.access.imports.is_empty();
+    edit.access.absorb(from_record);
     if !edit.access.is_by_name {
         if are_both_imported {
             let changes = edit.access.changes_of_owner();
             edit.access.close_keys_at(context.state, &changes)?;
         }
-        let all = edit.access.assignments.clone();
+        let assignments_before = edit.access.assignments.clone();
         edit.access.end_lapsed(context.state, context.at)?;
         edit.access.bound_assignments();
-        need::keep_with_machine(context, &mut edit.access, &all)?;
-        // Whoever has agreed that one of them was found did not know of the other.
+        need::keep_with_machine(context, &mut edit.access, &assignments_before)?;
+        // Cancel any request to clear the Lost status of either record: its approver did not know of the other.
         [&from.id, into].into_iter().try_for_each(|id| endings::strike(context, &Deed::EndLoss, id))?;
     }
     for user in indexed_users(context.state, &from)?.values() {
@@ -186,7 +190,7 @@ pub(crate) fn join_rest<S: State>(
     edit.finish(context)
 }
 
-/// Deletes the rows by which a machine is found under its names, and returns its domain.
+/// Deletes the index rows for a computer's names, and returns its domain.
 pub(super) fn delete_names<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -215,16 +219,19 @@ pub(super) fn join_records<S: State>(
     context.state.delete::<MachineRecord>(&id.row_key());
 
     compliance::join(context, &id, into)?;
-    if let Some(theirs) = lookup::inventory(context.state, &id)? {
-        let own = lookup::inventory(context.state, into)?.map(|own| own.description);
-        let description = own.map_or_else(|| theirs.description.clone(), |own| own.or(&theirs.description));
+    if let Some(from_inventory) = lookup::inventory(context.state, &id)? {
+        let into_description = lookup::inventory(context.state, into)?.map(|row| row.description);
+        let description = into_description.map_or_else(
+            || from_inventory.description.clone(),
+            |into_description| into_description.or(&from_inventory.description),
+        );
         context.state.put(&InventoryRecord { machine: into.clone(), description });
         context.state.delete::<InventoryRecord>(&id.row_key());
     }
-    if let Some(theirs) = lookup::exemption(context.state, &id)? {
+    if let Some(exemption) = lookup::exemption(context.state, &id)? {
         context.state.delete::<Exemption>(&id.row_key());
         if lookup::exemption(context.state, into)?.is_none() {
-            context.state.put(&Exemption { machine: into.clone(), ..theirs });
+            context.state.put(&Exemption { machine: into.clone(), ..exemption });
         }
     }
     machine::note_domain(context, into, domain)?;
@@ -232,7 +239,7 @@ pub(super) fn join_records<S: State>(
     Ok(())
 }
 
-/// Makes the serial number and the further names of a machine find `into` instead.
+/// Points the index rows for the serial number, former ids and other names of `from` at `into`.
 fn move_labels<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: &MachineAccess,
@@ -241,7 +248,7 @@ fn move_labels<S: State>(
     for row in labels::name_rows(from) {
         if context.state.row::<MachineName>(&row.key())?.is_some() {
             context.state.delete::<MachineName>(&row.key());
-            // A machine needs no row for its own name.
+            // A computer needs no index row for its own host name.
             if row.host != lower(into.parts().0) {
                 context.state.put(&MachineName { machine: into.clone(), ..row });
             }

@@ -1,4 +1,6 @@
-//! Joining the keys and the machines of an import by their [source's id](crate::access::sources). Repeating it changes nothing.
+//! Matches imported keys to computers by [source id](crate::access::sources), the id that a computer has in Entra,
+//! Fleet or Jamf. A key that arrives without a computer name is stored under that id, and moves to its computer once a
+//! row links the id to a name. Repeating a command changes nothing.
 
 use uuid::Uuid;
 
@@ -46,7 +48,7 @@ pub(crate) fn apply<S: State>(
     )?;
     links.iter().try_for_each(SourceLink::check)?;
     imports::begin(context)?;
-    // First, so that they move with a machine that is renamed or joined.
+    // Store the facts first, so that they move along if a link renames or merges their computer.
     facts.iter().try_for_each(|fact| listings::store(context, fact))?;
     refile::for_each(&uncontested(context, links)?, |link| store(context, link))?;
     for fact in facts {
@@ -59,7 +61,7 @@ pub(crate) fn apply<S: State>(
     Ok(Reply::AccessChanged)
 }
 
-/// Leaves out the links that give one GUID to two machines. These would take its keys from each other without end.
+/// Filters out links that give one GUID to two computers, which would take the GUID's keys from each other endlessly.
 fn uncontested<'l, S: State>(
     context: &ApplyContext<'_, S>,
     links: &'l [SourceLink],
@@ -69,15 +71,16 @@ fn uncontested<'l, S: State>(
         let guid = link.source.guid().filter(|_| !link.is_apart && !link.lacks_machine());
         claims.push((guid, link.label.place(context.state)?.id(), link));
     }
-    let free = claims.iter().filter(|(guid, machine, link)| {
-        claims.iter().filter(|other| guid.is_some() && other.0 == *guid).all(|(_, theirs, other)| {
+    let consistent = claims.iter().filter(|(guid, machine, link)| {
+        claims.iter().filter(|other| guid.is_some() && other.0 == *guid).all(|(_, other_machine, other)| {
             let mut serials = link.label.serial.iter().zip(&other.label.serial);
-            theirs == machine && serials.all(|(one, two)| one.has_host_of(two))
+            other_machine == machine && serials.all(|(one, two)| one.has_host_of(two))
         })
     });
-    Ok(free.map(|(_, _, link)| *link).collect())
+    Ok(consistent.map(|(_, _, link)| *link).collect())
 }
 
+/// Applies the [`LinkChange`] that `link` causes, if any.
 fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Result<(), ApplyError> {
     let Some(change) = link.change(context.state, context.import)? else { return Ok(()) };
     let (id, import) = (link.label.place(context.state)?.id(), context.import);
@@ -91,8 +94,8 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             return Ok(confirm(context, &id, link)?);
         }
         LinkChange::Agrees(key) => {
-            let of_id = witnesses_of_id(&access_of(context, &id)?.usage, &link.source);
-            note_agreement(context, &key, (&link.source, of_id.all()), import)?;
+            let id_imports = witnesses_of_id(&access_of(context, &id)?.usage, &link.source);
+            note_agreement(context, &key, (&link.source, id_imports.all()), import)?;
             return Ok(edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?);
         }
         LinkChange::Followed(keys) => {
@@ -101,16 +104,16 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
         LinkChange::OfNamesake(keys) => return Ok(note_namesake(context, link, &id, &keys)?),
         LinkChange::Id(None) => claim_repeated_keys(context, &id, &link.source)?,
         LinkChange::Id(Some(before)) => {
-            match unjoin(context, &before, &link.source, format!("keys move to {id}"))? {
-                Unjoined::Waits => return Ok(()),
-                Unjoined::Never => drop_id(context, &before, &link.source)?,
-                Unjoined::Done => {}
+            match detach_id(context, &before, &link.source, format!("keys move to {id}"))? {
+                Detached::Waits => return Ok(()),
+                Detached::Never => drop_id(context, &before, &link.source)?,
+                Detached::Done => {}
             }
             if !first_keys_of(context.state, &before, 1)?.is_empty() {
                 edit_id(context, &before, |access| note_import(&mut access.usage, &link.source, None))?;
             }
             guesses::note_moved(context, (&before, &id), &Evidence::Id(link.source.clone()))?;
-            // The keys that came by the id are under it again, and now join the row's machine.
+            // The id's keys are stored under the id itself again. The second pass moves them to the row's computer.
             return store(context, link);
         }
         LinkChange::Join(from) => {
@@ -131,11 +134,12 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             let keys = first_keys_of(context.state, &from, REFILED_PER_ENTRY_MAX)?;
             let mut guess =
                 guesses::make(context, (&from, &id), Evidence::Id(link.source.clone()), merge::rename)?;
-            // A lost move of a key refutes it too.
+            // Link the guess to the keys as well, because a key move that a restore has lost also refutes it.
             guess.close();
             for key in keys {
                 let joined = KeyPast::of(context.state, key.id)?.joined;
-                if link.key == Some(key.id) || joined.is_some_and(|own| own.source.has_host_of(&link.source))
+                if link.key == Some(key.id)
+                    || joined.is_some_and(|joined| joined.source.has_host_of(&link.source))
                 {
                     guesses::note(context, &id, Guess { evidence: Evidence::Key(key.id), ..guess.clone() })?;
                 }
@@ -146,7 +150,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
     forget_unused_ids(context, &id)?;
     let (now, mut has_room) = (context.at, false);
     edit_id(context, &id, |access| {
-        access.former_ids.retain(|known| !known.has_host_of(&link.source));
+        access.former_ids.retain(|former_id| !former_id.has_host_of(&link.source));
         has_room = access.former_ids.len() < FORMER_IDS_MAX;
         if has_room {
             access.former_ids.push(link.source.clone());
@@ -164,16 +168,18 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
     Ok(confirm(context, &id, link)?)
 }
 
+/// Adds the current import to the supporting imports of the guesses that `link` agrees with.
 fn confirm<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     link: &SourceLink,
 ) -> Result<(), StateError> {
     let renames = renames_of(context.state, machine)?;
-    guesses::confirm(context, machine, |own| link.says(own, &renames))
+    guesses::confirm(context, machine, |guess| link.says(guess, &renames))
 }
 
-/// Lets the first row that has repeated a key of `machine` under the unknown id `source` speak for it, because it has that id now.
+/// Called when `machine` gets the id `source`. An earlier import may have repeated one of its keys under that id while
+/// the id was unknown. The first such import now gets a claim on the key, because it turns out to agree.
 fn claim_repeated_keys<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -181,8 +187,11 @@ fn claim_repeated_keys<S: State>(
 ) -> Result<(), StateError> {
     let Some(device) = source.guid() else { return Ok(()) };
     for key in first_keys_of(context.state, machine, REFILED_PER_ENTRY_MAX)? {
-        let stated = KeyPast::of(context.state, key.id)?.devices.into_iter().filter(|own| own.fact == device);
-        for import in stated.flat_map(|own| own.imports) {
+        let stated = KeyPast::of(context.state, key.id)?
+            .devices
+            .into_iter()
+            .filter(|statement| statement.fact == device);
+        for import in stated.flat_map(|statement| statement.imports) {
             let mut sources = KeySources::read(context.state, key.id)?;
             let log = context.state.row::<ImportLog>(&import.row_key())?;
             if let Some(ruling) = sources.ruling().cloned()
@@ -201,7 +210,7 @@ fn claim_repeated_keys<S: State>(
     Ok(())
 }
 
-/// Notes a guess if the row of `device` comes to `machine` by an id or a key that only earlier imports have put there.
+/// Records a guess if the row of `device` was matched to `machine` by an id or a key that only earlier imports support.
 fn note_row_by_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -209,38 +218,47 @@ fn note_row_by_id<S: State>(
     facts: &[DeviceFact],
 ) -> Result<(), ApplyError> {
     let (rights, id) = (access_of(context, machine)?, &device.to_string().parse::<MachineId>()?);
-    let has_id = rights.former_ids.iter().chain([machine]).any(|own| own.has_host_of(id));
-    let mut said_by = witnesses_of_id(&rights.usage, id);
+    let has_id = rights.former_ids.iter().chain([machine]).any(|machine_id| machine_id.has_host_of(id));
+    let mut supporters = witnesses_of_id(&rights.usage, id);
     for fact in facts.iter().filter(|_| !has_id) {
-        if let DeviceFact::Key(key, own) = fact
-            && *own == device
+        if let DeviceFact::Key(key, key_device) = fact
+            && *key_device == device
             && let Some(key) = lookup::key(context.state, *key)?.filter(|key| key.machine == *machine)
         {
-            said_by = rights.witnesses_of(context.state, &key)?;
+            supporters = rights.witnesses_of(context.state, &key)?;
         }
     }
-    let known = rights.usage.renames.guess_of_label(id);
-    if context.import.is_none_or(|own| !known.map_or(&said_by, |guess| &guess.said_by).may_lack(own)) {
+    let existing_guess = rights.usage.renames.guess_of_label(id);
+    if context
+        .import
+        .is_none_or(|import| !existing_guess.map_or(&supporters, |guess| &guess.said_by).may_lack(import))
+    {
         return Ok(());
     }
-    Ok(guesses::use_id(context, (machine, id), said_by, context.import)?)
+    Ok(guesses::use_id(context, (machine, id), supporters, context.import)?)
 }
 
-/// Notes that the import `by` has only `key` and the id `source`. It speaks for either place because of the other, so the guess falls
-/// with the imports of both.
+/// Records a guess for a row of the import `by` that has `key` and the id `source`, but no computer name. The row
+/// confirms the key's computer only through the id, and the reverse. So the guess depends on both `id_imports` and the
+/// key's first import.
 fn note_agreement<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
-    (source, of_id): (&MachineId, &[RequestId]),
+    (source, id_imports): (&MachineId, &[RequestId]),
     by: Option<RequestId>,
 ) -> Result<(), StateError> {
-    let of_key = access_of(context, &key.machine)?.witnesses_of(context.state, key)?;
-    let Some(first) = of_key.all().first() else { return Ok(()) };
-    let said_by = of_id.iter().filter(|own| *own != first).chain([first]).filter(|own| Some(**own) != by);
-    guesses::use_id(context, (&key.machine, source), Witnesses::of(said_by.copied()), by)
+    let key_imports = access_of(context, &key.machine)?.witnesses_of(context.state, key)?;
+    let Some(first) = key_imports.all().first() else { return Ok(()) };
+    let supporters = id_imports
+        .iter()
+        .filter(|import| *import != first)
+        .chain([first])
+        .filter(|import| Some(**import) != by);
+    guesses::use_id(context, (&key.machine, source), Witnesses::of(supporters.copied()), by)
 }
 
-/// Keeps `keys` from the users of `machine`. While that waits for a second person, it holds for new users only.
+/// Marks `keys` as belonging to another computer with the same name, so that the users of `machine` do not get them.
+/// While this change waits for approval, it applies only to new users.
 fn note_namesake<S: State>(
     context: &mut ApplyContext<'_, S>,
     link: &SourceLink,
@@ -248,20 +266,22 @@ fn note_namesake<S: State>(
     keys: &[KeyRecord],
 ) -> Result<(), StateError> {
     let mut since = Timestamp(0);
-    let what = format!("it has keys of another computer, {}", link.source);
-    if access_of(context, machine)?.current().next().is_some() && !may_change(context, machine, what)? {
+    let description = format!("it has keys of another computer, {}", link.source);
+    if access_of(context, machine)?.current().next().is_some() && !may_change(context, machine, description)?
+    {
         // This import may have assigned the new user already, even days ago.
         since = imports::log(context)?.map_or(context.at, |log| log.began_at);
     }
     edit_pasts(context, keys, |_, past| {
-        let since = past.namesake.as_ref().map_or(since, |known| known.since.min(since));
+        let since = past.namesake.as_ref().map_or(since, |earlier| earlier.since.min(since));
         past.namesake = Some(Namesake { source: link.source.clone(), since });
     })
 }
 
+/// Adds `import` to the imports that support the id `source`, up to [`CLAIMS_MAX`].
 fn note_import(usage: &mut Usage, source: &MachineId, import: Option<RequestId>) {
-    let known = usage.source_imports.keys().find(|known| known.has_host_of(source));
-    let imports = usage.source_imports.entry(known.unwrap_or(source).clone()).or_default();
+    let stored_id = usage.source_imports.keys().find(|stored_id| stored_id.has_host_of(source));
+    let imports = usage.source_imports.entry(stored_id.unwrap_or(source).clone()).or_default();
     imports.extend(import.filter(|import| imports.len() < CLAIMS_MAX && !imports.contains(import)));
 }
 
@@ -278,14 +298,14 @@ fn edit_pasts<S: State>(
     Ok(())
 }
 
-/// Whether `key` has come by an id that `machine` does not have.
+/// Whether `key` was matched to its computer by a source id that `machine` does not have.
 pub(super) fn lacks_id_of<R: Rows>(rows: &R, machine: &MachineId, key: KeyId) -> Result<bool, StateError> {
     let Some(Joined { source, .. }) = KeyPast::of(rows, key)?.joined else { return Ok(false) };
     let mut ids = stated_ids_of(rows, machine)?.into_keys().chain(source_ids_of(rows, machine)?);
-    Ok(!machine.has_host_of(&source) && !ids.any(|own| own.has_host_of(&source)))
+    Ok(!machine.has_host_of(&source) && !ids.any(|id| id.has_host_of(&source)))
 }
 
-/// Notes that `key` has come from another machine.
+/// Records, after `key` has moved, whether its new computer lacks the source id by which the key was matched.
 pub(crate) fn note_moved<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -298,7 +318,8 @@ pub(crate) fn note_moved<S: State>(
     Ok(())
 }
 
-/// Takes back the ids that `import` has stated for `machine`. Returns false if that waits for a second person.
+/// Removes the support of `import` from the source ids of `machine`, and detaches the ids that no other import
+/// supports. Returns false if that waits for approval.
 pub(super) fn undo<S: State>(
     context: &mut ApplyContext<'_, S>,
     import: RequestId,
@@ -313,11 +334,11 @@ pub(super) fn undo<S: State>(
         }
         let was_first = imports.first() == Some(&import);
         imports.retain(|other| *other != import);
-        match imports.is_empty().then(|| unjoin(context, machine, &source, String::new())).transpose()? {
-            Some(Unjoined::Waits) => return Ok(false),
-            Some(Unjoined::Done) => {}
-            // The id keeps the keys that stay from the users of a namesake.
-            Some(Unjoined::Never) | None => {
+        match imports.is_empty().then(|| detach_id(context, machine, &source, String::new())).transpose()? {
+            Some(Detached::Waits) => return Ok(false),
+            Some(Detached::Done) => {}
+            // Keep the id: it withholds the remaining keys from the users of another computer with the same name.
+            Some(Detached::Never) | None => {
                 was_first.then(|| freed_names::take_key(context, machine)).transpose()?;
                 edit_id(context, machine, |access| {
                     drop(access.usage.source_imports.insert(source, imports))
@@ -328,47 +349,49 @@ pub(super) fn undo<S: State>(
     Ok(true)
 }
 
-enum Unjoined {
+enum Detached {
     Done,
-    /// It needs a second person.
+    /// The change waits for approval.
     Waits,
-    /// A device or an officer has confirmed the place of a key.
+    /// The id cannot be detached, because a device or an officer has confirmed that one of its keys belongs here.
     Never,
 }
 
-/// Takes `source` from `machine`, and the keys that came by it back to it. A request for that lists `what`.
-fn unjoin<S: State>(
+/// Removes the id `source` from `machine`, and moves the keys that were matched by that id back to a record named after
+/// the id. `description` appears in the request for approval, if one is needed.
+fn detach_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     source: &MachineId,
-    what: String,
-) -> Result<Unjoined, ApplyError> {
+    description: String,
+) -> Result<Detached, ApplyError> {
     let (access, mut keys) = (access_of(context, machine)?, Vec::new());
-    for known in keys_of(context.state, &context.state.required(&machine.row_key())?)? {
-        let key = known.key;
+    for stored in keys_of(context.state, &context.state.required(&machine.row_key())?)? {
+        let key = stored.key;
         if !KeyPast::of(context.state, key.id)?
             .joined
-            .is_some_and(|own| own.source.has_host_of(source) && !own.has_left)
+            .is_some_and(|joined| joined.source.has_host_of(source) && !joined.has_left)
         {
             continue;
         }
         if KeySources::read(context.state, key.id)?.is_vouched() || !access.rests_on_imports(&key) {
-            return Ok(Unjoined::Never);
+            return Ok(Detached::Never);
         }
         keys.push(key);
     }
-    let leave = match (!keys.is_empty()).then(|| Leave::for_other(context, machine, what)).transpose()? {
-        Some(None) => return Ok(Unjoined::Waits),
-        leave => leave.flatten(),
-    };
-    // The command comes again if a key lacks its sealing. So those are asked for first, and the id goes last.
-    let back = |key: &KeyRecord| KeyPlace { machine: source.clone(), ..key.place() };
+    let leave =
+        match (!keys.is_empty()).then(|| Leave::for_other(context, machine, description)).transpose()? {
+            Some(None) => return Ok(Detached::Waits),
+            leave => leave.flatten(),
+        };
+    // The command is retried if a key must be resealed. So ask for the sealings first, and remove the id last.
+    let place_under_id = |key: &KeyRecord| KeyPlace { machine: source.clone(), ..key.place() };
     refile::sealed_for(
         context,
-        keys.iter().take(REFILED_PER_ENTRY_MAX).map(|key| (key, back(key))).collect(),
+        keys.iter().take(REFILED_PER_ENTRY_MAX).map(|key| (key, place_under_id(key))).collect(),
     )?;
     for key in &keys {
-        refile::to_place(context, key, back(key))?;
+        refile::to_place(context, key, place_under_id(key))?;
         let mut sources = KeySources::read(context.state, key.id)?;
         sources
             .claims
@@ -380,10 +403,10 @@ fn unjoin<S: State>(
     }
     drop_id(context, machine, source)?;
     leave.map(|leave| leave.use_up(context)).transpose()?;
-    Ok(Unjoined::Done)
+    Ok(Detached::Done)
 }
 
-/// If `machine` has had many ids, forgets those that it has lost and by which none of its keys has come.
+/// Once `machine` has had many source ids, forgets those that it no longer has and that matched none of its keys.
 fn forget_unused_ids<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -393,10 +416,10 @@ fn forget_unused_ids<S: State>(
     }
     let mut used = source_ids_of(context.state, machine)?;
     for key in first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX)? {
-        used.extend(KeyPast::of(context.state, key.id)?.joined.map(|own| own.source));
+        used.extend(KeyPast::of(context.state, key.id)?.joined.map(|joined| joined.source));
     }
     edit_id(context, machine, |access| {
-        access.usage.source_imports.retain(|id, _| used.iter().any(|own| own.has_host_of(id)))
+        access.usage.source_imports.retain(|id, _| used.iter().any(|used_id| used_id.has_host_of(id)))
     })
 }
 
@@ -409,7 +432,7 @@ fn drop_id<S: State>(
     edit_id(context, machine, |access| access.usage.source_imports.retain(|id, _| !id.has_host_of(source)))
 }
 
-/// Lets `source` no longer lead to `machine`. An undo still finds the keys that have come by it.
+/// Stops `source` from resolving to `machine`. Unlike after [`drop_id`], an undo still finds the keys that it matched.
 fn free_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,

@@ -1,8 +1,9 @@
-//! Taking back an import. The node finds the keys and machines that it has named, and proposes some at a time: first the
-//! keys, then the machines. Repeating a step changes no key and no machine.
+//! Undoes an import. The node finds the keys and computers that the import named, and proposes them in batches: first
+//! the keys, then the computers. Repeating a batch changes no key and no computer.
 //!
-//! A key cannot go back to a machine that was purged, or has lost its name or the key's id. It stays where it is, and is disputed.
-//! So is one whose place depends on imports that are not remembered, because those may be undone too.
+//! A key that the import moved goes back to its former computer, unless that computer was purged, or has since lost its
+//! name or the source id that the key came by. Such a key stays where it is, and becomes disputed. A key also becomes
+//! disputed if its computer depends on imports that are no longer remembered, because those may be undone too.
 
 use super::{erase, freed_names, guesses, life, machine, sources};
 use crate::access::disclosure;
@@ -45,7 +46,7 @@ pub(crate) fn apply<S: State>(
     };
     leave::guard_undo(context, &log)?;
     if !allows(context.by().role, Operation::Correct) && legacy::SIX_SECOND_PERSONS.holds(context.state)? {
-        keys.iter().try_for_each(|id| check_stays_guarded(context, import, *id))?;
+        keys.iter().try_for_each(|id| check_still_requires_approval(context, import, *id))?;
     }
     let began_at = log.began_at;
     context.import = Some(import);
@@ -55,19 +56,20 @@ pub(crate) fn apply<S: State>(
     }
     batch::run(context, |context| refile::for_each(keys, |id| undo_key(context, (import, began_at), *id)))?;
     refile::for_each(machines, |machine| {
-        let are_rows_gone = undo_machine(context, import, machine)?;
-        Ok(guesses::undo(context, import, machine, are_rows_gone)?)
+        let are_rows_undone = undo_machine(context, import, machine)?;
+        Ok(guesses::undo(context, import, machine, are_rows_undone)?)
     })?;
-    // Only the first step has an audit record. Without this, `salvage` would not notice that a restore has lost the others.
+    // Only the first batch is audited. Without this marker, a salvage would not notice that a restore lost later ones.
     if !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
         Subject::Undo(import).decide(context.state, context.at);
     }
     Ok(Reply::Corrected)
 }
 
-/// At level 12, no key keeps its need. An undo needs no secret, so an importer could take any key out of its need for an approval: by moving it back, or by
-/// withdrawing it in favour of a copy on another machine.
-fn check_stays_guarded<S: State>(
+/// Refuses an importer's undo that would let a key be revealed without approval. At level 12, that requirement does not
+/// follow a key to another computer. An undo needs no secret, so an importer could otherwise remove it from any key, by
+/// moving the key back or by withdrawing it in favour of a copy on another computer.
+fn check_still_requires_approval<S: State>(
     context: &ApplyContext<'_, S>,
     import: RequestId,
     id: KeyId,
@@ -97,6 +99,8 @@ fn check_stays_guarded<S: State>(
     Ok(())
 }
 
+/// Removes the claim of `import` on a key. The remaining claims decide where the key goes; without any, it is
+/// withdrawn. A key that a device has also sent is neither moved nor withdrawn.
 fn undo_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     (import, began_at): (RequestId, Timestamp),
@@ -106,31 +110,35 @@ fn undo_key<S: State>(
     else {
         return Ok(());
     };
-    let own = sources.claims.iter().position(|claim| claim.import == Some(import));
-    let has_placed = own.is_some_and(|place| place == 0 || sources.claims[place].overrules);
+    let claim_index = sources.claims.iter().position(|claim| claim.import == Some(import));
+    let has_placed = claim_index.is_some_and(|index| index == 0 || sources.claims[index].overrules);
     sources.claims.retain(|claim| claim.import != Some(import));
-    if own.is_some() {
-        let is_free = access_of(context, &key.machine)?.rests_on_imports(&key);
-        let is_taken = is_free
+    if claim_index.is_some() {
+        let is_only_imported = access_of(context, &key.machine)?.rests_on_imports(&key);
+        let leaves_its_users = is_only_imported
             && !key.state.is_disputed_or_withdrawn()
-            && (sources.is_in_doubt() || sources.ruling().is_none_or(|own| own.machine != key.machine));
-        let leave =
-            match is_taken.then(|| Leave::for_other(context, &key.machine, String::new())).transpose()? {
-                Some(None) => return Ok(()),
-                leave => leave.flatten(),
-            };
-        // Before the claim goes: it is how a later attempt finds the key.
-        if let Some(ruling) = sources.ruling().filter(|_| is_free) {
+            && (sources.is_in_doubt() || sources.ruling().is_none_or(|ruling| ruling.machine != key.machine));
+        let leave = match leaves_its_users
+            .then(|| Leave::for_other(context, &key.machine, String::new()))
+            .transpose()?
+        {
+            // The daily limit is used up, so this key waits for approval.
+            Some(None) => return Ok(()),
+            leave => leave.flatten(),
+        };
+        // Move the key before removing the claim: if the move needs resealing, the retry finds the key by that claim.
+        if let Some(ruling) = sources.ruling().filter(|_| is_only_imported) {
             let machine = machine::addressed(context, &ruling.machine, "")?;
             // The name may have gone to another computer since.
-            let known = access_of(context, &machine)?;
-            let is_newer = !ruling.import.is_some_and(|import| known.is_named_by(import))
-                && lookup::machine(context.state, &machine)?.is_none_or(|known| known.first_seen > began_at);
-            let is_gone = machine != key.machine
-                && (is_newer
+            let former_record = access_of(context, &machine)?;
+            let is_another_computer = !ruling.import.is_some_and(|import| former_record.is_named_by(import))
+                && lookup::machine(context.state, &machine)?
+                    .is_none_or(|record| record.first_seen > began_at);
+            let is_former_machine_gone = machine != key.machine
+                && (is_another_computer
                     || (!ruling.overrules && sources::lacks_id_of(context.state, &machine, id)?)
-                    || known.usage.renames.sorted_at >= Some(key.escrowed_at));
-            if is_gone && !key.state.is_disputed_or_withdrawn() {
+                    || former_record.usage.renames.sorted_at >= Some(key.escrowed_at));
+            if is_former_machine_gone && !key.state.is_disputed_or_withdrawn() {
                 refile::change_state(
                     context,
                     id,
@@ -138,7 +146,7 @@ fn undo_key<S: State>(
                     "its import is undone, and its former machine is gone",
                 )?;
             }
-            let machine = if is_gone { key.machine.clone() } else { machine };
+            let machine = if is_former_machine_gone { key.machine.clone() } else { machine };
             let key = context.state.required(&id.row_key())?;
             let moved = refile::to_place(
                 context,
@@ -154,7 +162,8 @@ fn undo_key<S: State>(
         let stored = KeySources::read(context.state, id)?;
         context.state.put(&KeySources { claims: sources.claims.clone(), ..stored });
         let is_rival = sources.stands_for.is_some() && sources.withdrawal.is_none();
-        if sources.claims.is_empty() && is_free && sources.withdrawal != Some(Withdrawal::ByOfficer) {
+        if sources.claims.is_empty() && is_only_imported && sources.withdrawal != Some(Withdrawal::ByOfficer)
+        {
             sources.withdrawal = Some(Withdrawal::Undone(import));
             refile::change_state(
                 context,
@@ -162,23 +171,26 @@ fn undo_key<S: State>(
                 Verdict::Withdrawn(Withdrawal::Undone(import)),
                 "its import is undone",
             )?;
-        } else if sources.is_in_doubt() && is_free && (is_rival || !key.state.is_disputed_or_withdrawn()) {
+        } else if sources.is_in_doubt()
+            && is_only_imported
+            && (is_rival || !key.state.is_disputed_or_withdrawn())
+        {
             dispute_until_imported(context, import, id)?;
-        } else if has_placed && !is_taken && !key.state.is_disputed_or_withdrawn() {
+        } else if has_placed && !leaves_its_users && !key.state.is_disputed_or_withdrawn() {
             freed_names::take_key(context, &key.machine)?;
         }
     }
     if sources.withdrawal == Some(Withdrawal::Overruled(import)) {
-        // If another key has its id, that is settled below.
+        // If another key has taken its id, `promote_sole_rival` decides between them below.
         let verdict = if sources.stands_for.is_some() { Verdict::Disputed } else { Verdict::InUse };
         bring_back(context, (import, id), verdict, "the import that overruled it is undone")?;
     }
     let id = sources.stands_for.unwrap_or(id);
-    // The key that gets the id may have a claim of this import too, and the walk over the ids would miss it now.
-    if settle(context, id, import)? { undo_key(context, (import, began_at), id) } else { Ok(()) }
+    // The promoted key may also have a claim of this import. Its id has changed, so the node's scan would now miss it.
+    if promote_sole_rival(context, id, import)? { undo_key(context, (import, began_at), id) } else { Ok(()) }
 }
 
-/// Gives a key that is out of use the `verdict`, unless its place is in doubt.
+/// Applies `verdict` to a key that is out of use, or disputes it if its computer depends on forgotten imports.
 fn bring_back<S: State>(
     context: &mut ApplyContext<'_, S>,
     (import, id): (RequestId, KeyId),
@@ -206,8 +218,8 @@ fn dispute_until_imported<S: State>(
     Ok(())
 }
 
-/// The part of a lost undo that gives nobody anything: withdraws a key that only `import` and other undone ones have
-/// brought. Its claims stay, so that the real undo still finds it.
+/// Repeats the part of an undo lost in a restore that gives nobody access: withdraws a key that only `import` and other
+/// undone imports have brought. The key's claims stay, so that a full undo still finds it.
 pub(crate) fn withdraw_only<S: State>(
     context: &mut ApplyContext<'_, S>,
     import: RequestId,
@@ -218,25 +230,27 @@ pub(crate) fn withdraw_only<S: State>(
     };
     let sources = KeySources::read(context.state, id)?;
     let claims = &sources.claims;
-    // A disputed key of other imports has lost its id there, so `import` has meant another secret.
-    let is_meant = key.state != KeyState::Disputed || claims.iter().any(|claim| claim.import == Some(import));
-    if !is_meant || claims.is_empty() || !access_of(context, &key.machine)?.rests_on_imports(&key) {
+    // If only other imports claim a disputed key, it had lost its id in the lost changes: `import` meant another
+    // secret.
+    let is_same_secret =
+        key.state != KeyState::Disputed || claims.iter().any(|claim| claim.import == Some(import));
+    if !is_same_secret || claims.is_empty() || !access_of(context, &key.machine)?.rests_on_imports(&key) {
         return Ok(());
     }
-    let mut left = after_lost_undos(context.state, sources)?;
-    left.claims.retain(|claim| claim.import != Some(import));
-    if left.claims.is_empty() {
+    let mut remaining = after_lost_undos(context.state, sources)?;
+    remaining.claims.retain(|claim| claim.import != Some(import));
+    if remaining.claims.is_empty() {
         let verdict = Verdict::Withdrawn(Withdrawal::Undone(import));
         refile::change_state(context, id, verdict, "its import is undone")?;
-    } else if left.is_in_doubt() && key.state != KeyState::Disputed {
+    } else if remaining.is_in_doubt() && key.state != KeyState::Disputed {
         dispute_until_imported(context, import, id)?;
     }
     Ok(())
 }
 
-/// Gives `id` to the only rival that is left, if its holder is withdrawn or undone. The keys of the import `undone` do not count.
-/// Returns whether it did.
-fn settle<S: State>(
+/// If the key that has `id` is withdrawn or undone, gives the id to its only remaining rival (a disputed key that was
+/// sent with the same id). Rivals that only the import `undone` has brought do not count. Returns whether the id moved.
+fn promote_sole_rival<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
     undone: RequestId,
@@ -253,7 +267,8 @@ fn settle<S: State>(
             continue;
         };
         let sources = KeySources::read(context.state, rival.id)?;
-        // Any device can send a secret of its own for any id.
+        // Any device can send any secret under any id, so a rival that no import supports counts only if it has the
+        // same secret, or replaces a withdrawn key of the same computer.
         let counts = match Vec::from_iter(sources.recorded()).as_slice() {
             _ if sources.is_undone() => false,
             [] => {
@@ -266,7 +281,7 @@ fn settle<S: State>(
     }
     if let [only] = rivals.as_slice() {
         refile::displace(context, &holder, Some(only))?;
-        // Unless its own source says that it is invalid.
+        // The promoted key stays disputed if its own source has marked it as invalid.
         if KeySources::read(context.state, id)?.withdrawal.is_none() {
             bring_back(context, (undone, id), Verdict::InUse, "the other key of its id is withdrawn")?;
         }
@@ -274,7 +289,8 @@ fn settle<S: State>(
     Ok(rivals.len() == 1)
 }
 
-/// Returns whether it has taken back rows of `import`.
+/// Undoes what `import` said about a computer: its OU, source ids, retirement and users. Returns whether the import's
+/// rows were taken back, which is false if there are none or if the change waits for approval.
 fn undo_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     import: RequestId,
@@ -283,9 +299,9 @@ fn undo_machine<S: State>(
     if lookup::machine(context.state, id)?.is_none() {
         return Ok(false);
     }
-    let known = access_of(context, id)?;
-    // The former unit may be outdated by now. In no unit, the machine goes to no wrong desk.
-    if known.usage.unit_import == Some(import) && names::may_regroup(context, &known, ("", None))? {
+    let record = access_of(context, id)?;
+    // Clear the OU instead of restoring the former one, which may be outdated and give the wrong help desk access.
+    if record.usage.unit_import == Some(import) && names::may_regroup(context, &record, ("", None))? {
         let policy = lookup::policy(context.state)?;
         edit_id(context, id, |access| {
             access.move_to("", &policy);
@@ -293,7 +309,7 @@ fn undo_machine<S: State>(
         })?;
     }
     if !sources::undo(context, import, id)?
-        || !(known.is_named_by(import) || (!known.is_by_name && known.has_user_of(import)))
+        || !(record.is_named_by(import) || (!record.is_by_name && record.has_user_of(import)))
     {
         return Ok(false);
     }
@@ -313,19 +329,21 @@ fn undo_machine<S: State>(
     if after.len() != before.len() || after.iter().any(|user| !before.contains(user)) {
         context.audit(AuditEvent::UsersRestored { machine: id.clone(), users: after, import });
     }
-    let mut is_left_over = edit.access.named_by().next().is_none()
+    // The record is orphaned if no import, user, check-in or valid key is left.
+    let mut is_orphaned = edit.access.named_by().next().is_none()
         && edit.access.current().next().is_none()
         && lookup::last_contact(context.state, id)?.is_none();
-    let mut keys = if is_left_over { recent_keys_of(context.state, id)? } else { Vec::new() };
-    keys.retain(|known| known.key.state != KeyState::Withdrawn);
-    for known in &keys {
-        is_left_over &= KeySources::read(context.state, known.key.id)?.is_undone();
+    let mut keys = if is_orphaned { recent_keys_of(context.state, id)? } else { Vec::new() };
+    keys.retain(|stored| stored.key.state != KeyState::Withdrawn);
+    for stored in &keys {
+        is_orphaned &= KeySources::read(context.state, stored.key.id)?.is_undone();
     }
-    if is_left_over && (keys.is_empty() || edit.access.usage.witnesses().all(|own| own == import)) {
-        // A wrong serial number or domain would make the next import take the machine for another.
+    if is_orphaned && (keys.is_empty() || edit.access.usage.witnesses().all(|supporter| supporter == import))
+    {
+        // A wrong serial number or domain would make the next import treat this as a different computer.
         let names = edit.access.names.clone();
         erase::forget_description(context, &mut edit.access)?;
-        // Its keys stay, and a rule on approvals may know them by such a name.
+        // The keys stay, and an approval pattern may match them by one of these names.
         edit.access.claimed_names.retain(|name| !names.contains(name));
         edit.access.claimed_names.extend(names);
         edit.access.usage.renames.guesses.iter_mut().for_each(Guess::close);
