@@ -1,4 +1,4 @@
-//! Keeps the [`AgentRecord`] of a machine, and audits its changes and unusual recoveries.
+//! Maintains a computer's [`AgentRecord`], and audits the agent's changes to drives and unusual recoveries.
 
 use crate::access::names::{domain_by, resolve};
 use crate::apply::machines::machine;
@@ -14,18 +14,19 @@ use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Timestamp, VolumeId};
 
-/// Stores a report. What its agent says of its `own` work counts only if the report is the newest.
+/// Stores a compliance report. `agent_report`, which describes the agent's own work, is stored only if `report` is the
+/// computer's newest.
 pub(crate) fn report<S: State>(
     context: &mut ApplyContext<'_, S>,
     report: &MachineReport,
-    own: &AgentReport,
+    agent_report: &AgentReport,
 ) -> Result<Reply, ApplyError> {
-    own.check()?;
+    agent_report.check()?;
     let reply = compliance::apply(context, std::slice::from_ref(report))?;
     if matches!(&reply, Reply::ComplianceNoted(outcomes) if is_newest(outcomes)) {
         let id = machine::addressed(context, &report.machine, domain_by(context.by(), &report.domain))?;
         let device = context.command.source.device();
-        // Or a stranger who claims the name could hide a change, or raise an alarm.
+        // Only the sender of the main report counts. A stranger using the name could otherwise hide or fake a change.
         let access = lookup::access(context.state, &id)?;
         if access
             .as_ref()
@@ -36,10 +37,14 @@ pub(crate) fn report<S: State>(
         let is_authoritative = access.is_none_or(|access| access.is_authoritative(device));
         let now = context.at;
         edit(context, &id, |record| {
-            let own = AgentReport { changed_at: own.changed_at.filter(|_| is_authoritative), ..own.clone() };
-            let known = record.report.replace(own.clone()).and_then(|known| known.changed_at);
-            // The age is taken once. The clock of the device may be set afterwards.
-            match own.changed_at.filter(|at| known != Some(*at)) {
+            let agent_report = AgentReport {
+                changed_at: agent_report.changed_at.filter(|_| is_authoritative),
+                ..agent_report.clone()
+            };
+            let previous_change =
+                record.report.replace(agent_report.clone()).and_then(|previous| previous.changed_at);
+            // Compute the age of a change only when it is first reported, because the device's clock may be set later.
+            match agent_report.changed_at.filter(|at| previous_change != Some(*at)) {
                 Some(changed_at) => record.note_change(report.at.0.saturating_sub(changed_at.0), now),
                 None => Noted::default(),
             }
@@ -48,14 +53,14 @@ pub(crate) fn report<S: State>(
     Ok(reply)
 }
 
-/// Whether one of these reports is the newest of its machine.
+/// Whether one of the uploaded reports has become the newest of its computer.
 pub(crate) fn is_newest(outcomes: &[UploadOutcome]) -> bool {
     outcomes
         .iter()
         .any(|outcome| matches!(outcome, UploadOutcome::Taken { merged: Merged::Newest { .. }, .. }))
 }
 
-/// Forgets what an agent said of its own work, because a report without that has replaced its last one.
+/// Clears the stored [`AgentReport`], because a newer compliance report has arrived without one.
 pub(crate) fn forget_report<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -66,8 +71,8 @@ pub(crate) fn forget_report<S: State>(
     })
 }
 
-/// Notes that a person was shown `key` at the time `at`. It is a recovery only if the key can open a built-in drive, and
-/// its machine reports.
+/// Records that `key` was revealed at the time `at`. This counts as a recovery only if the key can open a fixed drive,
+/// and its computer has sent a report.
 pub(crate) fn note_reveal<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -79,17 +84,17 @@ pub(crate) fn note_reveal<S: State>(
     {
         return Ok(());
     }
-    // By the time of the report: an importer may repeat an old one every night.
+    // Use the time of the report, not that of the last contact: an importer may repeat an old report every night.
     match lookup::last_contact(context.state, &key.machine)?.and_then(|contact| contact.said) {
-        Some(said) => edit(context, &key.machine, |record| Noted {
+        Some(last_report) => edit(context, &key.machine, |record| Noted {
             change: None,
-            unusual: record.note_reveal(key, at, said.at),
+            unusual: record.note_reveal(key, at, last_report.at),
         }),
         None => Ok(()),
     }
 }
 
-/// Notes that a device was refused under the name of a known machine, or that one has enrolled.
+/// Records that a device was refused enrolment under the name of a known computer, or clears that when one enrols.
 pub(crate) fn note_enrolment<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
@@ -100,7 +105,7 @@ pub(crate) fn note_enrolment<S: State>(
         return Ok(());
     }
     edit(context, &id, |record| {
-        // A refused agent tries again in every round.
+        // A refused agent retries at every check-in, so update the time only every 12 hours.
         if !is_refused || is_contact_due(record.refused_at, now) {
             record.refused_at = is_refused.then_some(now);
         }
@@ -108,22 +113,22 @@ pub(crate) fn note_enrolment<S: State>(
     })
 }
 
-/// Adds the record of `from` to that of `into`, which is the same machine. `is_newer` says that its report has won.
+/// Merges the agent record of `from` into that of `into`. `is_newer` says that `from` had the newer compliance report.
 pub(crate) fn join<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: &MachineId,
     into: &MachineId,
     is_newer: bool,
 ) -> Result<(), StateError> {
-    let (theirs, now) = (AgentRecord::read(context.state, &from.row_key())?, context.at);
+    let (from_record, now) = (AgentRecord::read(context.state, &from.row_key())?, context.at);
     edit(context, into, |record| {
-        theirs.iter().for_each(|theirs| record.absorb(theirs));
-        let doubts = (theirs.as_ref().and_then(|theirs| theirs.doubt), record.doubt);
+        from_record.iter().for_each(|from_record| record.absorb(from_record));
+        let doubts = (from_record.as_ref().and_then(|from_record| from_record.doubt), record.doubt);
         let (newer, older) = if is_newer { doubts } else { (doubts.1, doubts.0) };
-        // The history of the older record is kept, so its days stay in doubt.
+        // The older record's history is kept, so its period of doubt is kept too, and ends now at the latest.
         record.doubt = newer.or(older.map(|doubt| Doubt { until: doubt.until.or(Some(now)), ..doubt }));
         if is_newer {
-            record.report = theirs.and_then(|theirs| theirs.report);
+            record.report = from_record.and_then(|from_record| from_record.report);
         }
         Noted::default()
     })
@@ -136,7 +141,7 @@ pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId
     Ok(())
 }
 
-/// Changes the record of a machine, and audits what `change` has noted.
+/// Applies `change` to a computer's agent record, and audits the drive change or unusual recovery that it returns.
 pub(super) fn edit<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,

@@ -1,6 +1,7 @@
-//! Reports at feature levels 4 to 11. Every sender is trusted, and the users in a report go into the machine's list.
+//! The rules for reports at feature levels 4 to 11. Every sender is trusted, and the users in a report are added to the
+//! computer's list of users.
 
-use super::{MergedReports, merge, note_agents_domain, settle_confirmations, taken};
+use super::{MergedReports, accepted_outcome, merge, note_agents_domain, settle_confirmations};
 use crate::apply::ApplyContext;
 use crate::apply::keys::rotation::earlier::settle_by_report;
 use crate::apply::machines::machine;
@@ -31,8 +32,8 @@ pub(super) fn store<S: State>(
 ) -> Result<Vec<UploadOutcome>, StateError> {
     let machine = lookup::machine(context.state, id)?;
     let MergedReports { outcomes, last, seen } = merge(context, (id, machine.as_ref()), reports, None)?;
-    let machine = machine.map(|known| settle_by_report(context, known)).transpose()?;
-    let outcomes = outcomes.into_iter().map(|merged| taken(merged, machine.as_ref())).collect();
+    let machine = machine.map(|record| settle_by_report(context, record)).transpose()?;
+    let outcomes = outcomes.into_iter().map(|merged| accepted_outcome(merged, machine.as_ref())).collect();
     machine::note_contact(context, machine, id, seen, last)?;
     Ok(outcomes)
 }
@@ -45,8 +46,8 @@ pub(super) fn confirm<S: State>(
     merged: Merged,
 ) -> Result<UploadOutcome, StateError> {
     settle_confirmations(context, id, &mut last)?;
-    let machine = machine.map(|known| settle_by_report(context, known)).transpose()?;
-    let outcome = taken(merged, machine.as_ref());
+    let machine = machine.map(|record| settle_by_report(context, record)).transpose()?;
+    let outcome = accepted_outcome(merged, machine.as_ref());
     machine::note_contact(context, machine, id, Vec::new(), Some(last))?;
     Ok(outcome)
 }

@@ -1,5 +1,5 @@
-//! Exemptions from the policy of compliance: requested, granted, rejected, ended. Each step leaves an audit
-//! record. A limit on requests per hour bounds how many records one person can cause.
+//! Requests, grants, rejects and revokes exemptions from the compliance policy. Each step leaves an audit record, so an
+//! hourly limit on requests bounds how many records one person can cause.
 
 use crate::apply::{ApplyContext, ApplyError, REASON_MAX_BYTES, requests};
 use crate::audit::AuditEvent;
@@ -13,12 +13,12 @@ use crate::values::ids::{Invalid, Timestamp, is_plain};
 use crate::values::refusal::Refusal;
 use crate::values::tally::HOUR_MS;
 
-/// Most exemptions that one person may ask for within an hour: each leaves an audit record.
+/// The maximum number of exemptions that one person may request within an hour, up to feature level 12.
 pub const EXEMPTION_REQUESTS_PER_HOUR_MAX: u32 = 100;
-/// The same from feature level 13 on, so that a person can ask for a whole list of machines.
+/// The limit from feature level 13 on. It is higher, so that a person can request exemptions for a list of computers.
 const REQUESTS_WITH_LISTS_PER_HOUR_MAX: u32 = 2_000;
 
-/// Stores a request for an officer. It replaces one that waits; a grant stays in force.
+/// Stores a request for an officer to decide. It replaces a pending request, but an existing grant stays in force.
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     asked: &RequestExemption,
@@ -33,7 +33,7 @@ pub(crate) fn apply<S: State>(
     if lookup::machine(&members.over(context.state), &asked.machine)?.is_none() {
         return Err(Refusal::NotFound(format!("no machine {} is known", asked.machine)).into());
     }
-    count(context)?;
+    count_request(context)?;
     let before = lookup::exemption(context.state, &asked.machine)?;
     let before = before.unwrap_or_else(|| Exemption::none(asked.machine.clone()));
     let id = context.command.request;
@@ -54,8 +54,8 @@ pub(crate) fn apply<S: State>(
     requests::remember(context, Reply::ExemptionRequested { exemption: id })
 }
 
-/// Counts a request of the caller, and refuses it if there were too many.
-fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+/// Counts a request against the caller's hourly limit, and refuses it if the limit is reached.
+fn count_request<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
     let person = context.by().person();
     let mut tally = lookup::exemption_requests(context.state, &person)?;
     let has_lists = !legacy::NO_LISTS_OF_EXEMPTIONS.holds(context.state)?;
@@ -72,7 +72,7 @@ fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> 
     Ok(())
 }
 
-/// Decides about a request, or ends a grant.
+/// Grants or rejects a request, or revokes a grant.
 pub(crate) fn apply_decision<S: State>(
     context: &mut ApplyContext<'_, S>,
     decide: &DecideExemption,
@@ -98,7 +98,7 @@ pub(crate) fn apply_decision<S: State>(
     requests::remember(context, Reply::ExemptionDecided)
 }
 
-/// Writes the row of a machine, or deletes it if it says nothing.
+/// Writes a computer's exemption row, or deletes the row if it is empty.
 pub(crate) fn store<S: State>(context: &mut ApplyContext<'_, S>, exemption: &Exemption) {
     if *exemption == Exemption::none(exemption.machine.clone()) {
         context.state.delete::<Exemption>(&exemption.key());
@@ -107,14 +107,14 @@ pub(crate) fn store<S: State>(context: &mut ApplyContext<'_, S>, exemption: &Exe
     }
 }
 
-/// The request to decide about, if the caller may.
-fn waiting<S: State>(
+/// The pending request that `decide` refers to. Refuses a caller who made that request.
+fn pending_request<S: State>(
     context: &ApplyContext<'_, S>,
     decide: &DecideExemption,
     before: &Exemption,
 ) -> Result<ExemptionRequest, ApplyError> {
     let Some(request) = before.request.clone().filter(|request| request.id == decide.exemption) else {
-        return Err(gone(decide).into());
+        return Err(not_found(decide).into());
     };
     context.check_second(&request.by, "nobody decides about an exemption that they asked for themselves")?;
     Ok(request)
@@ -126,7 +126,7 @@ fn granted<S: State>(
     until: Option<Timestamp>,
     before: Exemption,
 ) -> Result<(ExemptionRequest, Exemption), ApplyError> {
-    let request = waiting(context, decide, &before)?;
+    let request = pending_request(context, decide, &before)?;
     check_until(context, until)?;
     let grant = ExemptionGrant { request: request.clone(), by: context.by().clone(), at: context.at, until };
     let after =
@@ -139,7 +139,7 @@ fn rejected<S: State>(
     decide: &DecideExemption,
     before: Exemption,
 ) -> Result<(ExemptionRequest, Exemption), ApplyError> {
-    let request = waiting(context, decide, &before)?;
+    let request = pending_request(context, decide, &before)?;
     let rejection = ExemptionRejection { request: request.clone(), by: context.by().clone(), at: context.at };
     Ok((request, Exemption { request: None, rejection: Some(rejection), ..before }))
 }
@@ -150,7 +150,7 @@ fn revoked<S: State>(
     before: Exemption,
 ) -> Result<(ExemptionRequest, Exemption), ApplyError> {
     let in_force = before.in_force(context.at).filter(|grant| grant.request.id == decide.exemption);
-    let Some(grant) = in_force.cloned() else { return Err(gone(decide).into()) };
+    let Some(grant) = in_force.cloned() else { return Err(not_found(decide).into()) };
     Ok((grant.request, before.without_grant(context.at)))
 }
 
@@ -171,7 +171,7 @@ fn check_until<S: State>(context: &ApplyContext<'_, S>, until: Option<Timestamp>
     }
 }
 
-fn gone(decide: &DecideExemption) -> Refusal {
+fn not_found(decide: &DecideExemption) -> Refusal {
     let DecideExemption { machine, exemption, decision } = decide;
     Refusal::NotFound(match decision {
         ExemptionRuling::Revoke => {

@@ -1,8 +1,9 @@
-//! Stores the reports of devices. [`record`] decides between two reports, by the times of the device. So a
-//! repeated command changes nothing, and its reply need not be remembered.
+//! Stores the compliance reports of devices. [`record`] decides which of two reports is newer by the device's own
+//! timestamps, so a repeated command changes nothing, and its reply need not be remembered.
 //!
-//! The cost of an upload does not grow with the history of its machine: only the runs next to its time are
-//! read and written. An upload without news writes only the small row of the last contact.
+//! A computer's history consists of *runs*, periods in which it reported the same state. An upload reads and writes
+//! only the runs next to its own time, so its cost does not grow with the history. An upload of an unchanged report
+//! writes only the small row of the last check-in.
 //!
 //! Reports leave no audit record: there are thousands an hour, and they contain no secret.
 //!
@@ -36,34 +37,34 @@ use crate::state::{State, StateError};
 use crate::values::ids::{Invalid, MachineId, Role, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 
-/// Most uploads in one command.
+/// The maximum number of uploads in one command.
 pub const COMPLIANCE_BATCH_MAX: usize = 256;
 
-/// Stores whole reports.
+/// Stores full reports.
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     reports: &[MachineReport],
 ) -> Result<Reply, ApplyError> {
     check_batch("reports", reports.len())?;
     let mut outcomes: Vec<Option<UploadOutcome>> = vec![None; reports.len()];
-    // Grouped by machine, so that the rows of a machine are read and written once for the whole batch.
+    // Group the reports by computer, so that each computer's rows are read and written once for the whole batch.
     let mut by_machine: BTreeMap<(&MachineId, &str), Vec<(usize, MachineReport)>> = BTreeMap::new();
-    for (place, report) in reports.iter().enumerate() {
+    for (index, report) in reports.iter().enumerate() {
         match checked(context, report) {
             Ok(checked) => {
                 let name = (&report.machine, domain_by(context.by(), &report.domain));
-                by_machine.entry(name).or_default().push((place, checked));
+                by_machine.entry(name).or_default().push((index, checked));
             }
-            Err(error) => outcomes[place] = Some(UploadOutcome::Refused(error.into_refusal()?)),
+            Err(error) => outcomes[index] = Some(UploadOutcome::Refused(error.into_refusal()?)),
         }
     }
     for ((name, domain), reports) in by_machine {
-        let (places, reports): (Vec<usize>, Vec<MachineReport>) = reports.into_iter().unzip();
-        // Looked up one by one: a machine that the batch has just created may also have the next name.
+        let (indexes, reports): (Vec<usize>, Vec<MachineReport>) = reports.into_iter().unzip();
+        // Resolve each name only now, because it may mean a computer that this batch has just created.
         let machine = machine::addressed(context, name, domain)?;
         let stored = receive(context, &machine, domain, reports)?;
-        for (place, outcome) in places.into_iter().zip(stored) {
-            outcomes[place] = Some(outcome);
+        for (index, outcome) in indexes.into_iter().zip(stored) {
+            outcomes[index] = Some(outcome);
         }
     }
     // Every report has its outcome by now.
@@ -111,8 +112,8 @@ fn receive<S: State>(
     Ok(stored)
 }
 
-/// Stores the `domain` in an agent's certificate. Otherwise a device could name another domain in its first report, and
-/// assign its users to a machine of the same name there.
+/// Stores the `domain` from an agent's certificate. Otherwise a device could name another domain in its first report,
+/// and assign its users to a computer with the same name in that domain.
 fn note_agents_domain<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -124,7 +125,7 @@ fn note_agents_domain<S: State>(
     Ok(())
 }
 
-/// Gives reports the name and the domain that `machine` has: their sender may not change those.
+/// Overwrites the name and domain in `reports` with those stored for `machine`, for a sender who may not change them.
 fn keep_names<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
@@ -137,8 +138,8 @@ fn keep_names<S: State>(
     Ok(())
 }
 
-/// Stores confirmations of reports that are stored already. If the machine has no report or another one, the
-/// answer asks for the whole report.
+/// Stores check-ins that confirm, by its digest, that the stored report is still current. If the computer has no stored
+/// report or a different one, the reply asks for the full report.
 pub(crate) fn apply_contacts<S: State>(
     context: &mut ApplyContext<'_, S>,
     contacts: &[Contact],
@@ -146,7 +147,7 @@ pub(crate) fn apply_contacts<S: State>(
     check_batch("contacts", contacts.len())?;
     let mut outcomes = Vec::with_capacity(contacts.len());
     for contact in contacts {
-        outcomes.push(match may(context, &contact.machine) {
+        outcomes.push(match check_may_report(context, &contact.machine) {
             Ok(()) => confirm(context, contact)?,
             Err(error) => UploadOutcome::Refused(error.into_refusal()?),
         });
@@ -161,7 +162,7 @@ fn check_batch(field: &str, length: usize) -> Result<(), Invalid> {
     Err(Invalid::new(field, format!("1 to {COMPLIANCE_BATCH_MAX} of them, not {length}")))
 }
 
-fn may<S: State>(context: &ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
+fn check_may_report<S: State>(context: &ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
     if speaks_for(context.state, context.by(), Operation::ReportCompliance, machine)? {
         return Ok(());
     }
@@ -173,12 +174,12 @@ fn checked<S: State>(
     context: &ApplyContext<'_, S>,
     report: &MachineReport,
 ) -> Result<MachineReport, ApplyError> {
-    may(context, &report.machine)?;
+    check_may_report(context, &report.machine)?;
     Ok(report.clone().checked()?)
 }
 
-/// Stores the reports of one machine, in the order of the batch. `edit` is `None` for a report that is taken over from
-/// another record of the machine: it has no sender, and its users come with that record.
+/// Stores the reports of one computer, in the order of the batch. `edit` is `None` for a report that a merge takes over
+/// from another record: such a report has no sender, and its users come with that record.
 fn store<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -189,9 +190,9 @@ fn store<S: State>(
     let MergedReports { outcomes, last, .. } =
         merge(context, (id, machine.as_ref()), reports, edit.as_mut())?;
     let machine =
-        machine.map(|known| rotation::settle_by_report(context, known, edit.as_ref())).transpose()?;
-    let outcomes = outcomes.into_iter().map(|merged| taken(merged, machine.as_ref())).collect();
-    // A report that is only looked at again is no contact.
+        machine.map(|record| rotation::settle_by_report(context, record, edit.as_ref())).transpose()?;
+    let outcomes = outcomes.into_iter().map(|merged| accepted_outcome(merged, machine.as_ref())).collect();
+    // Processing a stored report again does not count as a check-in.
     let repeated =
         edit.as_ref().filter(|edit| edit.is_repeated).map(|_| lookup::last_contact(context.state, id));
     match repeated.transpose()?.flatten() {
@@ -202,7 +203,7 @@ fn store<S: State>(
     Ok(outcomes)
 }
 
-fn taken(merged: Merged, machine: Option<&MachineRecord>) -> UploadOutcome {
+fn accepted_outcome(merged: Merged, machine: Option<&MachineRecord>) -> UploadOutcome {
     UploadOutcome::Taken {
         merged,
         rotation_owed_since: machine.and_then(|machine| machine.rotation_owed_since),
@@ -212,13 +213,13 @@ fn taken(merged: Merged, machine: Option<&MachineRecord>) -> UploadOutcome {
 /// The result of [`merge`].
 struct MergedReports {
     outcomes: Vec<Merged>,
-    /// The newest report, for the row of the last contact.
+    /// The newest report, for the row of the last check-in.
     last: Option<LastReport>,
     /// The users in the reports, with their times.
     seen: Vec<(UserName, Timestamp)>,
 }
 
-/// Merges reports into the stored report and the history of a machine, and notes their users in `edit`.
+/// Merges reports into a computer's stored report and history, and records their users in `edit`.
 fn merge<S: State>(
     context: &mut ApplyContext<'_, S>,
     (id, machine): (&MachineId, Option<&MachineRecord>),
@@ -246,7 +247,7 @@ fn merge<S: State>(
         machine::note_reported_name(context, id, &name_before, &record.report.name)?;
     }
     if let Some(writes) = writes {
-        write(context, id, writes);
+        write_history(context, id, writes);
     }
     if let Some(last) = &mut last {
         settle_confirmations(context, id, last)?;
@@ -258,10 +259,10 @@ fn confirm<S: State>(
     context: &mut ApplyContext<'_, S>,
     contact: &Contact,
 ) -> Result<UploadOutcome, StateError> {
-    let known = lookup::last_report(context.state, &contact.machine)?;
+    let last_report = lookup::last_report(context.state, &contact.machine)?;
     let changed = UploadOutcome::Taken { merged: Merged::Changed, rotation_owed_since: None };
-    // The whole report follows, and updates the last contact.
-    let Some(mut last) = known else { return Ok(changed) };
+    // `Changed` asks the device for the full report, which will update the last check-in.
+    let Some(mut last) = last_report else { return Ok(changed) };
     let merged = last.confirm(contact.at, context.command.at, &contact.digest);
     if merged == Merged::Changed {
         return Ok(changed);
@@ -271,27 +272,29 @@ fn confirm<S: State>(
         return earlier::confirm(context, (&contact.machine, machine), last, merged);
     }
     let mut edit = AccessEdit::of(context, &contact.machine, machine.as_ref())?;
-    // Another device must not keep this report fresh.
+    // Only the device that sent the stored report may confirm it.
     if !edit.access.is_by_name && !edit.is_reporter() {
         return Ok(changed);
     }
     if edit.access.life.retirement().is_some_and(|retirement| contact.at > retirement.since) {
         life::bring_back(context, &mut edit, false);
     }
-    // The users are noted twice a day.
+    // Refresh the report's users only every 12 hours.
     if !edit.is_reporter() || is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at) {
         let stored: ComplianceRecord = context.state.required(&contact.machine.row_key())?;
         edit.reported(context, machine.as_ref(), (&stored.report, last.at))?;
     }
     settle_confirmations(context, &contact.machine, &mut last)?;
-    let machine = machine.map(|known| rotation::settle_by_report(context, known, Some(&edit))).transpose()?;
-    let outcome = taken(merged, machine.as_ref());
+    let machine =
+        machine.map(|record| rotation::settle_by_report(context, record, Some(&edit))).transpose()?;
+    let outcome = accepted_outcome(merged, machine.as_ref());
     machine::note_contact(context, machine, &contact.machine, Vec::new(), Some(last))?;
     edit.finish(context)?;
     Ok(outcome)
 }
 
-/// Adds the waiting confirmations to their run once there are many, and drops runs that they make too old.
+/// Once more than [`CONFIRMATIONS_MAX`] confirmations have accumulated in `last`, moves them into their run in the
+/// history, and drops the runs that have become too old.
 fn settle_confirmations<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -305,11 +308,11 @@ fn settle_confirmations<S: State>(
     history.bound(last.at)?;
     last.dropped = history.floor().map(|floor| floor.at);
     let writes = history.into_writes();
-    write(context, id, writes);
+    write_history(context, id, writes);
     Ok(())
 }
 
-/// Merges the reports of `from` with those of `into`, which is the same machine.
+/// Merges the reports of `from` into those of `into`, which is another record of the same computer.
 pub(crate) fn join<S: State>(
     context: &mut ApplyContext<'_, S>,
     from: &MachineId,
@@ -329,7 +332,7 @@ pub(crate) fn join<S: State>(
     agents::join(context, from, into, agents::is_newest(&stored))?;
     let mut last = lookup::last_report(context.state, into)?;
     if let Some(last) = &mut last {
-        // With the times of arrival as they are stored: reports that were in time stay in time.
+        // Keep the stored arrival times, so that a report that arrived on time does not appear late after the merge.
         let mut history = ComplianceHistory::read(&*context.state, into)?;
         history.add_repeats(last.run, last.again.drain(..))?;
         for change in &changes {
@@ -339,7 +342,7 @@ pub(crate) fn join<S: State>(
         last.run = history.newest().unwrap_or(last.run);
         last.dropped = history.floor().map(|floor| floor.at);
         let writes = history.into_writes();
-        write(context, into, writes);
+        write_history(context, into, writes);
     }
     if let Some(at) = last_contact {
         context.state.put(&LastContact { machine: into.clone(), at, said: last });
@@ -347,7 +350,7 @@ pub(crate) fn join<S: State>(
     delete(context, from)
 }
 
-/// Deletes the reports and the contact of a machine.
+/// Deletes a computer's reports, history, last check-in and agent record.
 pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId) -> Result<(), StateError> {
     for change in lookup::compliance_changes(context.state, id)? {
         context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, change.moment()));
@@ -359,7 +362,7 @@ pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId
 }
 
 /// Writes the changed rows of a history.
-fn write<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId, writes: HistoryWrites) {
+fn write_history<S: State>(context: &mut ApplyContext<'_, S>, id: &MachineId, writes: HistoryWrites) {
     let HistoryWrites { index, changed, gone } = writes;
     for first in gone {
         context.state.delete::<ComplianceChange>(&ComplianceChange::row_key(id, first));

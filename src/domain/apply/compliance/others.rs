@@ -1,7 +1,8 @@
-//! The reports of several devices under one name. Each keeps its last one, and the worst counts.
+//! Handles reports from several devices under one computer name. The last report of each device is stored, and the
+//! worst one determines the status.
 //!
-//! The machine's own report, with its history, is the newest of a believed device. So a stranger can make a status worse, and
-//! never better.
+//! The computer's main report, which has the history, is the newest one from an authoritative device. So a stranger who
+//! enrols under the name can make the status worse, but never better.
 
 use super::{agents, store};
 use crate::access::rights::Rights;
@@ -18,7 +19,8 @@ use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
 use crate::values::ids::{DeviceId, Timestamp};
 
-/// Whether the caller must leave the stored report of the machine in its place.
+/// Whether the caller may not replace the computer's main report: the caller is not authoritative, and either it was
+/// rejected or the main report comes from an authoritative sender.
 pub(super) fn must_yield<S: State>(
     context: &ApplyContext<'_, S>,
     edit: &AccessEdit,
@@ -27,14 +29,14 @@ pub(super) fn must_yield<S: State>(
     if access.is_by_name || access.is_authoritative(edit.device) || Mutation::KeepOneReport.is_active() {
         return Ok(false);
     }
-    let is_believed = match access.reporter {
+    let is_report_authoritative = match access.reporter {
         Some((Some(id), _)) => access.is_authoritative(Some(id)) && access.is_in_use(Some(id)),
         _ => lookup::last_report(context.state, &access.machine)?.is_some(),
     };
-    Ok(is_believed || access.is_rejected(edit.device))
+    Ok(is_report_authoritative || access.is_rejected(edit.device))
 }
 
-/// Keeps the newest of the caller's `reports` beside that of the machine.
+/// Stores the newest of the caller's `reports` beside the computer's main report.
 pub(super) fn store_beside<S: State>(
     context: &mut ApplyContext<'_, S>,
     mut edit: AccessEdit,
@@ -45,21 +47,21 @@ pub(super) fn store_beside<S: State>(
     for report in reports {
         let at = credible_time(report.at, context.command.at);
         edit.note_drives_and_users(context, &machine, (&report, at))?;
-        outcomes.push(super::taken(
+        outcomes.push(super::accepted_outcome(
             Merged::Newest { state_changed: false, clock_ahead: report.at > at },
             Some(&machine),
         ));
-        newest = newest.filter(|(_, known)| *known > at).or(Some((report, at)));
+        newest = newest.filter(|(_, newest_at)| *newest_at > at).or(Some((report, at)));
     }
     if let Some((device, (report, at))) = edit.device.zip(newest) {
-        keep(context, device, report, at)?;
+        store_other_report(context, device, report, at)?;
     }
     edit.finish(context)?;
     Ok(outcomes)
 }
 
-/// Keeps the stored report if it is of another device than the caller, whose own report is about to replace it. An importer speaks
-/// of the same computer as its device, so neither keeps the report of the other.
+/// Saves the main report among the other reports, if the caller is another device and is about to replace it. An
+/// importer and a device describe the same installation, so neither saves the other's report.
 pub(super) fn make_way<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &AccessEdit,
@@ -69,12 +71,12 @@ pub(super) fn make_way<S: State>(
         reporter.filter(|_| !edit.access.is_by_name && edit.device.is_some() && !edit.is_reporter())
         && let Some(stored) = lookup::compliance(context.state, &edit.access.machine)?
     {
-        keep(context, other, stored.report, stored.at)?;
+        store_other_report(context, other, stored.report, stored.at)?;
     }
     Ok(())
 }
 
-fn keep<S: State>(
+fn store_other_report<S: State>(
     context: &mut ApplyContext<'_, S>,
     device: DeviceId,
     report: MachineReport,
@@ -82,7 +84,7 @@ fn keep<S: State>(
 ) -> Result<(), StateError> {
     agents::edit(context, &report.machine.clone(), |record| {
         record.other_reports.retain(|old| old.device != device);
-        // Its users are noted already, and `person forget` need not look here.
+        // The users are already recorded. Leaving them out here means that `person forget` need not search this row.
         record.other_reports.push(OtherReport {
             device,
             report: MachineReport { users: Vec::new(), ..report },
@@ -92,8 +94,8 @@ fn keep<S: State>(
     })
 }
 
-/// Drops the reports of devices that are no longer in use, and that of the device which has the machine's own. Notes whether
-/// that one is believed.
+/// Updates the other reports after the computer's record has changed: drops those of devices that are no longer in use,
+/// and that of the device which sent the main report. Also records whether that device is authoritative.
 pub(crate) fn follow_access<S: State>(
     context: &mut ApplyContext<'_, S>,
     access: &Rights,
@@ -112,15 +114,16 @@ pub(crate) fn follow_access<S: State>(
     })
 }
 
+/// Starts, continues or ends the period in which the main report comes from a device that is not authoritative.
 fn next_doubt(doubt: Option<Doubt>, access: &Rights, now: Timestamp) -> Option<Doubt> {
-    // A device that has proved itself was the real one all along.
+    // If the doubted device has become authoritative, it was the real computer all along.
     let doubt = doubt.filter(|doubt| !access.is_authoritative(Some(doubt.device)));
     let open = doubt.filter(|doubt| doubt.until.is_none());
     match access.reporter {
         // After a merge, the sender of the stored report is not known.
         None => doubt,
         Some((Some(device), at)) if !access.is_authoritative(Some(device)) => {
-            // The upgrade by itself changes no status.
+            // A report from before the upgrade to level 13 starts no doubt, so the upgrade alone changes no status.
             let is_new = at >= access.usage.observed_since || access.is_rejected(Some(device));
             let since = open.map(|open| open.since).or(is_new.then_some(now));
             since.map(|since| Doubt { device, since, until: None }).or(doubt)
@@ -129,7 +132,7 @@ fn next_doubt(doubt: Option<Doubt>, access: &Rights, now: Timestamp) -> Option<D
     }
 }
 
-/// Makes the last report of `device` count as that of a believed one, because an officer has accepted it.
+/// Processes the last report of `device` again as an authoritative one, after an officer has accepted the device.
 pub(crate) fn reconsider<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
@@ -138,14 +141,14 @@ pub(crate) fn reconsider<S: State>(
     let mut edit = AccessEdit::without_caller(context, machine)?;
     edit.device = Some(device);
     let others = AgentRecord::read(context.state, &machine.id.row_key())?.map(|record| record.other_reports);
-    let own = match others.into_iter().flatten().find(|other| other.device == device) {
+    let last_report = match others.into_iter().flatten().find(|other| other.device == device) {
         Some(other) => Some(other.report),
         None if edit.is_reporter() => {
             lookup::compliance(context.state, &machine.id)?.map(|stored| stored.report)
         }
         None => None,
     };
-    let Some(report) = own.filter(|_| !edit.access.is_by_name) else { return Ok(()) };
+    let Some(report) = last_report.filter(|_| !edit.access.is_by_name) else { return Ok(()) };
     make_way(context, &edit)?;
     edit.is_repeated = true;
     store(context, &machine.id, vec![report], Some(edit)).map(drop)
