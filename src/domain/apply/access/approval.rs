@@ -1,4 +1,4 @@
-//! Reveals that a second person must approve: asked for, decided, used once or expired.
+//! The life cycle of a reveal that requires approval: it is requested, decided, and then used once or left to expire.
 
 use super::denials;
 use crate::access::approval::{APPROVALS_MAX, Approval, DecideApproval, Overruled, UsedApproval, gone};
@@ -19,8 +19,9 @@ use crate::state::{Row as _, State, StateError};
 use crate::values::ids::Timestamp;
 use crate::values::refusal::Refusal;
 
-/// Stores a request for approval, unless too many wait. It replaces an earlier request of the same person for the same
-/// key with another reason or user. It counts towards the limit of denials, because it reveals no key.
+/// Stores a request for approval, unless too many are pending. The request replaces the same person's earlier request
+/// for the same key with another reason or user. It counts towards the limit of denials, because it reveals no key.
+/// `overruled` is the denial that the approver is asked to override, if any.
 pub(crate) fn ask<S: State>(
     context: &mut ApplyContext<'_, S>,
     policy: &Policy,
@@ -48,7 +49,7 @@ pub(crate) fn ask<S: State>(
         granted_by: None,
         asked_again: 0,
     };
-    // With its added fields.
+    // Delete the earlier request first, because overwriting it would keep its added fields, such as `Overruled`.
     if context.state.row::<Approval>(&approval.key())?.is_some() {
         delete(context, &approval);
     }
@@ -98,8 +99,8 @@ pub(crate) fn use_up<S: State>(context: &mut ApplyContext<'_, S>, approval: &App
     delete(context, approval);
 }
 
-/// Notes the use of an approval by a node without a quorum. `audit_sequence` is the record of that reveal. A second use
-/// is audited, so that somebody looks into it: two nodes that are cut off from each other cannot prevent it.
+/// Records that a node without a quorum has used an approval. `audit_sequence` is the audit record of that reveal. Two
+/// nodes that cannot reach each other cannot prevent a second use, so a second use is audited for investigation.
 pub(crate) fn note_degraded_use<S: State>(
     context: &mut ApplyContext<'_, S>,
     reveal: &DegradedReveal,
@@ -108,7 +109,7 @@ pub(crate) fn note_degraded_use<S: State>(
     let Some(approval) = reveal.approval else { return Ok(()) };
     match context.state.row::<UsedApproval>(&approval.row_key())? {
         None => context.state.put(&UsedApproval { approval, audit_sequence }),
-        // This command used it up.
+        // The recorded use is the one by this same command.
         Some(used) if used.audit_sequence > context.heads_before.audit.sequence => {}
         Some(used) => {
             context.audit(AuditEvent::ApprovalUsedAgain {
@@ -124,8 +125,8 @@ pub(crate) fn note_degraded_use<S: State>(
     Ok(())
 }
 
-/// Decides about a reveal, or any other request, that another person has made. Refusals are recorded and count as [denials]. A
-/// request that no longer waits is refused like one that never existed.
+/// Grants or rejects another person's request for a reveal or for any other action that requires approval. Refusals are
+/// audited and count as [denials]. A request that is no longer pending is refused like one that never existed.
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     decide: &DecideApproval,
@@ -135,15 +136,16 @@ pub(crate) fn apply<S: State>(
     }
     denials::admit(context)?;
     let found = lookup::approval(context.state, decide.approval)?;
-    let other =
-        Request::queue(context.state, context.at)?.into_iter().find(|own| own.has_had_id(decide.approval));
-    let judged = match (check_approver(context)?, other) {
+    let other_request = Request::queue(context.state, context.at)?
+        .into_iter()
+        .find(|request| request.has_had_id(decide.approval));
+    let judged = match (check_approver(context)?, other_request) {
         (Err(refusal), _) => Err(refusal),
         (Ok(()), Some(request)) => match consent::decide(context, request, decide)? {
             Ok(()) => return requests::remember(context, Reply::ApprovalDecided),
             Err(refusal) => Err(refusal),
         },
-        (Ok(()), None) => judge(context, decide, found.as_ref())?,
+        (Ok(()), None) => decidable_request(context, decide, found.as_ref())?,
     };
     let approval = match judged {
         Ok(approval) => approval.clone(),
@@ -185,8 +187,8 @@ fn check_approver<S: State>(context: &ApplyContext<'_, S>) -> Result<Result<(), 
     checked.map_or_else(|error| error.into_refusal().map(Err), |()| Ok(Ok(())))
 }
 
-/// The open request, if the caller may decide about it.
-fn judge<'a, S: State>(
+/// The pending request, if the caller may decide it.
+fn decidable_request<'a, S: State>(
     context: &ApplyContext<'_, S>,
     decide: &DecideApproval,
     found: Option<&'a Approval>,
@@ -197,19 +199,19 @@ fn judge<'a, S: State>(
     if !context.command.source.members(context.state)?.may_decide(context.state, approval.key_id)? {
         return Ok(Err(gone(decide.approval)));
     }
-    let may = lookup::policy(context.state)?.may_approve(context.by(), &approval.asked_by.person());
-    let counts = if decide.granted {
+    let policy_check = lookup::policy(context.state)?.may_approve(context.by(), &approval.asked_by.person());
+    let credential_check = if decide.granted {
         second::check_credential(context.state, &context.command.source)?
     } else {
         Ok(())
     };
-    Ok(may.and(counts).map(|()| approval))
+    Ok(policy_check.and(credential_check).map(|()| approval))
 }
 
 fn forget_expired<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
-    let all: Vec<Approval> = context.state.rows(&[], None, APPROVALS_MAX)?;
+    let approvals: Vec<Approval> = context.state.rows(&[], None, APPROVALS_MAX)?;
     let now = context.at;
-    for approval in all.iter().filter(|approval| approval.expires_at <= now) {
+    for approval in approvals.iter().filter(|approval| approval.expires_at <= now) {
         delete(context, approval);
     }
     Ok(())

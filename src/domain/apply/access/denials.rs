@@ -1,8 +1,9 @@
 //! Limits the audit records that one person's denied requests can leave.
 //!
-//! Up to a number of denials per hour, each request is judged and its denial is audited. Further requests are refused
-//! unread, all with the same answer, and none is remembered. Only their count is audited, at the first one, the tenth,
-//! the hundredth and so on. So the trail shows roughly how many there were, even if the person then stops.
+//! Up to an hourly limit of denials, each request is evaluated and its denial is audited. Beyond the limit, the person
+//! is blocked: requests are refused without being evaluated, all with the same answer, and none is remembered for
+//! retries. Only their count is audited, at the first one, the tenth, the hundredth and so on. So the audit trail shows
+//! roughly how many there were, even if the person then stops.
 
 use crate::access::control::second;
 use crate::access::disclosure::tallies::DenialTally;
@@ -28,7 +29,7 @@ pub(crate) fn admit<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), A
     Err(denial.into())
 }
 
-/// Forgets the denials of the person called `name`, so that they may ask again. Nobody does that for themselves.
+/// Unblocks the person called `name` by clearing their count of denials. Nobody can unblock themselves.
 pub(crate) fn lift<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<Reply, ApplyError> {
     context.check_role_or_member(Operation::ManageAccess, "does not lift blocks")?;
     if let Some(reply) = requests::answered(context)? {
@@ -64,10 +65,10 @@ pub(crate) fn record<S: State>(
     Ok(true)
 }
 
-/// Counts a denial that the caller could not avoid, in a tally of its own, so that it blocks no other request. Returns
-/// whether the caller should audit it.
+/// Counts a denial that the caller could not avoid. Such denials have a separate counter, so that they block no other
+/// request. Returns whether the denial is within the limit and should be audited.
 pub(crate) fn count_no_fault<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
-    // The name of a person has no space.
+    // This key cannot collide with a person's name, which never contains a space.
     let person = format!("{} without fault", context.by().person());
     let mut tally = lookup::denials(context.state, &person)?;
     let is_within_limit = limit_denials(&tally.slots, context.at).is_ok();
@@ -78,7 +79,7 @@ pub(crate) fn count_no_fault<S: State>(context: &mut ApplyContext<'_, S>) -> Res
     Ok(is_within_limit)
 }
 
-/// Counts a denial that was recorded.
+/// Counts a denial that was audited.
 pub(crate) fn count<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
     if legacy::NO_TALLIES.holds(context.state)? {
         return Ok(());
@@ -99,7 +100,7 @@ fn count_unrecorded<S: State>(context: &mut ApplyContext<'_, S>, tally: DenialTa
     context.state.put(&DenialTally { unrecorded: count, ..tally });
 }
 
-/// Whether `count` is 1, 10, 100 and so on. Events that a caller can repeat without end are recorded at these
+/// Whether `count` is 1, 10, 100 and so on. Events that a caller can repeat indefinitely are audited only at these
 /// counts.
 pub(crate) fn is_power_of_ten(count: u64) -> bool {
     count.checked_ilog10().is_some_and(|digits| 10_u64.pow(digits) == count)

@@ -1,5 +1,5 @@
-//! The effect of a report on the access of its machine at feature level 12. A machine has one report and one system volume,
-//! whichever device sends them.
+//! How a report changes a computer's record at feature level 12. At that level a computer has one report and one system
+//! volume, whichever device sends them.
 
 use super::AccessEdit;
 use crate::access::MachineAccess;
@@ -38,12 +38,13 @@ pub(super) fn reconsider_report<S: State>(
         let device = access.device(access.reporter?.0?)?;
         Some((device.id, device.standing))
     };
-    let (Some((id, was)), Some(now)) = (edit.stored.0.as_ref().and_then(reporter), reporter(&edit.access))
+    let (Some((id, old_trust)), Some(current)) =
+        (edit.stored.0.as_ref().and_then(reporter), reporter(&edit.access))
     else {
         return Ok(());
     };
-    if now.0 == id
-        && now.1 != was
+    if current.0 == id
+        && current.1 != old_trust
         && edit.access.is_authoritative(Some(id))
         && let Some(stored) = lookup::compliance(context.state, &edit.access.machine)?
     {

@@ -1,5 +1,5 @@
-//! Invitations, and the profiles and node keys that they lead to. [`invitations`](crate::access::invitations) has the reasons
-//! for the rules.
+//! Creates, redeems and revokes invitations, and the profiles (CLI credentials) and node keys that result from them.
+//! [`invitations`](crate::access::invitations) explains the reasons for the rules.
 
 use crate::access::control::{self, Deed, second};
 use crate::access::enrolment::PublicKeyHash;
@@ -44,7 +44,7 @@ pub(crate) fn apply<S: State>(
         InvitationAction::Invite { id, invitee, hours } => invite(context, *id, invitee, *hours)?,
         InvitationAction::Approve { id } => approve(context, *id)?,
         InvitationAction::Withdraw { id } => {
-            let invitation = known(context, *id)?;
+            let invitation = find_invitation(context, *id)?;
             if context.by().role != Role::Officer {
                 let operation = invitation.invitee.operation();
                 context.check_role_or_member(operation, "may not withdraw this invitation")?;
@@ -52,29 +52,30 @@ pub(crate) fn apply<S: State>(
             withdraw(context, invitation)?;
         }
         InvitationAction::Redeem { id, public_key, peer_address } => {
-            redeem(context, known(context, *id)?, public_key, peer_address)?;
+            redeem(context, find_invitation(context, *id)?, public_key, peer_address)?;
         }
         InvitationAction::RevokePerson { name } => revoke_person(context, name)?,
         InvitationAction::RevokeNode { id } => revoke_node(context, *id)?,
         InvitationAction::RegisterNode { public_key } => {
-            let own = calling_node(context)?;
-            context.state.put(&NodeKeyRecord { public_key: Some(*public_key), ..own });
+            let caller = calling_node(context)?;
+            context.state.put(&NodeKeyRecord { public_key: Some(*public_key), ..caller });
         }
         InvitationAction::Joined => {
-            let own = calling_node(context)?;
-            context.state.put(&NodeKeyRecord { joining: None, ..own });
+            let caller = calling_node(context)?;
+            context.state.put(&NodeKeyRecord { joining: None, ..caller });
         }
-        InvitationAction::NoteAuthority(known) => {
+        InvitationAction::NoteAuthority(authority) => {
             calling_node(context)?;
-            if !known.is_noted(context.state)? {
-                context.state.put(known);
+            if !authority.is_noted(context.state)? {
+                context.state.put(authority);
             }
         }
     }
     Ok(Reply::EnrolmentChanged)
 }
 
-/// Refuses a command of a revoked profile. The node that took it may not have heard of the revocation yet.
+/// Refuses a command from a revoked profile. The node that accepted the command may not have applied the revocation
+/// yet.
 pub(crate) fn check_profile<S: State>(state: &S, id: DeviceId, by: &Identity) -> Result<(), ApplyError> {
     match ProfileRecord::read(state, id)? {
         Some(_) => Ok(()),
@@ -93,8 +94,8 @@ fn invite<S: State>(
     } else {
         context.check_role(invitee.operation(), "may not make this invitation")?;
     }
-    if let Some(known) = context.state.row::<InvitationRecord>(&id.row_key())? {
-        let is_retry = (&known.invitee, &known.created_by) == (invitee, context.by());
+    if let Some(existing) = context.state.row::<InvitationRecord>(&id.row_key())? {
+        let is_retry = (&existing.invitee, &existing.created_by) == (invitee, context.by());
         return if is_retry { Ok(()) } else { Err(conflict(format!("invitation {id} exists already"))) };
     }
     check_range("hours", hours, INVITATION_HOURS_MAX)?;
@@ -146,19 +147,21 @@ fn check_invitee<S: State>(context: &ApplyContext<'_, S>, invitee: &Invitee) -> 
     Ok(())
 }
 
-/// Deletes the oldest invitation that has ended, if the table is full. Until then its token gets a precise error.
+/// If the table is full, deletes the oldest invitation that is no longer open. Such invitations are kept until then, so
+/// that their tokens get a precise error.
 fn delete_oldest_if_full<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
-    let mut all: Vec<InvitationRecord> = context.state.rows(&[], None, INVITATIONS_MAX)?;
-    if all.len() < INVITATIONS_MAX {
+    let mut invitations: Vec<InvitationRecord> = context.state.rows(&[], None, INVITATIONS_MAX)?;
+    if invitations.len() < INVITATIONS_MAX {
         return Ok(());
     }
-    all.order_by_key(|invitation| invitation.created_at);
-    // Only its invitation tells the profile of `setup` from others.
+    invitations.order_by_key(|invitation| invitation.created_at);
+    // Keep the invitation of the profile that `setup` created: nothing else distinguishes that profile from others.
     if !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
-        let of_setup = second::profiles_of_setup(context.state)?;
-        all.retain(|own| of_setup.iter().all(|profile| profile.invitation != own.id));
+        let setup_profiles = second::profiles_of_setup(context.state)?;
+        invitations
+            .retain(|invitation| setup_profiles.iter().all(|profile| profile.invitation != invitation.id));
     }
-    for invitation in all {
+    for invitation in invitations {
         if invitation.end(context.state, context.at)?.is_some() {
             context.state.delete::<InvitationRecord>(&invitation.key());
             return Ok(());
@@ -170,12 +173,12 @@ fn delete_oldest_if_full<S: State>(context: &mut ApplyContext<'_, S>) -> Result<
 }
 
 fn approve<S: State>(context: &mut ApplyContext<'_, S>, id: RequestId) -> Result<(), ApplyError> {
-    const OWN: &str = "nobody approves an invitation by or for themselves";
+    const SELF_APPROVAL: &str = "nobody approves an invitation by or for themselves";
     context.check_role_or_member(Operation::ManageAccess, "does not approve invitations")?;
-    let (invitation, by) = (known(context, id)?, context.by());
-    context.check_second(&invitation.created_by, OWN)?;
+    let (invitation, by) = (find_invitation(context, id)?, context.by());
+    context.check_second(&invitation.created_by, SELF_APPROVAL)?;
     if by.role != Role::Node && invitation.invitee.is_person(&by.name) {
-        return Err(Refusal::Denied(OWN.to_owned()).into());
+        return Err(Refusal::Denied(SELF_APPROVAL.to_owned()).into());
     }
     if invitation.waits_for_key(context.state)? {
         let why = "two-person control approves the key that comes with a token, not the token: once its holder has run `login` \
@@ -190,7 +193,8 @@ fn approve<S: State>(context: &mut ApplyContext<'_, S>, id: RequestId) -> Result
     Ok(())
 }
 
-/// Ends an invitation, and the seats that nodes have not taken yet. Returns whether anything has changed.
+/// Withdraws an invitation, so that nodes that have redeemed it but are not members yet can no longer join. Returns
+/// whether anything has changed.
 pub(crate) fn withdraw<S: State>(
     context: &mut ApplyContext<'_, S>,
     invitation: InvitationRecord,
@@ -198,7 +202,7 @@ pub(crate) fn withdraw<S: State>(
     let mut has_changed = invitation.end(context.state, context.at)?.is_none();
     for node in context.state.rows::<NodeKeyRecord>(&[], None, NODES_MAX)? {
         if node.joining.is_some_and(|joining| joining.invitation == invitation.id) {
-            // A node that has the keyring stays known. `member remove` takes it out.
+            // A node that already has the keyring keeps its key here. It must be removed with `member remove`.
             let is_admitted = lookup::node(context.state, node.id)?.is_some();
             let public_key = node.public_key.filter(|_| is_admitted);
             context.state.put(&NodeKeyRecord { id: node.id, public_key, joining: None });
@@ -222,11 +226,11 @@ fn redeem<S: State>(
     let node = match &invitation.invitee {
         Invitee::Person { name, roles, groups } => {
             match ProfileRecord::read(context.state, DeviceId::of(public_key))? {
-                Some(known) if known.invitation == id => return Ok(()),
-                Some(known) if known.name != *name => {
+                Some(existing) if existing.invitation == id => return Ok(()),
+                Some(existing) if existing.name != *name => {
                     return Err(conflict(format!(
                         "this profile belongs to {}: log in to another one",
-                        known.name
+                        existing.name
                     )));
                 }
                 // The new roles replace the old ones.
@@ -236,7 +240,7 @@ fn redeem<S: State>(
                 None => return Err(conflict(format!("there are {PROFILES_MAX} profiles: revoke some"))),
             }
             check_usable(context, &invitation, public_key, "")?;
-            // To lose a role is to be revoked in it.
+            // Losing a role counts as a revocation, so the person's two-person requests and approvals are cancelled.
             if ProfileRecord::read(context.state, DeviceId::of(public_key))?
                 .is_some_and(|old| old.roles.iter().any(|role| !roles.contains(role)))
             {
@@ -254,7 +258,7 @@ fn redeem<S: State>(
             None
         }
         Invitee::Nodes { seat, .. } => {
-            match seat_node(context, &invitation, *seat, public_key, peer_address)? {
+            match register_joining_node(context, &invitation, *seat, public_key, peer_address)? {
                 None => return Ok(()),
                 seated => seated,
             }
@@ -266,8 +270,9 @@ fn redeem<S: State>(
     Ok(())
 }
 
-/// Gives a node its id, and returns it; `None` if the node has used this invitation before, or is a member.
-fn seat_node<S: State>(
+/// Assigns an id to a joining node, and returns the id. `None` if the node has already redeemed this invitation or is a
+/// member.
+fn register_joining_node<S: State>(
     context: &mut ApplyContext<'_, S>,
     invitation: &InvitationRecord,
     seat: Seat,
@@ -276,11 +281,15 @@ fn seat_node<S: State>(
 ) -> Result<Option<NodeId>, ApplyError> {
     check_text("peer_address", peer_address, 1, NODE_ADDRESS_MAX_BYTES)?;
     let nodes: Vec<NodeKeyRecord> = context.state.rows(&[], None, NODES_MAX)?;
-    let (arrived, public_key, peer_address) = (public_key, Some(*public_key), peer_address.to_owned());
-    let own = nodes.iter().find(|node| node.public_key == public_key).cloned();
-    let is_valid =
-        own.as_ref().map(|own| own.valid_key(context.state, context.at)).transpose()?.flatten().is_some();
-    let id = match own {
+    let (presented_key, public_key, peer_address) = (public_key, Some(*public_key), peer_address.to_owned());
+    let existing = nodes.iter().find(|node| node.public_key == public_key).cloned();
+    let is_valid = existing
+        .as_ref()
+        .map(|node| node.valid_key(context.state, context.at))
+        .transpose()?
+        .flatten()
+        .is_some();
+    let id = match existing {
         Some(node) if lookup::has_departed(context.state, node.id)? => {
             return Err(conflict(format!(
                 "this host was node {}, which was removed: empty its data directory",
@@ -306,7 +315,7 @@ fn seat_node<S: State>(
             next.ok_or_else(|| conflict("the cluster has no node id left".to_owned()))?
         }
     };
-    check_usable(context, invitation, arrived, &peer_address)?;
+    check_usable(context, invitation, presented_key, &peer_address)?;
     let expires_at = Timestamp(context.at.0.saturating_add(JOINING_MAX_MS));
     let joining = Some(Joining { invitation: invitation.id, seat, peer_address, expires_at });
     context.state.put(&NodeKeyRecord { id, public_key, joining });
@@ -315,8 +324,8 @@ fn seat_node<S: State>(
 
 fn revoke_person<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<(), ApplyError> {
     context.check_role(Operation::ManageAccess, "does not revoke access")?;
-    let has_token = |own: &InvitationRecord| is_token_of(own, name);
-    // Also for somebody who signs in by another way.
+    let has_token = |invitation: &InvitationRecord| is_token_of(invitation, name);
+    // This also covers a person who has no profile and signs in another way.
     let had_consents = !name.contains('/') && endings::end_consents_of(context, &person_of(name))?;
     if end_access(context, &name.to_lowercase(), &|profile| is_meant(&profile.name, name), &has_token)? {
         return Ok(());
@@ -330,27 +339,29 @@ fn revoke_person<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Res
     Err(Refusal::NotFound(why.to_owned()).into())
 }
 
-/// Whether `name` may have the token of `invitation`. A leaver may have kept those that they made or approved.
+/// Whether the person `name` may have the token of `invitation`. Besides the invitee, that is whoever created or
+/// approved the invitation: a leaver may have kept the token.
 pub(crate) fn is_token_of(invitation: &InvitationRecord, name: &str) -> bool {
-    let is_theirs = |by: &Identity| by.role != Role::Node && is_meant(&by.name, name);
+    let is_that_person = |by: &Identity| by.role != Role::Node && is_meant(&by.name, name);
     invitation.invitee.is_person(name)
-        || is_theirs(&invitation.created_by)
-        || invitation.approved_by.as_ref().is_some_and(is_theirs)
+        || is_that_person(&invitation.created_by)
+        || invitation.approved_by.as_ref().is_some_and(is_that_person)
 }
 
-/// Ends the self-service access under `names`, which another person may get next. Returns whether they ever had any.
+/// Revokes the self-service profiles and invitations under `names`, which another person may get next. Returns whether
+/// there were any.
 pub(crate) fn end_self_service<S: State>(
     context: &mut ApplyContext<'_, S>,
     names: &[UserName],
 ) -> Result<bool, ApplyError> {
-    let mut was_known = false;
+    let mut had_access = false;
     for user in names {
         let name = self_service_name(user);
-        was_known |= end_access(context, &name, &|profile| is_meant(&profile.name, &name), &|own| {
-            own.invitee.is_person(&name)
+        had_access |= end_access(context, &name, &|profile| is_meant(&profile.name, &name), &|invitation| {
+            invitation.invitee.is_person(&name)
         })?;
     }
-    Ok(was_known)
+    Ok(had_access)
 }
 
 /// The name of the self-service profiles of `user`.
@@ -358,29 +369,31 @@ pub(crate) fn self_service_name(user: &UserName) -> String {
     format!("{}/{}", user.domain(), user.name()).to_lowercase()
 }
 
-/// Ends the selected profiles and invitations, and audits that under `name`. Returns whether any was selected, even an
-/// invitation that had already ended.
+/// Revokes the selected profiles, withdraws the selected invitations, and audits that under `name`. Returns whether
+/// anything was selected, even an invitation that was no longer open.
 pub(crate) fn end_access<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &str,
-    is_ended: &dyn Fn(&ProfileRecord) -> bool,
-    is_withdrawn: &dyn Fn(&InvitationRecord) -> bool,
+    should_revoke: &dyn Fn(&ProfileRecord) -> bool,
+    should_withdraw: &dyn Fn(&InvitationRecord) -> bool,
 ) -> Result<bool, ApplyError> {
     let (mut profiles, mut has_withdrawn, mut was_invited) = (0, false, false);
-    // Without the profile of `setup`, nothing would say that only root approves its invitations.
-    let mut of_setup =
+    // Only root may approve an invitation made by the profile that `setup` created. Once that profile is deleted,
+    // nothing would identify such invitations, so they are withdrawn with it.
+    let mut setup_profiles =
         if control::is_on(context.state)? { second::profiles_of_setup(context.state)? } else { Vec::new() };
-    of_setup.retain(is_ended);
-    let is_withdrawn = |own: &InvitationRecord| {
-        is_withdrawn(own) || of_setup.iter().any(|profile| profile.name == own.created_by.name)
+    setup_profiles.retain(should_revoke);
+    let should_withdraw = |invitation: &InvitationRecord| {
+        should_withdraw(invitation)
+            || setup_profiles.iter().any(|profile| profile.name == invitation.created_by.name)
     };
-    for profile in context.state.rows(&[], None, PROFILES_MAX)?.into_iter().filter(is_ended) {
+    for profile in context.state.rows(&[], None, PROFILES_MAX)?.into_iter().filter(should_revoke) {
         context.state.delete::<ProfileRecord>(&profile.key());
         context.state.delete::<KnownAuthority>(&profile.key());
         endings::end_consents_of(context, &person_of(&profile.name))?;
         profiles += 1;
     }
-    for invitation in context.state.rows(&[], None, INVITATIONS_MAX)?.into_iter().filter(is_withdrawn) {
+    for invitation in context.state.rows(&[], None, INVITATIONS_MAX)?.into_iter().filter(should_withdraw) {
         has_withdrawn |= withdraw(context, invitation)?;
         was_invited = true;
     }
@@ -390,7 +403,8 @@ pub(crate) fn end_access<S: State>(
     Ok(profiles > 0 || was_invited)
 }
 
-/// Also ends the profiles that the node has invited: `setup` leaves one on its host.
+/// Revokes the key of a node that is not a member. Also revokes the profiles that the node has invited, because `setup`
+/// leaves one on the node's host.
 fn revoke_node<S: State>(context: &mut ApplyContext<'_, S>, id: NodeId) -> Result<(), ApplyError> {
     context.check_role_or_member(Operation::ChangeMembership, "does not revoke nodes")?;
     let Some(node) = context.state.row::<NodeKeyRecord>(&number_key(id))? else {
@@ -402,19 +416,19 @@ fn revoke_node<S: State>(context: &mut ApplyContext<'_, S>, id: NodeId) -> Resul
     if lookup::node(context.state, id)?.is_some() && !lookup::has_departed(context.state, id)? {
         return Err(conflict(format!("node {id} is a member: run `strongroom member remove {id}` first")));
     }
-    let (name, records) = (format!("node {id}"), context.heads.audit.sequence);
+    let (name, sequence_before) = (format!("node {id}"), context.heads.audit.sequence);
     endings::end_consents(context, &|by| by.node_id() == Some(id))?;
     end_access(context, &name, &|profile| profile.invited_by.node_id() == Some(id), &|_| false)?;
     if node.public_key.is_some() {
         context.state.put(&NodeKeyRecord { id, public_key: None, joining: None });
-        if context.heads.audit.sequence == records {
+        if context.heads.audit.sequence == sequence_before {
             context.audit(AuditEvent::AccessRevoked { name, profiles: 0 });
         }
     }
     Ok(())
 }
 
-/// The row of the member that sends the command.
+/// The key record of the node that sent the command. Refuses a caller that is not a member of the cluster.
 fn calling_node<S: State>(context: &ApplyContext<'_, S>) -> Result<NodeKeyRecord, ApplyError> {
     match context.by().node_id() {
         Some(id)
@@ -430,7 +444,10 @@ fn calling_node<S: State>(context: &ApplyContext<'_, S>) -> Result<NodeKeyRecord
     }
 }
 
-fn known<S: State>(context: &ApplyContext<'_, S>, id: RequestId) -> Result<InvitationRecord, ApplyError> {
+fn find_invitation<S: State>(
+    context: &ApplyContext<'_, S>,
+    id: RequestId,
+) -> Result<InvitationRecord, ApplyError> {
     let unknown = || Refusal::NotFound(format!("there is no invitation {id}")).into();
     context.state.row(&id.row_key())?.ok_or_else(unknown)
 }
@@ -445,7 +462,7 @@ fn check_open<S: State>(
     }
 }
 
-/// Checks that the holder of `public_key` may use the invitation now, and uses up the consent to that.
+/// Checks that the holder of `public_key` may redeem the invitation now, and consumes the approval if one is required.
 fn check_usable<S: State>(
     context: &mut ApplyContext<'_, S>,
     invitation: &InvitationRecord,
@@ -465,7 +482,7 @@ fn check_usable<S: State>(
         }
     }
     if invitation.waits_for_key(context.state)? {
-        // The second person reads it beside the key.
+        // The approver sees this address next to the public key, so it must not contain misleading characters.
         if !peer_address.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Invalid::new("peer_address", "HOST:PORT, in ASCII and without spaces").into());
         }

@@ -1,5 +1,5 @@
-//! What an imported account changes when its person joins: a joiner may take the former name of a
-//! [renamed user](crate::access::renamed_users), and a rehire ends the [release](crate::access::releases) of her own names.
+//! Handles imported accounts of people who join the company. A joiner may take the former name of a [renamed
+//! user](crate::access::renamed_users), and a rehire ends the [release](crate::access::releases) of their names.
 
 use super::{edit_id, invitations, people};
 use crate::access::accounts::ImportedAccount;
@@ -14,58 +14,61 @@ use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{Timestamp, UserName};
 
-/// Frees the names of a new `account` that are former names of others, and adds those people to `changed`. Returns false if that
-/// waits for a second person.
+/// If a new `account` has names that are former names of other people, takes the names from those people and adds the
+/// people to `changed`. Returns false if the change is waiting for approval.
 pub(super) fn free_former_names<S: State>(
     context: &mut ApplyContext<'_, S>,
     account: &ImportedAccount,
     changed: &mut Vec<Vec<UserName>>,
 ) -> Result<bool, ApplyError> {
     let Some(sid) = account.sid().filter(|_| !account.status.has_ended()) else { return Ok(true) };
-    // For a known person, the name may be a correction of a wrong link. Only an officer knows whose its machines are then.
+    // If the SID is already known, the row may be correcting a wrong link. Only an officer can then tell who owns the
+    // computers that are assigned under the name.
     if Person::named(context.state, sid)?.is_some() {
         return Ok(true);
     }
     for name in &account.names {
-        let holder = Person::named(context.state, name)?.filter(|own| own.has_other_sid(&account.names));
+        let holder =
+            Person::named(context.state, name)?.filter(|person| person.has_other_sid(&account.names));
         let Some(holder) = holder else { continue };
-        let Some((present, until)) = holder.replacement_of(name) else { continue };
+        let Some((current_name, until)) = holder.replacement_of(name) else { continue };
         let machines = machines_under(context.state, name)?;
-        // A leaver's former name still stops her staff profile.
+        // Skip a name with too many computers for one command. Also skip a leaver's former name, which must keep
+        // blocking the leaver's staff profile.
         if machines.len() > MACHINES_PER_ENTRY_MAX || Disabled::of(context.state, &holder)?.is_some() {
             continue;
         }
         let mut renamed = holder.clone();
-        renamed.names.retain(|own| own.name != *name);
+        renamed.names.retain(|entry| entry.name != *name);
         if !may_link(context, Some(&holder), &renamed, None)? {
             return Ok(false);
         }
         for row in machines {
-            edit_id(context, &row.machine, |rights| rights.rename_user(&row.user, present, until))?;
+            edit_id(context, &row.machine, |rights| rights.rename_user(&row.user, current_name, until))?;
         }
         let freed = std::slice::from_ref(name);
         invitations::end_self_service(context, freed)?;
         releases::note_freed(context.state, freed, context.at);
-        people::remove_names(context, holder.clone(), freed, Some(present.clone()))?;
-        changed.push(renamed.names.into_iter().map(|own| own.name).collect());
+        people::remove_names(context, holder.clone(), freed, Some(current_name.clone()))?;
+        changed.push(renamed.names.into_iter().map(|entry| entry.name).collect());
     }
     Ok(true)
 }
 
-/// The machines under the former `name`, and under its forms in the other names of its domain.
+/// The computers that are assigned under the former `name`, including its forms with the other names of its domain.
 fn machines_under<R: Rows>(rows: &R, name: &UserName) -> Result<Vec<UserMachine>, StateError> {
     let domains = lookup::policy(rows)?.domains;
     let (names, mut machines) = (UserNames::of(rows, &domains, name)?, Vec::new());
     for form in domains.names_of(name) {
-        if names.contains(&form) && names.current().all(|own| *own != form) {
+        if names.contains(&form) && names.current().all(|current| *current != form) {
             machines.extend(rows.rows(&UserMachine::prefix(&form), None, MACHINES_PER_ENTRY_MAX + 1)?);
         }
     }
     Ok(machines)
 }
 
-/// The release that `account` ends by being enabled again. An account that was never disabled ends none: an officer may release a
-/// leaver before the directory knows.
+/// The time of the release that `account` ends by being enabled again. An account that was never disabled ends no
+/// release, because an officer may release a leaver's name before the directory disables the account.
 pub(super) fn release_to_end<R: Rows>(
     rows: &R,
     account: &ImportedAccount,
@@ -73,13 +76,13 @@ pub(super) fn release_to_end<R: Rows>(
     let is_enabled = account.status.is_disabled == Some(false) && !account.status.has_ended();
     let Some(sid) = account.sid().filter(|_| is_enabled) else { return Ok(None) };
     let Some(released_at) = releases::released_at(rows, sid)? else { return Ok(None) };
-    let before_release = FormerHolder::read(rows, &FormerHolder::digest_of_user(sid).row_key())?;
-    let was_disabled = before_release.map(|own| own.until) > NameDigest::of(sid).rehired_at(rows)?
+    let former_holder = FormerHolder::read(rows, &FormerHolder::digest_of_user(sid).row_key())?;
+    let was_disabled = former_holder.map(|holder| holder.until) > NameDigest::of(sid).rehired_at(rows)?
         || Disabled::of_names(rows, [sid])?.is_some();
     Ok(was_disabled.then_some(released_at))
 }
 
-/// Ends the release at the time `released_at` for the names that `account` has got back. Returns whether it has ended.
+/// Ends the release made at `released_at` for the names that `account` holds again. Returns whether it has ended.
 pub(super) fn end_release<S: State>(
     context: &mut ApplyContext<'_, S>,
     account: &ImportedAccount,

@@ -1,4 +1,6 @@
-//! Importing accounts with their state. [`accounts`](crate::access::accounts) and [`leavers`](crate::access::leavers) have the rules.
+//! Imports directory accounts with their status: enabled, disabled or expired. A person whose account is disabled or
+//! expired has a [`Disabled`] row, called the *mark*. The rules are in [`accounts`](crate::access::accounts) and
+//! [`leavers`](crate::access::leavers).
 
 use std::collections::BTreeSet;
 
@@ -24,8 +26,8 @@ use crate::state::{Row as _, State, StateError};
 use crate::values::ids::{Role, UserName, person_of};
 use crate::values::refusal::Refusal;
 
-/// Links the names of each account, and marks or unmarks its person. Repeating it changes nothing. Without accounts, it notes a
-/// [`DirectoryRun`].
+/// Links the names of each account to one person, and sets or clears that person's mark. Repeating the command changes
+/// nothing. An empty list of accounts records the completion of a [`DirectoryRun`].
 pub(crate) fn import<S: State>(
     context: &mut ApplyContext<'_, S>,
     accounts: &[ImportedAccount],
@@ -37,12 +39,12 @@ pub(crate) fn import<S: State>(
         return Ok(Reply::PeopleImported(Vec::new()));
     }
     check_count("accounts", accounts.len(), PEOPLE_PER_ENTRY_MAX)?;
-    // The first run counts too, so that the status notices if none ever gets through.
+    // The start of the first run is recorded too, so that the cluster's status can warn if no run ever completes.
     if accounts[0].is_of_directory && DirectoryRun::read(context.state, ONLY_ROW)?.is_none() {
         run.put(context.state, ONLY_ROW);
     }
     let (mut outcomes, mut linked, mut stakes) = (Vec::new(), Vec::new(), Stakes::default());
-    let mut ended = BTreeSet::new();
+    let mut disabled_staff = BTreeSet::new();
     let moves_names = !legacy::ONLY_OFFICERS_MOVE_NAMES.holds(context.state)?;
     for account in accounts {
         if moves_names && !joiners::free_former_names(context, account, &mut linked)? {
@@ -58,16 +60,19 @@ pub(crate) fn import<S: State>(
             if mark == old {
                 continue;
             }
-            if mark.as_ref().map(|own| &own.spared_staff) != old.as_ref().map(|own| &own.spared_staff)
+            // Only a change in who is blocked needs checking: the mark is set or cleared, or spares other staff.
+            if mark.as_ref().map(|disabled| &disabled.spared_staff)
+                != old.as_ref().map(|disabled| &disabled.spared_staff)
                 && let Some(refusal) =
-                    refusal_of_switch(context, (account, &person, mark.as_ref()), &mut stakes)?
+                    check_status_change(context, (account, &person, mark.as_ref()), &mut stakes)?
             {
                 refused = Some(ImportOutcome::Refused(refusal));
                 continue;
             }
-            let is_over = mark.is_none() && old.is_some_and(|old| old.is_of_stand_in);
-            ended.extend(switch(context, &person, &name, mark)?);
-            if is_over {
+            // A stand-in is a person whom a salvage has created only to carry the mark.
+            let is_obsolete_stand_in = mark.is_none() && old.is_some_and(|old| old.is_of_stand_in);
+            disabled_staff.extend(switch(context, &person, &name, mark)?);
+            if is_obsolete_stand_in {
                 people::delete(context, person)?;
                 has_freed_names = true;
             }
@@ -82,42 +87,43 @@ pub(crate) fn import<S: State>(
             && joiners::end_release(context, account, released_at)?
             && outcome == ImportOutcome::KnownBefore
         {
-            // Nothing else has changed, so no other record tells of this.
+            // Nothing else has changed, so no other audit record would show that the release has ended.
             linked.push(account.names.clone());
             outcome = ImportOutcome::Noted;
         }
         outcomes.push(refused.unwrap_or(outcome));
     }
-    end_consents(context, &ended)?;
+    end_consents(context, &disabled_staff)?;
     if !linked.is_empty() {
         context.audit(AuditEvent::PeopleImported { people: linked });
     }
     Ok(Reply::PeopleImported(outcomes))
 }
 
-/// Links the names of `account`, unless it may be a namesake of a leaver. A link would make it the leaver's.
+/// Links the names of `account`, unless it may belong to another person with the same name as a leaver. Linking would
+/// attach such an account to the leaver.
 fn link<S: State>(
     context: &mut ApplyContext<'_, S>,
     account: &ImportedAccount,
     linked: &mut Vec<Vec<UserName>>,
 ) -> Result<ImportOutcome, StateError> {
-    let (mut has_stand_in, mut marked) = (false, Vec::new());
+    let (mut has_stand_in, mut disabled_names) = (false, Vec::new());
     for (_, holder) in account.holders(context.state)? {
         let Some(mark) = Disabled::of(context.state, &holder)? else { continue };
         if let Some(refusal) = account.doubt(&holder, &mark) {
             return Ok(ImportOutcome::Refused(refusal));
         }
         has_stand_in |= mark.is_of_stand_in;
-        marked.extend(holder.names.into_iter().map(|own| own.name));
+        disabled_names.extend(holder.names.into_iter().map(|entry| entry.name));
     }
-    // The names are split between a person and a stand-in until the account is enabled. That is no conflict.
-    if has_stand_in && account.names.iter().all(|name| marked.contains(name)) {
+    // Until the account is enabled, its names may be split between a person and a stand-in. That is not a conflict.
+    if has_stand_in && account.names.iter().all(|name| disabled_names.contains(name)) {
         return Ok(ImportOutcome::KnownBefore);
     }
     people::link(context, &account.names_by_holder(context.state)?, Some(account), linked)
 }
 
-/// Ends the consents of the `staff` with these account names.
+/// Cancels the two-person requests and approvals of the `staff` with these account names.
 pub(crate) fn end_consents<S: State>(
     context: &mut ApplyContext<'_, S>,
     staff: &BTreeSet<String>,
@@ -128,7 +134,8 @@ pub(crate) fn end_consents<S: State>(
     Ok(())
 }
 
-/// Ends for good what only the mark of `person` stops, before that person loses these `names`.
+/// Permanently revokes the access that only the mark of `person` blocks. Call this before the person loses `names`,
+/// because the mark no longer covers those names afterwards.
 pub(crate) fn end_stopped_access<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &Person,
@@ -138,14 +145,14 @@ pub(crate) fn end_stopped_access<S: State>(
         end_self_service(context, names)?;
     }
     for name in end_stopped_certificates(context, person, names)? {
-        end_access(context, &name, &|profile| person_of(&profile.name) == name, &|own| {
-            is_token_of(own, &name)
+        end_access(context, &name, &|profile| person_of(&profile.name) == name, &|invitation| {
+            is_token_of(invitation, &name)
         })?;
     }
     Ok(())
 }
 
-/// As [`end_stopped_access`], without the profiles. Returns the account names of the staff whom it has ended.
+/// Like [`end_stopped_access`], but does not revoke profiles. Returns the account names of the affected staff.
 pub(crate) fn end_stopped_certificates<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &Person,
@@ -160,8 +167,8 @@ pub(crate) fn end_stopped_certificates<S: State>(
     {
         FormerHolder { until: mark.since }.note(context.state, digest)?;
     }
-    // A salvage finds the mark by the name in such a record.
-    if let Some(kept) = person.names.iter().find(|own| !names.contains(&own.name)) {
+    // A salvage finds the mark through the name in this audit record, so audit a name that the person keeps.
+    if let Some(kept) = person.names.iter().find(|entry| !names.contains(&entry.name)) {
         context
             .audit(Grown::Added(AddedEvent::AccountSwitched { name: kept.name.clone(), is_enabled: false }));
     }
@@ -169,7 +176,7 @@ pub(crate) fn end_stopped_certificates<S: State>(
     Ok(staff)
 }
 
-/// The account names among `names` under which no member of staff can act.
+/// The account names among `names` whose staff profiles are blocked by a mark.
 fn stopped_staff<S: State>(
     context: &ApplyContext<'_, S>,
     names: &[UserName],
@@ -181,19 +188,21 @@ fn stopped_staff<S: State>(
     Ok(stopped)
 }
 
-/// An import does not stop its own caller, who could not take that back. With two-person control on, a switch counts among the changes of
-/// users that one person may make in a day.
-fn refusal_of_switch<S: State>(
+/// The refusal, if the import may not enable or disable `person`. An import may not disable its own caller, who could
+/// not undo that. With two-person control on, the change counts towards the user changes that one person may make in a
+/// day.
+fn check_status_change<S: State>(
     context: &mut ApplyContext<'_, S>,
     (account, person, mark): (&ImportedAccount, &Person, Option<&Disabled>),
     stakes: &mut Stakes,
 ) -> Result<Option<Refusal>, StateError> {
     if let Some(mark) = mark {
+        // Store the mark temporarily, to find out whether it would block the caller.
         let old = Disabled::of(context.state, person)?;
         mark.clone().put(context.state, &person.key());
-        let is_own = stops_caller(context.state, context.by(), &context.command.source.credential)?;
-        store(context.state, person, old);
-        if is_own {
+        let blocks_caller = stops_caller(context.state, context.by(), &context.command.source.credential)?;
+        store_mark(context.state, person, old);
+        if blocks_caller {
             let why = "this account has the name of the profile that imports it, and would stop it: import with another profile";
             return Ok(Some(Refusal::Denied(why.to_owned())));
         }
@@ -206,12 +215,12 @@ fn refusal_of_switch<S: State>(
     let users = if mark.is_none() { &mut change.added } else { &mut change.ended };
     users.insert(name);
     match Leave::ask(context, &machine, &change, 1)? {
-        Some(leave) => leave.use_up(context).map(|()| None),
+        Some(permission) => permission.use_up(context).map(|()| None),
         None => Ok(Some(Refusal::Denied(LINK_WAITS.to_owned()))),
     }
 }
 
-/// Stores or ends the mark of `person`. Returns the account names of the staff who are stopped then.
+/// Sets or clears the mark of `person`. Returns the account names of the staff who are blocked afterwards.
 pub(crate) fn switch<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &Person,
@@ -219,12 +228,12 @@ pub(crate) fn switch<S: State>(
     mark: Option<Disabled>,
 ) -> Result<BTreeSet<String>, StateError> {
     let is_enabled = mark.is_none();
-    store(context.state, person, mark);
+    store_mark(context.state, person, mark);
     context.audit(Grown::Added(AddedEvent::AccountSwitched { name: name.clone(), is_enabled }));
-    stopped_staff(context, &Vec::from_iter(person.names.iter().map(|own| own.name.clone())))
+    stopped_staff(context, &Vec::from_iter(person.names.iter().map(|entry| entry.name.clone())))
 }
 
-fn store<S: State>(state: &mut S, person: &Person, mark: Option<Disabled>) {
+fn store_mark<S: State>(state: &mut S, person: &Person, mark: Option<Disabled>) {
     match mark {
         Some(mark) => mark.put(state, &person.key()),
         None => Disabled::delete(state, &person.key()),

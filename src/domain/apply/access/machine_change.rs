@@ -1,5 +1,4 @@
-//! An officer's changes to a machine: its users, and the devices under its name. Each leaves an audit record, unless it
-//! changes nothing.
+//! An officer's changes to the users and devices of a computer. Each change is audited, unless it has no effect.
 
 use super::{AccessEdit, edit, enrolment};
 use crate::access::MachineAccess;
@@ -28,8 +27,8 @@ use crate::state::{Row, State, StateError};
 use crate::values::ids::{DeviceId, MachineId, UserName};
 use crate::values::refusal::Refusal;
 
-/// Most users that officers assign to one machine, which leaves space for those of devices and imports.
-const ADDED_MAX: usize = ASSIGNMENTS_MAX / 2;
+/// Most users that officers can assign to one computer. This leaves room for assignments from devices and imports.
+const OFFICER_ASSIGNMENTS_MAX: usize = ASSIGNMENTS_MAX / 2;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -40,7 +39,7 @@ pub(crate) fn apply<S: State>(
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let machine = meant(context, id)?;
+    let machine = find_machine(context, id)?;
     let machine = || machine.ok_or_else(|| Refusal::NotFound(format!("no machine {id} is known")));
     match change {
         MachineChange::AddUser(user) => add_user(context, &machine()?, user, id)?,
@@ -51,20 +50,21 @@ pub(crate) fn apply<S: State>(
         MachineChange::RejectDevice(device) => {
             set_trust_level(context, &machine()?, *device, TrustLevel::Rejected)?
         }
-        // A device may have enrolled and never called again.
+        // This needs no stored computer, because a device may have enrolled and never checked in.
         MachineChange::Release => release(context, id)?,
     }
     requests::remember(context, Reply::AccessChanged)
 }
 
-/// The machine with the id `name`, or else the only one that has this name. The name tells which of two computers is meant.
-fn meant<S: State>(
+/// The computer with the id `name`, or else the only computer with that name. This lets an officer use a name to say
+/// which of two computers is meant.
+fn find_machine<S: State>(
     context: &ApplyContext<'_, S>,
     name: &MachineId,
 ) -> Result<Option<MachineRecord>, StateError> {
-    let known = lookup::machine(context.state, name)?;
-    if known.is_some() || legacy::RIGHTS_BY_NAME.holds(context.state)? {
-        return Ok(known);
+    let by_id = lookup::machine(context.state, name)?;
+    if by_id.is_some() || legacy::RIGHTS_BY_NAME.holds(context.state)? {
+        return Ok(by_id);
     }
     match find_by_name(context.state, name)?.as_slice() {
         [only] => lookup::machine(context.state, only),
@@ -72,33 +72,40 @@ fn meant<S: State>(
     }
 }
 
+/// `typed_name` is the computer's name as the officer entered it, which may differ from `machine.id`.
 fn add_user<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
     user: &UserName,
-    typed: &MachineId,
+    typed_name: &MachineId,
 ) -> Result<(), ApplyError> {
     let mut edit = AccessEdit::without_caller(context, machine)?;
     let (access, at) = (&mut edit.access, context.at);
-    let is_added = |own: &Assignment| own.end.is_none() && own.source.is_officer();
-    if let Some(renamed) = access.rival_name(typed) {
+    let is_assigned_by_officer =
+        |assignment: &Assignment| assignment.end.is_none() && assignment.source.is_officer();
+    if let Some(renamed) = access.rival_name(typed_name) {
         return Err(Refusal::Conflict(format!(
-            "{typed} was renamed to {renamed}, and an unproved device calls under its old name: give the name {renamed}, or \
-             first run `strongroom machine device accept {typed}` if you mean that device"
+            "{typed_name} was renamed to {renamed}, and an unproved device calls under its old name: give the name {renamed}, or \
+             first run `strongroom machine device accept {typed_name}` if you mean that device"
         ))
         .into());
     }
-    check_is_one_computer(context.state, access, typed)?;
-    access.usage.renames.use_label(typed, None);
-    let has_other_devices = !access.is_by_name && access.note_order(user, typed);
-    if let Some(place) = access.assignments.iter().position(|own| is_added(own) && own.user == *user) {
-        // The name may mean a successor by now.
+    check_is_one_computer(context.state, access, typed_name)?;
+    access.usage.renames.use_label(typed_name, None);
+    let have_devices_changed = !access.is_by_name && access.note_order(user, typed_name);
+    if let Some(index) = access
+        .assignments
+        .iter()
+        .position(|assignment| is_assigned_by_officer(assignment) && assignment.user == *user)
+    {
+        // Renew the existing assignment if it now covers other devices, if it predates an officer's review of the
+        // record, or if the user name now belongs to a person with another SID.
         let names = UserNames::in_force(context.state, user)?;
-        if has_other_devices
-            || access.must_be_named_again(&access.assignments[place])
-            || access.sid_of(&access.assignments[place]).is_some_and(|sid| names.lack_sid(sid))
+        if have_devices_changed
+            || access.must_be_named_again(&access.assignments[index])
+            || access.sid_of(&access.assignments[index]).is_some_and(|sid| names.lack_sid(sid))
         {
-            access.assignments[place].last = at;
+            access.assignments[index].last = at;
             edit.finish(context)?;
             context.audit(AuditEvent::UserAdded { machine: machine.id.clone(), user: user.clone() });
         }
@@ -111,11 +118,16 @@ fn add_user<S: State>(
         );
         return Err(Refusal::Conflict(why).into());
     }
-    if access.assignments.iter().filter(|own| is_added(own)).count() >= ADDED_MAX {
-        let why = format!("officers have assigned {ADDED_MAX} users to {}, which is the most", machine.id);
+    if access.assignments.iter().filter(|assignment| is_assigned_by_officer(assignment)).count()
+        >= OFFICER_ASSIGNMENTS_MAX
+    {
+        let why = format!(
+            "officers have assigned {OFFICER_ASSIGNMENTS_MAX} users to {}, which is the most",
+            machine.id
+        );
         return Err(Refusal::Conflict(why + ": remove one with `strongroom machine user remove`").into());
     }
-    // This overrules an earlier removal.
+    // Assigning the user overrides an earlier removal.
     let ended = access.assignments.iter_mut().filter(|old| old.user == *user && old.end.is_some());
     ended.for_each(|old| old.is_still_named = false);
     access.assignments.push(Assignment::new(user.clone(), AssignedBy::Officer(context.by().clone()), at, at));
@@ -131,21 +143,21 @@ fn remove_user<S: State>(
 ) -> Result<(), ApplyError> {
     let (names, at) = (UserNames::in_force(context.state, user)?, context.at);
     let access = MachineAccess::read(context.state, machine, at)?;
-    if !access.current().any(|own| names.contains(&own.user)) {
+    if !access.current().any(|assignment| names.contains(&assignment.user)) {
         let why =
             format!("{user} is not assigned to {0}: `strongroom machine show {0}` lists who is", machine.id);
         return Err(Refusal::NotFound(why).into());
     }
     edit(context, machine, |access| {
-        access.end_with_other_names(at, EndCause::Removed, |own| {
-            names.contains(&own.user) && !Mutation::KeepRemovedUsers.is_active()
+        access.end_with_other_names(at, EndCause::Removed, |assignment| {
+            names.contains(&assignment.user) && !Mutation::KeepRemovedUsers.is_active()
         })
     })?;
-    // The user could read these keys on the device, so they count as seen.
+    // The user could have read these keys on the computer, so they count as disclosed and must be rotated.
     let keys = keys_of(context.state, machine)?;
-    let seen: Vec<KeyRecord> = access.current_keys(&keys).map(|known| known.key.clone()).collect();
-    let to_rotate = seen.iter().map(|key| key.id).collect();
-    seen.iter().try_for_each(|key| copies::disclose(context, key, at))?;
+    let disclosed: Vec<KeyRecord> = access.current_keys(&keys).map(|stored| stored.key.clone()).collect();
+    let to_rotate = disclosed.iter().map(|key| key.id).collect();
+    disclosed.iter().try_for_each(|key| copies::disclose(context, key, at))?;
     context.audit(AuditEvent::UserRemoved { machine: machine.id.clone(), user: user.clone(), to_rotate });
     Ok(())
 }
@@ -166,23 +178,26 @@ pub(crate) fn set_trust_level<S: State>(
         return Ok(());
     }
     let keys = keys_of(context.state, machine)?;
-    let is_own = |key: &&KeyRecord| {
+    let is_escrowed_by_device = |key: &&KeyRecord| {
         device.proved.contains(&key.id)
             && key.escrowed_by == device.identity
             && key.escrowed_at >= device.first_seen
     };
-    let own = keys.iter().map(|known| &known.key).filter(is_own).map(|key| key.id).collect();
+    let device_keys =
+        keys.iter().map(|stored| &stored.key).filter(is_escrowed_by_device).map(|key| key.id).collect();
     let accepted = standing == TrustLevel::Accepted;
     edit(context, machine, |access| {
         if accepted {
             access.promote_device(id, standing);
-            // A silent one is replaced instead, so that its users keep a drive that it has left locked.
-            let devices = access.devices.iter().map(|own| own.id);
-            let rivals =
-                Vec::from_iter(devices.filter(|own| access.is_by_name || access.is_in_use(Some(*own))));
-            access.doubt_sole_devices(|own| rivals.contains(&own.id));
+            // A device that was trusted only because it was the sole one is now demoted. One that has stopped checking
+            // in counts as replaced instead, so that its users keep the key of a drive that it has left locked.
+            let devices = access.devices.iter().map(|other| other.id);
+            let rivals = Vec::from_iter(
+                devices.filter(|other_id| access.is_by_name || access.is_in_use(Some(*other_id))),
+            );
+            access.doubt_sole_devices(|other| rivals.contains(&other.id));
         } else {
-            access.reject(id, own, at);
+            access.reject(id, device_keys, at);
         }
         access.request_volume_check();
     })?;
@@ -190,23 +205,29 @@ pub(crate) fn set_trust_level<S: State>(
     if accepted {
         others::reconsider(context, &context.state.required(&machine.id.row_key())?, id)?;
     }
-    for enrolled in
-        devices_of(context.state, &machine.id)?.into_iter().filter(|own| !accepted && own.id() == id)
+    for enrolled in devices_of(context.state, &machine.id)?
+        .into_iter()
+        .filter(|enrolled| !accepted && enrolled.id() == id)
     {
         enrolment::revoke_device(context, enrolled)?;
     }
     Ok(())
 }
 
-/// Refuses a new user who may be of another computer than the keys, after a [lost rename](crate::access::freed_name).
-fn check_is_one_computer<S: State>(state: &S, rights: &Rights, typed: &MachineId) -> Result<(), ApplyError> {
+/// Refuses a new user if the record may hold two computers after a [lost rename](crate::access::freed_name). The user
+/// could then belong to one computer and the keys to the other.
+fn check_is_one_computer<S: State>(
+    state: &S,
+    rights: &Rights,
+    typed_name: &MachineId,
+) -> Result<(), ApplyError> {
     let (machine, renames) = (&rights.machine, &rights.usage.renames);
     if let Some(lost) = renames.open().next() {
         return Err(lost.refusal(machine).into());
     }
-    if renames.sorted_at.is_some() && resolve(state, typed, "")?.id() != *machine {
+    if renames.sorted_at.is_some() && resolve(state, typed_name, "")?.id() != *machine {
         return Err(Refusal::Conflict(format!(
-            "{typed} may be another computer than {machine}, because a rename, purge or move was lost: \
+            "{typed_name} may be another computer than {machine}, because a rename, purge or move was lost: \
              give the name {machine} if you mean that one"
         ))
         .into());
@@ -214,6 +235,7 @@ fn check_is_one_computer<S: State>(state: &S, rights: &Rights, typed: &MachineId
     Ok(())
 }
 
+/// Frees the computer's name and former ids for reuse, and revokes and deletes its enrolled devices.
 fn release<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
     let devices = devices_of(context.state, machine)?;
     let former_ids =

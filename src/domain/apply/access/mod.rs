@@ -1,6 +1,7 @@
-//! Keeps the [access](crate::access) of a machine up to date as its keys and reports arrive.
+//! Keeps the [access](crate::access) data of a computer up to date as its keys and reports arrive.
 //!
-//! The machine's own record lists the people with a current assignment, and an index has all their names.
+//! Two other places are kept in step with the assignments: the [`MachineRecord`] lists the people with a current
+//! assignment, and the [`UserMachine`] index has all of their names.
 
 pub(super) mod approval;
 pub(super) mod denials;
@@ -48,50 +49,54 @@ use crate::state::{Row, Rows, State, StateError};
 use crate::values::ids::{DeviceId, MachineId, Role, Timestamp, UserName, VolumeId};
 use crate::values::sealed::Fingerprint;
 
-/// Most keys of a machine that are marked as shared; the oldest mark goes first. Every change of the machine reads them.
-const SHARED_MAX: usize = 16;
+/// Most keys of one computer that are marked as shared with another computer. The oldest mark is dropped first. The
+/// limit exists because every change to the computer reads these keys.
+const SHARED_KEYS_MAX: usize = 16;
 
-/// The access of a machine while a command changes it. Open it before the command writes other rows of the machine,
-/// because the access of a machine from an older release is derived from those rows.
+/// A computer's record while a command changes it. Begin the edit before the command writes other rows of the computer:
+/// for a computer stored by an older release, the record is derived from those rows.
 pub(crate) struct AccessEdit {
     pub access: Rights,
-    /// The caller, if it is a device that the cluster can tell from others.
+    /// The caller, if it is a device that the cluster can distinguish from other devices.
     pub device: Option<DeviceId>,
-    /// The report that is noted has come before, so it is no new sign-in.
+    /// The report being processed was received before, so it does not count as a new sign-in.
     pub is_repeated: bool,
-    /// The keys that the last noted report has left behind.
+    /// The keys that the computer no longer has, according to the last processed report.
     pub history: Option<History>,
-    /// Set while a change of users would be an importer's.
+    /// The users before the edit. Set if the caller is an importer, whose changes are audited and may require approval.
     pub users_before: Option<UsersBefore>,
     stored: (Option<MachineAccess>, Option<Usage>),
 }
 
 impl AccessEdit {
-    /// As [`AccessEdit::of`], for code that earlier feature levels share. `None` at a level without assignments.
+    /// Like [`AccessEdit::of`], for code that also runs at earlier feature levels. `None` at a level without
+    /// assignments.
     pub fn begin<S: State>(
         context: &ApplyContext<'_, S>,
         id: &MachineId,
-        known: Option<&MachineRecord>,
+        existing: Option<&MachineRecord>,
     ) -> Result<Option<Self>, StateError> {
         if legacy::NO_ASSIGNMENTS.holds(context.state)? {
             return Ok(None);
         }
-        Self::of(context, id, known).map(Some)
+        Self::of(context, id, existing).map(Some)
     }
 
-    /// Opens the access of the machine `id`, whose record is `known` unless it is new. A calling device is noted there.
+    /// Begins an edit of the computer `id`. `existing` is `None` if the computer is new. If the caller is a device, it
+    /// is recorded as a device of the computer.
     pub fn of<S: State>(
         context: &ApplyContext<'_, S>,
         id: &MachineId,
-        known: Option<&MachineRecord>,
+        existing: Option<&MachineRecord>,
     ) -> Result<Self, StateError> {
-        let mut edit = match known {
+        let mut edit = match existing {
             Some(machine) => Self::without_caller(context, machine)?,
-            None => Self::with(Rights::none(context.state, id.clone())?, (None, None)),
+            None => Self::new(Rights::none(context.state, id.clone())?, (None, None)),
         };
         edit.device = context.command.source.device();
         if let Some(device) = edit.device.filter(|device| !edit.access.note_caller(*device, context.at)) {
-            let keys = known.map(|machine| keys_of(context.state, machine)).transpose()?.unwrap_or_default();
+            let keys =
+                existing.map(|machine| keys_of(context.state, machine)).transpose()?.unwrap_or_default();
             edit.access.add_device(context.state, (device, context.by()), &keys, context.at)?;
         }
         if is_importer(context) {
@@ -99,35 +104,36 @@ impl AccessEdit {
         } else if !edit.access.usage.renames.guesses.is_empty()
             && let Ok(name) = context.by().name.parse::<MachineId>()
         {
-            // A Mac calls under its serial number.
+            // Records that the caller's name is in use for this computer. A Mac checks in under its serial number.
             edit.access.usage.renames.use_label(&name, None);
         }
         Ok(edit)
     }
 
-    /// Audits what an importer has done to the users, or takes it back for want of a second person. Returns whether it stands.
-    /// Leavers who have come back end first, whoever the caller is.
+    /// Audits an importer's changes to the users, or reverts them if they lack a required approval. Returns whether the
+    /// changes are kept. Whoever the caller is, this first ends the assignments of leavers that the edit has brought
+    /// back.
     pub fn settle_users<S: State>(&mut self, context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
         let before = self.stored.0.as_ref().map_or(&[][..], |stored| &stored.assignments);
         self.access.end_returned_leavers(context.state, before, context.at)?;
         self.users_before.take().map_or(Ok(true), |before| before.settle(context, &mut self.access))
     }
 
-    /// Opens the access of a machine without noting the caller as one of its devices.
+    /// Begins an edit without recording the caller as a device of the computer.
     pub fn without_caller<S: State>(
         context: &ApplyContext<'_, S>,
         machine: &MachineRecord,
     ) -> Result<Self, StateError> {
         let stored =
             (lookup::access(context.state, &machine.id)?, Usage::read(context.state, &machine.id.row_key())?);
-        Ok(Self::with(Rights::from_stored(context.state, stored.clone(), machine, context.at)?, stored))
+        Ok(Self::new(Rights::from_stored(context.state, stored.clone(), machine, context.at)?, stored))
     }
 
-    fn with(access: Rights, stored: (Option<MachineAccess>, Option<Usage>)) -> Self {
+    fn new(access: Rights, stored: (Option<MachineAccess>, Option<Usage>)) -> Self {
         Self { access, device: None, is_repeated: false, history: None, users_before: None, stored }
     }
 
-    /// Notes that the caller has sent the secret of `key`, which was stored before, for its drive `volume`.
+    /// Records that the caller has sent the secret of the already escrowed `key` for its drive `volume`.
     pub fn note_resent_key<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
@@ -147,12 +153,12 @@ impl AccessEdit {
         Ok(())
     }
 
-    /// Whether the stored report of the machine is the caller's.
+    /// Whether the caller sent the computer's stored report.
     pub fn is_reporter(&self) -> bool {
         self.access.reporter.is_some_and(|(device, _)| device == self.device)
     }
 
-    /// Notes the users that the caller has seen at the time `at`.
+    /// Records the users that the caller has seen at the time `at`.
     pub fn note_users<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
@@ -164,7 +170,8 @@ impl AccessEdit {
         self.access.note_users(Sighting { device: self.device, users, at, call, is_of_agent }, context.at);
     }
 
-    /// Notes the users, the name and the drives in the newest `report` of `machine`, which counts at the time `at`.
+    /// Records the users, the name and the drives in the newest `report` of `machine`. `at` is the report's effective
+    /// time.
     pub fn reported<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
@@ -183,14 +190,14 @@ impl AccessEdit {
         Ok(())
     }
 
-    /// Notes a `report` that is older than the stored one, by the clock of its sender.
+    /// Processes a `report` that is older than the stored one according to the sender's clock.
     pub fn reported_late<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
         machine: Option<&MachineRecord>,
         report: &MachineReport,
     ) -> Result<(), StateError> {
-        if let Some(machine) = machine.filter(|_| self.is_repeated || self.is_live(context, report)) {
+        if let Some(machine) = machine.filter(|_| self.is_repeated || self.is_fresh_report(context, report)) {
             return self.note_drives_and_users(context, machine, (report, report.at));
         }
         if credible_time(report.at, context.command.at) == report.at {
@@ -199,7 +206,8 @@ impl AccessEdit {
         Ok(())
     }
 
-    /// Notes what the caller's newest `report` says, whether or not it becomes that of `machine`.
+    /// Records the drives and users in the caller's newest `report`, even if it does not become the report of
+    /// `machine`.
     pub fn note_drives_and_users<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
@@ -207,20 +215,21 @@ impl AccessEdit {
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
         if !self.is_repeated {
-            let seen = if self.is_live(context, report) { context.at } else { at };
-            self.note_users(context, &report.users, seen, Call::Report(&locked_in(report)));
+            let seen_at = if self.is_fresh_report(context, report) { context.at } else { at };
+            self.note_users(context, &report.users, seen_at, Call::Report(&locked_in(report)));
         }
         self.history =
             self.access.note_drives(context.state, (machine, self.device), (report, at), context.at)?;
         Ok(())
     }
 
-    /// Our own agents send a report when they make it, so its users are there now, whatever the computer's clock says.
-    fn is_live<S: State>(&self, context: &ApplyContext<'_, S>, report: &MachineReport) -> bool {
+    /// Whether `report` describes the present, whatever the computer's clock says. Strongroom's agents send a report as
+    /// soon as they create it, so its users are signed in now.
+    fn is_fresh_report<S: State>(&self, context: &ApplyContext<'_, S>, report: &MachineReport) -> bool {
         !self.access.is_by_name && context.by().role == Role::Agent && report.is_from_own_agent()
     }
 
-    /// Writes what has changed. The machine's record must be written by now.
+    /// Writes what has changed. The [`MachineRecord`] must already be stored.
     pub fn finish<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
         if self.access.is_by_name {
             earlier::reconsider_report(&mut self, context)?;
@@ -257,44 +266,44 @@ impl AccessEdit {
                 row.iter().for_each(|row| context.state.delete::<MachineName>(&row.key()));
             }
         }
-        let has_other_usage = access.usage != stored_usage.unwrap_or_else(|| Usage::none(id.clone()));
-        if stored.as_ref() == Some(&access.released) && !has_other_usage {
+        let has_usage_changed = access.usage != stored_usage.unwrap_or_else(|| Usage::none(id.clone()));
+        if stored.as_ref() == Some(&access.released) && !has_usage_changed {
             return Ok(());
         }
-        // `known_or_new` may have stored this count for a new machine since the edit was opened.
+        // `known_or_new` may have stored this count for a new computer since the edit began.
         if stored.is_none() && !id.parts().1.is_empty() {
             access.earlier_namesakes =
                 lookup::access(context.state, &id)?.map_or(0, |row| row.earlier_namesakes);
         }
-        copy_users(context, &access)?;
+        update_user_list_and_index(context, &access)?;
         context.state.put(&access.released);
         others::follow_access(context, &access)?;
-        if has_other_usage {
+        if has_usage_changed {
             access.usage.put(context.state, &id.row_key());
         }
         unshared.into_iter().try_for_each(|fingerprint| copies::update_shared_marks(context, fingerprint))
     }
 }
 
-/// Unmarks the shared keys that are no longer in use on this machine, and returns their fingerprints.
+/// Unmarks the shared keys that are no longer in use on this computer, and returns their fingerprints.
 fn unmark_unused_shared_keys<S: State>(
     context: &ApplyContext<'_, S>,
     access: &mut MachineAccess,
 ) -> Result<Vec<Fingerprint>, StateError> {
-    let mut ended = Vec::new();
-    access.shared.drain(..access.shared.len().saturating_sub(SHARED_MAX));
+    let mut unshared = Vec::new();
+    access.shared.drain(..access.shared.len().saturating_sub(SHARED_KEYS_MAX));
     for id in std::mem::take(&mut access.shared) {
         match lookup::key(context.state, id)? {
             Some(key) if copies::is_live(&key) && access.life.retirement().is_none() => {
                 access.shared.push(id)
             }
-            key => ended.extend(key.map(|key| key.fingerprint)),
+            key => unshared.extend(key.map(|key| key.fingerprint)),
         }
     }
-    Ok(ended)
+    Ok(unshared)
 }
 
-/// Changes the access of a known machine in one step.
+/// Applies `change` to the record of an existing computer, and stores the result.
 pub(crate) fn edit<S: State, T>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
@@ -306,7 +315,7 @@ pub(crate) fn edit<S: State, T>(
     Ok(result)
 }
 
-/// As [`edit`], by the id of the machine.
+/// Like [`edit`], given the id of the computer.
 pub(crate) fn edit_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -315,7 +324,10 @@ pub(crate) fn edit_id<S: State>(
     edit(context, &context.state.required(&id.row_key())?, change)
 }
 
-fn copy_users<S: State>(context: &mut ApplyContext<'_, S>, access: &Rights) -> Result<(), StateError> {
+fn update_user_list_and_index<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    access: &Rights,
+) -> Result<(), StateError> {
     let machine: MachineRecord = context.state.required(&access.machine.row_key())?;
     let before = indexed_users(context.state, &machine)?;
     let names = BTreeMap::from_iter(access.users().into_iter().map(|(user, _)| (user.folded(), user)));
@@ -332,7 +344,7 @@ fn copy_users<S: State>(context: &mut ApplyContext<'_, S>, access: &Rights) -> R
     Ok(())
 }
 
-/// The names under which the index of users has `machine`, by their folded forms.
+/// The user names under which the [`UserMachine`] index lists `machine`, keyed by their case-folded forms.
 pub(crate) fn indexed_users<R: Rows>(
     rows: &R,
     machine: &MachineRecord,
@@ -341,7 +353,7 @@ pub(crate) fn indexed_users<R: Rows>(
     Ok(BTreeMap::from_iter(machine.user_names(stored.as_ref()).into_iter().map(|user| (user.folded(), user))))
 }
 
-/// The rights on a machine, known or not.
+/// The record of the computer `id`, which is empty if the computer is unknown.
 pub(crate) fn access_of<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,

@@ -1,5 +1,5 @@
-//! Binding accounts to names, importing the names of people, and releasing a name. [`people`](crate::access::people)
-//! has the rules.
+//! Binds sign-in accounts to user names, imports the names of people, and releases a name for its next holder. The
+//! rules are in [`people`](crate::access::people).
 
 use super::{denials, edit};
 use crate::access::accounts::ImportedAccount;
@@ -24,12 +24,13 @@ use crate::state::{Row, State, StateError};
 use crate::values::ids::{Invalid, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 
-/// Most people of one command.
+/// Most people in one command.
 pub const PEOPLE_PER_ENTRY_MAX: usize = 128;
-/// Most machines that one command takes a released name off. A technician may be a user of thousands.
-const RELEASED_PER_ENTRY_MAX: usize = 256;
+/// Most computers from which one command unassigns a released name. A technician may be a user of thousands.
+const UNASSIGNED_PER_ENTRY_MAX: usize = 256;
 
-/// Binds the caller's account. Repeating it changes nothing.
+/// Binds the caller's account at the identity provider to `name` and to the `claimed` names. Repeating it changes
+/// nothing.
 pub(crate) fn sign_in<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &UserName,
@@ -57,7 +58,7 @@ pub(crate) fn sign_in<S: State>(
     Ok(Reply::AccessChanged)
 }
 
-/// Stores the rows of a table of people. Repeating it changes nothing.
+/// Stores the rows of an imported table of people. Each row has the names of one person. Repeating it changes nothing.
 pub(crate) fn import<S: State>(
     context: &mut ApplyContext<'_, S>,
     people: &[Vec<UserName>],
@@ -74,7 +75,7 @@ pub(crate) fn import<S: State>(
     Ok(Reply::PeopleImported(outcomes))
 }
 
-/// Stores one row. If it changes its person, their names are added to `changed`.
+/// Links the `names` of one imported row to one person. If the person changes, their names are added to `changed`.
 pub(super) fn link<S: State>(
     context: &mut ApplyContext<'_, S>,
     names: &[UserName],
@@ -83,18 +84,20 @@ pub(super) fn link<S: State>(
 ) -> Result<ImportOutcome, StateError> {
     let (person, refusal) = Person::after_row(context.state, names, account, context.at)?;
     if let Some(person) = &person {
-        let leaver = account.filter(|own| own.status.has_ended()).and_then(|own| own.names.first());
+        let leaver =
+            account.filter(|account| account.status.has_ended()).and_then(|account| account.names.first());
         if !names::may_link(context, context.state.row(&person.key())?.as_ref(), person, leaver)? {
             return Ok(ImportOutcome::Refused(Refusal::Denied(LINK_WAITS.to_owned())));
         }
         save(context, person)?;
-        changed.push(person.names.iter().map(|own| own.name.clone()).collect());
+        changed.push(person.names.iter().map(|entry| entry.name.clone()).collect());
     }
     let stored = if person.is_some() { ImportOutcome::Noted } else { ImportOutcome::KnownBefore };
     Ok(refusal.map_or(stored, ImportOutcome::Refused))
 }
 
-/// Frees a name. If its holder signs in with it, or has no account, all names of that person are freed.
+/// Releases `name` for its next holder. All other names of the person are released too, unless the person continues
+/// under a [`remaining_name`]. Unless `keeps_machines` is set, the assignments under the released names end too.
 pub(crate) fn release<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &UserName,
@@ -107,12 +110,19 @@ pub(crate) fn release<S: State>(
     let (person, domains) = (Person::named(context.state, name)?, lookup::policy(context.state)?.domains);
     let remaining = remaining_name(person.as_ref(), name);
     let forms = domains.names_of(name);
-    let all = UserNames::of(context.state, &domains, name)?;
-    let names: Vec<UserName> =
-        all.iter().filter(|own| remaining.is_none() || forms.contains(own)).cloned().collect();
+    let all_names = UserNames::of(context.state, &domains, name)?;
+    let names: Vec<UserName> = all_names
+        .iter()
+        .filter(|candidate| remaining.is_none() || forms.contains(candidate))
+        .cloned()
+        .collect();
     let had_links = keeps_machines && need::forget_links(context, &names)?;
-    let holder =
-        person.as_ref().map(|own| held_at(context, own, &names)).transpose()?.flatten().zip(Some(&all));
+    let holder = person
+        .as_ref()
+        .map(|person| held_at(context, person, &names))
+        .transpose()?
+        .flatten()
+        .zip(Some(&all_names));
     let machines =
         if keeps_machines { 0 } else { end_assignments(context, &names, holder, remaining.is_none())? };
     let is_known =
@@ -124,12 +134,12 @@ pub(crate) fn release<S: State>(
             machines: machines as u64,
         });
     }
-    if machines == RELEASED_PER_ENTRY_MAX {
+    if machines == UNASSIGNED_PER_ENTRY_MAX {
         return Ok(Reply::Unfinished);
     }
     person.iter().try_for_each(|person| super::leavers::end_stopped_access(context, person, &names))?;
     let had_profile = !keeps_machines && super::invitations::end_self_service(context, &names)?;
-    // Staff are known by the part after the domain.
+    // Staff are identified by the account name without its domain.
     let had_consents = remaining.is_none() && endings::end_consents_of(context, &name.name().to_lowercase())?;
     match person {
         None if !is_known && !had_profile && !had_consents => {
@@ -152,16 +162,21 @@ pub(crate) fn release<S: State>(
     requests::remember(context, Reply::AccessChanged)
 }
 
-/// The name with which the holder of `name` signs in, if that is a different one. If a directory has replaced `name`, it
-/// may be any present name.
+/// The name with which the holder of `name` signs in, if it differs from `name`. If `name` is a former name that an
+/// import has replaced, the result may be any current name of the person.
 pub(crate) fn remaining_name(person: Option<&Person>, name: &UserName) -> Option<UserName> {
     let is_replaced = person?
         .names
         .iter()
-        .any(|own| own.name == *name && own.source == NameSource::Import && own.until.is_some());
+        .any(|entry| entry.name == *name && entry.source == NameSource::Import && entry.until.is_some());
     let is_in_use =
-        |own: &&PersonName| (own.source == NameSource::SignIn || is_replaced) && own.until.is_none();
-    person?.names.iter().rfind(is_in_use).map(|own| own.name.clone()).filter(|remaining| remaining != name)
+        |entry: &&PersonName| (entry.source == NameSource::SignIn || is_replaced) && entry.until.is_none();
+    person?
+        .names
+        .iter()
+        .rfind(is_in_use)
+        .map(|entry| entry.name.clone())
+        .filter(|remaining| remaining != name)
 }
 
 /// Removes `names` from `person`. The account stays bound under the `remaining` name, or is unbound if there is none.
@@ -174,7 +189,7 @@ pub(crate) fn remove_names<S: State>(
     if let Some(binding) = person.binding.as_ref().filter(|binding| names.contains(&binding.name)) {
         end_sessions_and_requests(context, &binding.name.name().to_lowercase())?;
     }
-    person.names.retain(|own| !names.contains(&own.name));
+    person.names.retain(|entry| !names.contains(&entry.name));
     person.binding = person.binding.zip(remaining).map(|(mut binding, remaining)| {
         if names.contains(&binding.name) {
             binding.name = remaining;
@@ -190,15 +205,18 @@ fn held_at<S: State>(
     person: &Person,
     names: &[UserName],
 ) -> Result<Option<Timestamp>, StateError> {
-    let ended = Disabled::of(context.state, person)?.map(|mark| mark.since);
-    let renamed = person.names.iter().filter(|own| names.contains(&own.name)).filter_map(|own| own.until);
-    Ok(renamed.chain(ended).chain(person.binding.as_ref().map(|binding| binding.at)).min())
+    let disabled_at = Disabled::of(context.state, person)?.map(|mark| mark.since);
+    let renamed_at =
+        person.names.iter().filter(|entry| names.contains(&entry.name)).filter_map(|entry| entry.until);
+    Ok(renamed_at.chain(disabled_at).chain(person.binding.as_ref().map(|binding| binding.at)).min())
 }
 
-/// Ends assignments under `names`, and returns on how many machines. `is_leaver` says that the person keeps no name.
+/// Ends the assignments under `names`, and returns the number of computers changed. `is_leaver` means that the person
+/// keeps no name.
 ///
-/// A successor keeps theirs: they have another SID than the `holder`, and began after the holder had the name. Those of an earlier
-/// namesake end, because the next holder of the name could get them.
+/// A later holder of the name keeps their assignments, which have another SID than `holder` and began after `holder`
+/// had the name. The assignments of an earlier person with the same name end, because the next holder could inherit
+/// them.
 fn end_assignments<S: State>(
     context: &mut ApplyContext<'_, S>,
     names: &[UserName],
@@ -208,27 +226,32 @@ fn end_assignments<S: State>(
     let (mut machines, at) = (0, context.at);
     for name in names.iter().filter(|_| !Mutation::KeepLeaversMachines.is_active()) {
         let (prefix, mut after) = (UserMachine::prefix(name), None);
-        while machines < RELEASED_PER_ENTRY_MAX
+        while machines < UNASSIGNED_PER_ENTRY_MAX
             && let Some(row) = context.state.rows::<UserMachine>(&prefix, after.as_deref(), 1)?.pop()
         {
             after = Some(row.key());
             let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
             let rights = Rights::read(context.state, &machine, at)?;
-            let is_of_successor = |own: &&Assignment| {
-                let other = holder.zip(rights.sid_of(own));
-                other.is_some_and(|((held_at, holder), sid)| holder.lack_sid(sid) && own.first > held_at)
+            let is_of_successor = |assignment: &&Assignment| {
+                let holder_and_sid = holder.zip(rights.sid_of(assignment));
+                holder_and_sid.is_some_and(|((held_at, holder), sid)| {
+                    holder.lack_sid(sid) && assignment.first > held_at
+                })
             };
-            let (kept, ended): (Vec<&Assignment>, Vec<_>) =
-                rights.current().filter(|own| names.contains(&own.user)).partition(is_of_successor);
+            let (kept, ended): (Vec<&Assignment>, Vec<_>) = rights
+                .current()
+                .filter(|assignment| names.contains(&assignment.user))
+                .partition(is_of_successor);
             if ended.is_empty() && !kept.is_empty() {
                 continue;
             }
-            let is_named = |own: &Assignment| names.contains(&own.user) && !kept.contains(&own);
+            let should_end =
+                |assignment: &Assignment| names.contains(&assignment.user) && !kept.contains(&assignment);
             edit(context, &machine, |access| {
                 if is_leaver {
-                    access.end_with_other_names(at, EndCause::Released, is_named);
+                    access.end_with_other_names(at, EndCause::Released, should_end);
                 } else {
-                    access.end(at, EndCause::Released, is_named);
+                    access.end(at, EndCause::Released, should_end);
                 }
             })?;
             machines += 1;
@@ -245,7 +268,7 @@ pub(crate) fn delete<S: State>(context: &mut ApplyContext<'_, S>, person: Person
     save(context, &Person { names: Vec::new(), binding: None, ..person })
 }
 
-/// The next holder of the name must inherit neither a session nor an approval.
+/// Ends the sessions and approval requests of `person`, so that the next holder of the name inherits none of them.
 pub(crate) fn end_sessions_and_requests<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &str,
@@ -259,11 +282,12 @@ pub(crate) fn end_sessions_and_requests<S: State>(
     endings::end_consents_of(context, person).map(drop)
 }
 
-/// Writes a person with the rows of the index. A person without names is deleted.
+/// Writes a person and their index rows. A person without names is deleted.
 pub(crate) fn save<S: State>(context: &mut ApplyContext<'_, S>, person: &Person) -> Result<(), StateError> {
     let before = context.state.row::<Person>(&person.key())?;
-    let names =
-        Vec::from_iter(before.iter().chain([person]).flat_map(|own| &own.names).map(|own| own.name.clone()));
+    let names = Vec::from_iter(
+        before.iter().chain([person]).flat_map(|version| &version.names).map(|entry| entry.name.clone()),
+    );
     need::keep_with_names(context, &names, |context| write(context, before.as_ref(), person))
 }
 

@@ -1,6 +1,6 @@
-//! Replacing the policy of reveals, and the policy of compliance.
+//! Replaces the reveal policy and the compliance policy.
 //!
-//! Setting the policy that is in force changes nothing and leaves no record.
+//! Setting the policy that is already in force changes nothing and is not audited.
 
 use crate::access::control::Deed;
 use crate::apply::audit::audit_expiry;
@@ -19,7 +19,7 @@ use crate::state::rows::ONLY_ROW;
 use crate::values::ids::Timestamp;
 use crate::values::refusal::Refusal;
 
-/// Replaces the policy of reveals.
+/// Replaces the reveal policy.
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     set: &SetPolicy,
@@ -36,7 +36,7 @@ pub(crate) fn apply<S: State>(
     let current = lookup::policy_record(context.state)?.map(|record| (record.version, record.policy));
     let (version, is_new) = version_of("policy", &policy, current, set.replaces)?;
     if is_new {
-        // Nobody is asked about a policy that would be refused.
+        // Validate first, so that nobody is asked to approve a policy that would be refused.
         lookup::compliance_policy(context.state)?.check_members(&wanted)?;
         consent::guard(context, Deed::SetPolicy { policy, replaces: set.replaces }, None)?;
         replace(context, &wanted, version, context.at)?;
@@ -44,21 +44,21 @@ pub(crate) fn apply<S: State>(
     requests::remember(context, Reply::PolicySet { version })
 }
 
-/// Stores another policy of reveals.
+/// Stores and audits a new version of the reveal policy.
 pub(crate) fn replace<S: State>(
     context: &mut ApplyContext<'_, S>,
     wanted: &Policy,
     version: u64,
     set_at: Timestamp,
 ) -> Result<(), ApplyError> {
-    // Otherwise the machines of a removed group would silently get other requirements.
+    // Refuse to remove a group that the compliance policy uses: its computers would silently get other requirements.
     lookup::compliance_policy(context.state)?.check_members(wanted)?;
     let (before, policy) = (lookup::policy(context.state)?, wanted.to_json());
     if wanted.retention.shortens_audit(&before.retention) {
         audit_expiry::pause(context)?;
     }
     if before.domains != wanted.domains {
-        // Names of machines may mean other machines now: the migration looks at all of them again.
+        // Computer names may now resolve differently, so restart the migration that reviews all computers.
         context.state.delete::<ReviewRecord>(ONLY_ROW);
     }
     context.audit(AuditEvent::PolicySet { version, policy: policy.clone() });
@@ -66,8 +66,7 @@ pub(crate) fn replace<S: State>(
     Ok(())
 }
 
-/// Replaces the policy of compliance. Stored reports stay as they are, since machines are judged when
-/// somebody looks.
+/// Replaces the compliance policy. Stored reports are unchanged, because compliance is evaluated when it is queried.
 pub(crate) fn apply_compliance<S: State>(
     context: &mut ApplyContext<'_, S>,
     set: &SetPolicy,
@@ -88,7 +87,7 @@ pub(crate) fn apply_compliance<S: State>(
     requests::remember(context, Reply::CompliancePolicySet { version })
 }
 
-/// Stores another policy of compliance.
+/// Stores and audits a new version of the compliance policy.
 pub(crate) fn replace_compliance<S: State>(
     context: &mut ApplyContext<'_, S>,
     policy: String,
@@ -99,7 +98,8 @@ pub(crate) fn replace_compliance<S: State>(
     context.state.put(&CompliancePolicyRecord { version, policy, set_at, set_by: context.by().clone() });
 }
 
-/// The version of `policy`, and whether it is a new one. The policy that is in force keeps its version.
+/// The version number for `policy`, and whether it is new. A policy equal to the current one keeps its version. Any
+/// other is refused unless `replaces` is the current version.
 fn version_of(
     name: &str,
     policy: &str,

@@ -1,5 +1,5 @@
-//! Stores [revocation lists](crate::access::revocation), part by part. A part that is not the next one changes nothing, so any
-//! number of nodes may send a list, and repeat it.
+//! Stores [revocation lists](crate::access::revocation), one part per command. A part that is not the next expected one
+//! changes nothing, so any number of nodes may send the same list, and may retry.
 
 use crate::access::revocation::{
     ArrivingList, LIST_MAX_BYTES, LIST_NAME_MAX_BYTES, LIST_PART_BYTES, LISTS_MAX, LISTS_MAX_BYTES,
@@ -44,7 +44,8 @@ pub(crate) fn apply<S: State>(
     Ok(Reply::ListPartStored)
 }
 
-/// A grant does not say with which certificate it was made, so a list that may revoke a person takes back all of them.
+/// Like [`apply`], for a list that may revoke a person's certificate. An approval does not record which certificate its
+/// approver used, so storing the last part cancels all granted approvals.
 pub(crate) fn apply_revoking<S: State>(
     context: &mut ApplyContext<'_, S>,
     list: &ListHeading,
@@ -73,7 +74,9 @@ fn check_part(list: &ListHeading, part: &ListPart) -> Result<(), Invalid> {
 pub fn check_list_fits(records: &[ListRecord], list: &ListHeading) -> Result<(), Refusal> {
     let others = || records.iter().filter(|other| other.scope != list.scope);
     let headings = || {
-        others().flat_map(|other| other.stored.iter().chain(other.arriving.iter().map(|own| &own.heading)))
+        others().flat_map(|other| {
+            other.stored.iter().chain(other.arriving.iter().map(|arriving| &arriving.heading))
+        })
     };
     let bytes = list.bytes + headings().map(|other| other.bytes).sum::<usize>();
     let why = match () {
@@ -81,7 +84,7 @@ pub fn check_list_fits(records: &[ListRecord], list: &ListHeading) -> Result<(),
         () if others().count() >= LISTS_MAX || bytes > LISTS_MAX_BYTES => {
             format!("the cluster stores at most {LISTS_MAX} lists and {} MiB", LISTS_MAX_BYTES >> 20)
         }
-        // They would share their rows, and one would delete those of the other.
+        // Parts are keyed by digest. Two equal lists would share their rows, and deleting one would delete the other.
         () if headings().any(|other| other.digest == list.digest) => "it is stored for another CA".to_owned(),
         () => return Ok(()),
     };

@@ -1,4 +1,4 @@
-//! Records sign-ins at the portal, and limits how many records one person can cause that way.
+//! Audits sign-ins to the portal, and limits how many audit records one person can cause by signing in.
 
 use super::denials::is_power_of_ten;
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
@@ -10,21 +10,22 @@ use crate::state::State;
 use crate::values::ids::Role;
 use crate::values::tally::HOUR_MS;
 
-/// Most sign-ins of one person in an hour that each get a record. Of further ones, the first, the tenth, the hundredth
-/// and so on get one.
+/// Most sign-ins per person and hour that are each audited. Beyond the limit, only the first, the tenth, the hundredth
+/// and so on are audited.
 pub const SIGN_INS_PER_HOUR_MAX: u64 = 30;
 
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     note: &NoteSignIn,
 ) -> Result<Reply, ApplyError> {
-    // Every role of a person may look keys up, and no role of a machine may. So this admits exactly the people.
+    // Every role for people may look up keys, and no role for programs may, so this check admits exactly the people.
     context.check_role(Operation::Find, "does not sign in")?;
     check_count("roles", note.roles.len(), Role::ALL.len())?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    // A tally of its own, so that sign-ins block no request. The name of a person has no space.
+    // Sign-ins have a separate counter, so that they never block the person's requests. Its key cannot collide with a
+    // person's name, which never contains a space.
     let mut tally = lookup::denials(context.state, &format!("{} signing in", context.by().person()))?;
     let is_within_limit = tally.slots.within(HOUR_MS, context.at) < SIGN_INS_PER_HOUR_MAX;
     tally.unrecorded += u64::from(!is_within_limit);

@@ -1,4 +1,4 @@
-//! Ends a person's sessions of the portal at every node.
+//! Ends a person's portal sessions on every node.
 
 use crate::access::credential::SessionGeneration;
 use crate::apply::{ApplyContext, ApplyError};
@@ -6,11 +6,14 @@ use crate::command::Reply;
 use crate::reports::lookup;
 use crate::state::State;
 
-/// The command names the generation, so a retry that arrives late leaves newer sessions alone.
-pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>, ended: u64) -> Result<Reply, ApplyError> {
+/// Ends the sessions up to `generation`. Because the command names it, a late retry does not end newer sessions.
+pub(crate) fn apply<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    generation: u64,
+) -> Result<Reply, ApplyError> {
     let person = context.by().person();
-    if lookup::session_generation(context.state, &person)? <= ended {
-        context.state.put(&SessionGeneration { person, current: ended.saturating_add(1) });
+    if lookup::session_generation(context.state, &person)? <= generation {
+        context.state.put(&SessionGeneration { person, current: generation.saturating_add(1) });
     }
     Ok(Reply::SignedOut)
 }

@@ -1,6 +1,8 @@
-//! Stores the [releases] and former users of level 12, in bounded steps. That level left a release only in the audit trail, so
-//! the trail comes first. Then each machine loses the leavers who have come back, and the owners whom an erasure or a
-//! reactivation has let back.
+//! Migrates the name [releases] and former users of feature level 12, in steps of bounded size.
+//!
+//! Level 12 recorded a release only in the audit trail, so the first phase reads the trail backwards and stores each
+//! release. The second phase visits every computer and ends the assignments that should not have come back: those of
+//! leavers, and those of previous owners that an erasure or a reactivation has restored.
 
 use super::AccessEdit;
 use crate::access::MachineAccess;
@@ -17,17 +19,17 @@ use crate::state::rows::{ONLY_ROW, number_key};
 use crate::state::{State, StateError};
 use crate::values::ids::MachineId;
 
-/// Most releases, and most machines, of one step.
+/// Most releases, and most computers, that one step handles.
 const RELEASES_PER_ENTRY_MAX: usize = 32;
 const MACHINES_PER_ENTRY_MAX: usize = 128;
 
-/// Takes the first step. It is the only one in a small cluster.
+/// Runs the first step, which completes the migration in a small cluster.
 pub(in crate::apply) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
     let newest = context.heads.audit.sequence;
     step(context, ReleaseProgress::Trail { next: newest, newest, undos: LaterUndos::default() })
 }
 
-/// Takes the next step, and returns whether one was left.
+/// Runs the next step, and returns whether there was one.
 pub(in crate::apply) fn go_on<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
     let Some(progress) = ReleaseProgress::read(context.state, ONLY_ROW)? else { return Ok(false) };
     ReleaseProgress::delete(context.state, ONLY_ROW);
@@ -38,7 +40,7 @@ fn step<S: State>(context: &mut ApplyContext<'_, S>, progress: ReleaseProgress) 
     let after = match progress {
         ReleaseProgress::Machines(after) => after,
         ReleaseProgress::Trail { mut next, mut newest, mut undos } => {
-            // The machines are read as they are now, so undos since the last step count too.
+            // Computers are read in their current state, so imports that were undone since the last step count too.
             for record in AuditRecord::after(context.state, newest, AUDIT_PAGE_MAX)? {
                 undos.add(&record);
                 newest = record.sequence;
@@ -58,37 +60,43 @@ fn step<S: State>(context: &mut ApplyContext<'_, S>, progress: ReleaseProgress) 
     if let Some(last) = page.get(MACHINES_PER_ENTRY_MAX - 1) {
         ReleaseProgress::Machines(Some(last.machine.clone())).put(context.state, ONLY_ROW);
     }
-    page.iter().try_for_each(|access| review(context, access))
+    page.iter().try_for_each(|access| migrate_machine(context, access))
 }
 
-/// Stores the releases from the record `next` backwards. Returns the record to go on with, or zero at the oldest one.
+/// Reads the audit trail backwards from the sequence number `next`, and stores the releases found. Returns the sequence
+/// number to continue at, or zero once the oldest record has been read.
 fn read_trail<S: State>(
     context: &mut ApplyContext<'_, S>,
     next: u64,
     undos: &mut LaterUndos,
 ) -> Result<u64, StateError> {
-    let (left, mut found) = (next.saturating_sub(AUDIT_PAGE_MAX as u64), 0);
-    for sequence in (left + 1..=next).rev() {
+    let (resume_at, mut releases_found) = (next.saturating_sub(AUDIT_PAGE_MAX as u64), 0);
+    for sequence in (resume_at + 1..=next).rev() {
         let Some(record) = context.state.row::<AuditRecord>(&number_key(sequence))? else { return Ok(0) };
-        if found == RELEASES_PER_ENTRY_MAX {
+        if releases_found == RELEASES_PER_ENTRY_MAX {
             return Ok(sequence);
         }
-        found += usize::from(matches!(record.event.released(), Some(AuditEvent::PersonReleased { .. })));
+        releases_found +=
+            usize::from(matches!(record.event.released(), Some(AuditEvent::PersonReleased { .. })));
         let names = undos.go_back(context.state, &record)?;
         releases::note_late(context.state, names, record.at, (FoundBy::Upgrade, context.at))?;
     }
-    Ok(left)
+    Ok(resume_at)
 }
 
-/// Writes the machine only if it changes, because most have had no leaver.
-fn review<S: State>(context: &mut ApplyContext<'_, S>, access: &MachineAccess) -> Result<(), StateError> {
+/// Ends the assignments of one computer that should not have come back. Writes the computer's record only if it
+/// changes, because most computers have had no leaver.
+fn migrate_machine<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    access: &MachineAccess,
+) -> Result<(), StateError> {
     releases::note_former_users(context.state, &access.assignments, &[])?;
-    let mut is_suspect = access.has_forgotten_person() || access.current().any(Assignment::is_replaced);
-    is_suspect |= access.life.retirements.last().is_some_and(|last| last.until.is_some());
-    for own in access.current() {
-        is_suspect |= releases::released_at(context.state, &own.user)?.is_some();
+    let mut may_be_affected = access.has_forgotten_person() || access.current().any(Assignment::is_replaced);
+    may_be_affected |= access.life.retirements.last().is_some_and(|last| last.until.is_some());
+    for assignment in access.current() {
+        may_be_affected |= releases::released_at(context.state, &assignment.user)?.is_some();
     }
-    if is_suspect && let Some(machine) = lookup::machine(context.state, &access.machine)? {
+    if may_be_affected && let Some(machine) = lookup::machine(context.state, &access.machine)? {
         let (mut edit, since) =
             (AccessEdit::without_caller(context, &machine)?, releases::recorded_since(context.state)?);
         let users = edit.access.users();
@@ -97,9 +105,9 @@ fn review<S: State>(context: &mut ApplyContext<'_, S>, access: &MachineAccess) -
         let had_leaver =
             edit.access.end_overlooked_leavers(context.state, |_, _, at| at <= since, context.at)?;
         if has_erased_row || had_former_user || had_leaver {
-            // Some are ended in doubt, so an officer must be able to find them.
+            // Some assignments are ended only as a precaution, so each removal is audited for an officer to check.
             for (user, _) in users {
-                if edit.access.current().all(|own| own.user != user) {
+                if edit.access.current().all(|assignment| assignment.user != user) {
                     context.audit(AuditEvent::UserRemoved {
                         machine: machine.id.clone(),
                         user,

@@ -1,5 +1,5 @@
-//! Enrols a device that has shown a [computer certificate](ComputerCertificate). The newest certificate of a name also vouches for
-//! its device. Any other only lets it store keys.
+//! Enrols a device that has presented a [computer certificate](ComputerCertificate). The newest certificate for a name
+//! also makes its device a verified one. Any other certificate only lets the device escrow keys.
 
 use data_encoding::HEXLOWER;
 
@@ -20,7 +20,7 @@ use crate::values::refusal::Refusal;
 
 /// Longest description of a certificate, in bytes.
 pub const CERTIFICATE_NAME_MAX_BYTES: usize = 512;
-/// How long before its issue a certificate may begin. AD CS sets it back by ten minutes.
+/// How far a certificate's validity may be backdated from its time of issue. AD CS backdates it by ten minutes.
 const BACKDATED_MAX_MS: u64 = 15 * 60 * 1_000;
 
 pub(crate) fn enrol<S: State>(
@@ -41,23 +41,25 @@ pub(crate) fn enrol<S: State>(
     if legacy::RIGHTS_BY_NAME.holds(context.state)? {
         return level_12::enrol_computer(context, certificate, public_key);
     }
-    let (former, doubtful) = former_devices(context, machine)?;
+    let (former, possible_duplicate) = former_devices(context, machine)?;
     let used = UsedCertificates::read(context.state, machine)?.with(certificate);
-    // The disk that a device has replaced may have a certificate that never enrolled.
+    // A replaced disk may hold an older certificate that was never used to enrol. It must not count as the newest.
     let is_newest = used.is_some() && !former.iter().any(|device| is_older(certificate, device));
     let access = lookup::access(context.state, &resolve(context.state, machine, "")?.id())?;
-    // A stranger who came with a rollout key, and was rejected, says nothing about the computer's certificates.
-    let was_stranger = |own: &DeviceRecord| {
-        own.enrolment_key != EnrolmentKeyId::NONE
-            && access.as_ref().is_some_and(|access| access.is_rejected(Some(own.id())))
+    // The rejection of a stranger who used an enrolment key says nothing about the computer's certificates.
+    let is_rejected_stranger = |device: &DeviceRecord| {
+        device.enrolment_key != EnrolmentKeyId::NONE
+            && access.as_ref().is_some_and(|access| access.is_rejected(Some(device.id())))
     };
-    // An officer who has accepted a later device has the computer back.
-    let is_accepted = |own: &&DeviceRecord| {
-        !own.is_revoked && access.as_ref().is_some_and(|access| access.is_trusted(Some(own.id())))
+    // If an officer has accepted a later device, the computer has been recovered, and earlier revocations no longer
+    // count.
+    let is_accepted = |device: &&DeviceRecord| {
+        !device.is_revoked && access.as_ref().is_some_and(|access| access.is_trusted(Some(device.id())))
     };
-    let accepted_at = former.iter().filter(is_accepted).map(|own| own.enrolled_at).max();
-    let was_revoked =
-        former.iter().any(|own| own.is_revoked && !was_stranger(own) && accepted_at < Some(own.enrolled_at));
+    let accepted_at = former.iter().filter(is_accepted).map(|device| device.enrolled_at).max();
+    let was_revoked = former.iter().any(|device| {
+        device.is_revoked && !is_rejected_stranger(device) && accepted_at < Some(device.enrolled_at)
+    });
     let denied = if former.iter().any(|device| device.is_revoked && device.public_key == *public_key) {
         Some(REVOKED_PAIR.to_owned())
     } else {
@@ -85,8 +87,8 @@ pub(crate) fn enrol<S: State>(
         enrolled_at,
         is_revoked: false,
     };
-    // A stolen computer can get newer certificates by itself.
-    store(context, device, is_newest && !was_revoked && doubtful.is_none())?;
+    // After a revocation, even the newest certificate verifies nothing: a stolen computer can renew its certificate.
+    store(context, device, is_newest && !was_revoked && possible_duplicate.is_none())?;
     context.audit(event);
     Ok(())
 }
@@ -96,27 +98,28 @@ pub(super) fn is_older(certificate: &ComputerCertificate, device: &DeviceRecord)
     certificate.issued_at.0.saturating_add(BACKDATED_MAX_MS) < device.enrolled_at.0
 }
 
-/// The devices of the computer `machine`. Also returns the name of a device that may be the same
-/// machine, but is not known to be in the same domain.
+/// The devices that have already enrolled as the computer `machine`. Also returns the name of a device that may be the
+/// same computer, but is not known to be in the same domain.
 pub(super) fn former_devices<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
 ) -> Result<(Vec<DeviceRecord>, Option<MachineId>), ApplyError> {
-    let (stated, meant) = (lookup::policy(context.state)?.domains, resolve(context.state, machine, "")?.id());
-    let (mut former, mut doubtful) = (Vec::new(), None);
+    let (domains, resolved_id) =
+        (lookup::policy(context.state)?.domains, resolve(context.state, machine, "")?.id());
+    let (mut former, mut possible_duplicate) = (Vec::new(), None);
     for device in namesakes(context, machine)? {
-        let its_machine = resolve(context.state, &device.machine, "")?.id();
+        let device_machine = resolve(context.state, &device.machine, "")?.id();
         let domain = match device.machine.parts().1 {
-            "" => domain_of(context.state, &its_machine)?,
-            own => own.to_owned(),
+            "" => domain_of(context.state, &device_machine)?,
+            enrolled_domain => enrolled_domain.to_owned(),
         };
-        let is_of_domain = !domain.is_empty() && is_same_domain(&stated, machine.parts().1, &domain);
-        let is_rival = !is_of_domain && (domain.is_empty() || its_machine == meant);
-        if is_of_domain {
+        let is_in_same_domain = !domain.is_empty() && is_same_domain(&domains, machine.parts().1, &domain);
+        let may_be_same_computer = !is_in_same_domain && (domain.is_empty() || device_machine == resolved_id);
+        if is_in_same_domain {
             former.push(device);
-        } else if is_rival && (device.is_revoked || device.has_access(context.state)?) {
-            doubtful = Some(device.machine);
+        } else if may_be_same_computer && (device.is_revoked || device.has_access(context.state)?) {
+            possible_duplicate = Some(device.machine);
         }
     }
-    Ok((former, doubtful))
+    Ok((former, possible_duplicate))
 }

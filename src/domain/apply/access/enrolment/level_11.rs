@@ -1,8 +1,8 @@
-//! Enrolment at feature levels 10 and 11. Devices prove no keys and make no assignments. They may fill all slots of a
-//! host name, and are not found by a serial number.
+//! Enrolment at feature levels 10 and 11. At these levels, devices prove no keys and create no assignments. They may
+//! take all the slots of a host name, and cannot be found by serial number.
 
 use super::level_12::{check_enrolment, device_to_revoke};
-use super::{known_key, mark_revoked, namesakes_by_host, register};
+use super::{find_enrolment_key, mark_revoked, register, same_name_devices_by_host};
 use crate::access::enrolment::{DeviceRecord, PublicKeyHash, is_enrolled};
 use crate::access::names::{CALLED_MAX, resolve};
 use crate::apply::machines::earlier::forget_users;
@@ -20,10 +20,11 @@ pub(super) fn enrol<S: State>(
     if is_enrolled(context.state, machine, public_key)? {
         return Ok(());
     }
-    let (key, namesakes) = (known_key(context, id)?, namesakes_by_host(context, machine, CALLED_MAX)?);
+    let (key, same_name_devices) =
+        (find_enrolment_key(context, id)?, same_name_devices_by_host(context, machine, CALLED_MAX)?);
     let advice = format!("it needs an enrolment key that was made with --machine {machine}");
-    let event = check_enrolment(context, &key, (machine, public_key), &namesakes, &advice)?;
-    for replaced in namesakes {
+    let event = check_enrolment(context, &key, (machine, public_key), &same_name_devices, &advice)?;
+    for replaced in same_name_devices {
         revoke_device(context, replaced)?;
     }
     register(context, key, machine, public_key)?;
@@ -35,11 +36,12 @@ pub(super) fn revoke<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
 ) -> Result<(), ApplyError> {
-    let device = device_to_revoke(context, machine, &namesakes_by_host(context, machine, CALLED_MAX)?)?;
+    let device =
+        device_to_revoke(context, machine, &same_name_devices_by_host(context, machine, CALLED_MAX)?)?;
     Ok(revoke_device(context, device)?)
 }
 
-/// The users that the device named cannot be told from the others, so the machine loses all its users.
+/// The users that this device reported cannot be told from the others, so the computer loses all of its users.
 fn revoke_device<S: State>(
     context: &mut ApplyContext<'_, S>,
     device: DeviceRecord,

@@ -1,9 +1,10 @@
-//! Enrolment at feature level 12. A name has one device: it refuses a further one, or that one revokes the first.
+//! Enrolment at feature level 12. At this level a name has only one device, so a second device is either refused or
+//! revokes the first.
 
 use data_encoding::HEXLOWER;
 
 use super::computers::former_devices;
-use super::{admit, known_key, level_11, machine_of, namesakes, register, revoke_device};
+use super::{event_or_refusal, find_enrolment_key, level_11, machine_of, namesakes, register, revoke_device};
 use crate::access::devices::TrustLevel;
 use crate::access::enrolment::{
     ComputerCertificate, DeviceRecord, EnrolmentKeyRecord, EnrolmentScope, PublicKeyHash, UsedCertificates,
@@ -31,26 +32,26 @@ pub(super) fn enrol<S: State>(
     if is_enrolled(context.state, machine, public_key)? {
         return Ok(());
     }
-    let (key, namesakes) = (known_key(context, id)?, namesakes(context, machine)?);
+    let (key, same_name_devices) = (find_enrolment_key(context, id)?, namesakes(context, machine)?);
     let advice = format!(
         "if this is that computer, reinstalled, it needs an enrolment key that was made with --machine {machine}; if \
          it is another computer, give it a name of its own (`machine = \"NAME\"` in the agent's settings), because \
          such a key would revoke the first one"
     );
-    let event = check_enrolment(context, &key, (machine, public_key), &namesakes, &advice)?;
-    let is_named = matches!(key.scope, EnrolmentScope::Machine(_));
-    for replaced in namesakes {
-        if is_named && replaced.public_key != *public_key {
+    let event = check_enrolment(context, &key, (machine, public_key), &same_name_devices, &advice)?;
+    let is_for_one_machine = matches!(key.scope, EnrolmentScope::Machine(_));
+    for replaced in same_name_devices {
+        if is_for_one_machine && replaced.public_key != *public_key {
             replace_computer(context, &replaced)?;
         }
         revoke_device(context, replaced)?;
     }
     register(context, key, machine, public_key)?;
-    // The same key pair may have called under this name before.
-    if is_named
-        && let Some(known) = lookup::machine(context.state, &resolve(context.state, machine, "")?.id())?
+    // The same key pair may already have checked in under this name.
+    if is_for_one_machine
+        && let Some(existing) = lookup::machine(context.state, &resolve(context.state, machine, "")?.id())?
     {
-        edit(context, &known, |access| {
+        edit(context, &existing, |access| {
             access.promote_device(DeviceId::of(public_key), TrustLevel::Accepted)
         })?;
     }
@@ -63,32 +64,32 @@ pub(super) fn check_enrolment<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &EnrolmentKeyRecord,
     device: (&MachineId, &PublicKeyHash),
-    namesakes: &[DeviceRecord],
+    same_name_devices: &[DeviceRecord],
     advice: &str,
 ) -> Result<AuditEvent, ApplyError> {
-    let denied = denial(context, key, device, namesakes, advice)?;
-    admit(context, key, device, denied)
+    let denied = denial_reason(context, key, device, same_name_devices, advice)?;
+    event_or_refusal(context, key, device, denied)
 }
 
 /// Why `key` may not enrol `machine` with `public_key`. If the name is taken, the text ends with `advice`.
-fn denial<S: State>(
+fn denial_reason<S: State>(
     context: &ApplyContext<'_, S>,
     key: &EnrolmentKeyRecord,
     (machine, public_key): (&MachineId, &PublicKeyHash),
-    namesakes: &[DeviceRecord],
+    same_name_devices: &[DeviceRecord],
     advice: &str,
 ) -> Result<Option<String>, StateError> {
     if let Some(end) = key.end(context.at) {
         return Ok(Some(format!("the enrolment key is {end}")));
     }
     let mut is_taken = false;
-    for other in namesakes {
+    for other in same_name_devices {
         if other.is_revoked && other.public_key == *public_key {
             return Ok(Some(
                 "this key pair was revoked: delete it and its certificate, and enrol again".to_owned(),
             ));
         }
-        // A revoked enrolment key frees the names of its devices, so that one new key brings a fleet back.
+        // Revoking an enrolment key with its devices frees their names, so that one new key can enrol them all again.
         is_taken |= other.is_revoked || other.has_access(context.state)?;
     }
     Ok(match &key.scope {
@@ -132,15 +133,15 @@ pub(super) fn revoke<S: State>(
     Ok(revoke_device(context, device)?)
 }
 
-/// The device that is enrolled as `machine`. If it was replaced under another form of the name, the command is refused.
-/// Otherwise it would seem to succeed, while the successor keeps its access.
+/// The device that is enrolled as `machine`. Refuses if that device was replaced by one under another form of the name,
+/// because the revocation would otherwise seem to succeed while the successor keeps its access.
 pub(super) fn device_to_revoke<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
-    namesakes: &[DeviceRecord],
+    same_name_devices: &[DeviceRecord],
 ) -> Result<DeviceRecord, ApplyError> {
     let named: Option<DeviceRecord> = context.state.row(&DeviceRecord::row_key(machine))?;
-    let advice = match (named, namesakes.iter().find(|other| !other.is_revoked)) {
+    let advice = match (named, same_name_devices.iter().find(|other| !other.is_revoked)) {
         (Some(named), other) if !named.is_revoked || other.is_none() => return Ok(named),
         (_, other) => other.map(|other| format!("; one is as {}", other.machine)).unwrap_or_default(),
     };
@@ -153,17 +154,17 @@ pub(super) fn enrol_computer<S: State>(
     public_key: &PublicKeyHash,
 ) -> Result<(), ApplyError> {
     let machine = &certificate.machine;
-    let (former, doubtful) = former_devices(context, machine)?;
+    let (former, possible_duplicate) = former_devices(context, machine)?;
     let used = UsedCertificates::read(context.state, machine)?.with(certificate);
     let advice = format!("it needs an enrolment key that was made with --machine {machine}");
-    let denied = match doubtful {
+    let denied = match possible_duplicate {
         _ if is_revoked(context, certificate, &former)? => {
             Some(format!("an officer has revoked the device of {machine}: {advice}"))
         }
         _ if used.is_none() => Some(format!(
             "this certificate or a newer one has enrolled {machine} before: get a new certificate, or {advice}"
         )),
-        // The disk that this device replaced may have a certificate that never enrolled.
+        // A replaced disk may hold an older certificate that was never used to enrol.
         _ if former.iter().any(|device| super::computers::is_older(certificate, device)) => Some(format!(
             "the device of {machine} has enrolled since this certificate was issued: get a new certificate, or {advice}"
         )),
@@ -203,8 +204,8 @@ pub(super) fn enrol_computer<S: State>(
     Ok(())
 }
 
-/// Whether an officer has ended the last device of the machine, or rejected the check-ins of this certificate. A newer
-/// certificate does not help: a stolen computer can get one by itself.
+/// Whether an officer has revoked the computer's last device, or rejected the check-ins of this certificate. A newer
+/// certificate does not lift a revocation, because a stolen computer can renew its certificate.
 fn is_revoked<S: State>(
     context: &ApplyContext<'_, S>,
     certificate: &ComputerCertificate,

@@ -1,5 +1,5 @@
-//! Enrolment keys, and the devices that they enrol. [`enrolment`](crate::access::enrolment) has the reasons for
-//! the rules.
+//! Creates and revokes enrolment keys, and enrols and revokes devices. [`enrolment`](crate::access::enrolment) explains
+//! the reasons for the rules.
 
 pub(in crate::apply) mod computers;
 mod level_11;
@@ -65,8 +65,9 @@ fn create_key<S: State>(
             return Err(Invalid::new(field, format!("1 to {max}, not {number}")).into());
         }
     }
-    if let Some(known) = context.state.row::<EnrolmentKeyRecord>(id.0.as_bytes())? {
-        let is_retry = (&known.scope, known.devices, &known.created_by) == (scope, devices, context.by());
+    if let Some(existing) = context.state.row::<EnrolmentKeyRecord>(id.0.as_bytes())? {
+        let is_retry =
+            (&existing.scope, existing.devices, &existing.created_by) == (scope, devices, context.by());
         return if is_retry {
             Ok(())
         } else {
@@ -98,7 +99,7 @@ pub(crate) fn revoke_key<S: State>(
     id: EnrolmentKeyId,
     with_devices: bool,
 ) -> Result<(), ApplyError> {
-    let key = known_key(context, id)?;
+    let key = find_enrolment_key(context, id)?;
     let revoked = EnrolmentKeyRecord {
         is_revoked: true,
         revokes_devices: key.revokes_devices || with_devices,
@@ -111,30 +112,31 @@ pub(crate) fn revoke_key<S: State>(
     Ok(())
 }
 
-/// Revokes every device that has enrolled as `machine`. If there is none, but one under another form of the name, the command is
-/// refused. Otherwise it would seem to succeed, while that one keeps its access.
+/// Revokes every device that has enrolled as `machine`. Refuses if the only unrevoked devices are enrolled under
+/// another form of the name, because the revocation would otherwise seem to succeed while they keep their access.
 fn revoke<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> Result<(), ApplyError> {
     if legacy::RIGHTS_BY_NAME.holds(context.state)? {
         return level_12::revoke(context, machine);
     }
-    let mut others = namesakes(context, machine)?;
-    others.retain(|other| !other.is_revoked);
+    let mut active_devices = namesakes(context, machine)?;
+    active_devices.retain(|other| !other.is_revoked);
     let named = DeviceRecord::all_named(context.state, machine)?;
-    if named.iter().all(|device| device.is_revoked) && (named.is_empty() || !others.is_empty()) {
-        let advice = others.first().map(|other| format!("; one is as {}", other.machine)).unwrap_or_default();
+    if named.iter().all(|device| device.is_revoked) && (named.is_empty() || !active_devices.is_empty()) {
+        let advice =
+            active_devices.first().map(|other| format!("; one is as {}", other.machine)).unwrap_or_default();
         return Err(Refusal::NotFound(format!("no device is enrolled as {machine}{advice}")).into());
     }
     // An earlier installation may have enrolled under another form of the name.
-    let meant = resolve(context.state, machine, "")?.id();
-    for device in others {
-        if named.contains(&device) || resolve(context.state, &device.machine, "")?.id() == meant {
+    let resolved_id = resolve(context.state, machine, "")?.id();
+    for device in active_devices {
+        if named.contains(&device) || resolve(context.state, &device.machine, "")?.id() == resolved_id {
             revoke_device(context, device)?;
         }
     }
     Ok(agents::note_enrolment(context, machine, true)?)
 }
 
-/// Revokes a device, and ends the assignments that it made: it may have been a stranger's.
+/// Revokes a device, and ends the assignments that it created, because the device may have been a stranger's.
 pub(crate) fn revoke_device<S: State>(
     context: &mut ApplyContext<'_, S>,
     device: DeviceRecord,
@@ -142,7 +144,7 @@ pub(crate) fn revoke_device<S: State>(
     if let Some(machine) = machine_of(context, &device)? {
         let (id, at) = (Some(device.id()), context.at);
         edit(context, &machine, |access| {
-            access.end(at, EndCause::DeviceGone, |own| own.source.device() == id);
+            access.end(at, EndCause::DeviceGone, |assignment| assignment.source.device() == id);
             access.note_revoked(device.id());
             access.request_volume_check();
         })?;
@@ -158,7 +160,8 @@ fn mark_revoked<S: State>(context: &mut ApplyContext<'_, S>, device: DeviceRecor
     store(context, DeviceRecord { is_revoked: true, ..device }, false)
 }
 
-/// Stores a device beside the others of its name.
+/// Stores a device alongside the other devices with its name. `is_vouched_for` means that a computer certificate has
+/// verified it.
 pub(crate) fn store<S: State>(
     context: &mut ApplyContext<'_, S>,
     device: DeviceRecord,
@@ -190,22 +193,24 @@ fn enrol<S: State>(
     if is_enrolled(context.state, machine, public_key)? {
         return Ok(());
     }
-    let key = known_key(context, id)?;
-    let denied = denial(context, &key, (machine, public_key))?;
+    let key = find_enrolment_key(context, id)?;
+    let denied = denial_reason(context, &key, (machine, public_key))?;
     agents::note_enrolment(context, machine, denied.is_some())?;
-    let event = admit(context, &key, (machine, public_key), denied)?;
-    let is_named = matches!(key.scope, EnrolmentScope::Machine(_));
+    let event = event_or_refusal(context, &key, (machine, public_key), denied)?;
+    let is_for_one_machine = matches!(key.scope, EnrolmentScope::Machine(_));
     register(context, key, machine, public_key)?;
-    // The same key pair may have called under this name before.
-    if let Some(known) = lookup::machine(context.state, &resolve(context.state, machine, "")?.id())? {
-        edit(context, &known, |access| access.note_enrolled(DeviceId::of(public_key), is_named))?;
+    // The same key pair may already have checked in under this name.
+    if let Some(existing) = lookup::machine(context.state, &resolve(context.state, machine, "")?.id())? {
+        edit(context, &existing, |access| {
+            access.note_enrolled(DeviceId::of(public_key), is_for_one_machine)
+        })?;
     }
     context.audit(event);
     Ok(())
 }
 
-/// Returns the audit event of an enrolment by `key`. If that is `denied`, it audits the denial, and refuses.
-fn admit<S: State>(
+/// Returns the audit event of an enrolment with `key`. If `denied` has a reason, audits the denial and refuses instead.
+fn event_or_refusal<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &EnrolmentKeyRecord,
     (machine, public_key): (&MachineId, &PublicKeyHash),
@@ -241,16 +246,16 @@ fn register<S: State>(
 }
 
 /// Why `key` may not enrol `machine` with `public_key`.
-fn denial<S: State>(
+fn denial_reason<S: State>(
     context: &ApplyContext<'_, S>,
     key: &EnrolmentKeyRecord,
     (machine, public_key): (&MachineId, &PublicKeyHash),
 ) -> Result<Option<String>, ApplyError> {
-    let namesakes = namesakes(context, machine)?;
+    let same_name_devices = namesakes(context, machine)?;
     if let Some(end) = key.end(context.at) {
         return Ok(Some(format!("the enrolment key is {end}")));
     }
-    if namesakes.iter().any(|other| other.is_revoked && other.public_key == *public_key) {
+    if same_name_devices.iter().any(|other| other.is_revoked && other.public_key == *public_key) {
         return Ok(Some(REVOKED_PAIR.to_owned()));
     }
     Ok(match &key.scope {
@@ -259,8 +264,8 @@ fn denial<S: State>(
         EnrolmentScope::KnownMachines => None,
         EnrolmentScope::NewMachines => {
             let mut is_known = !matches!(resolve(context.state, machine, "")?, NamedMachine::New(_));
-            // A revoked enrolment key frees the names of its devices.
-            for other in namesakes {
+            // Revoking an enrolment key with its devices frees their names.
+            for other in same_name_devices {
                 is_known |= other.is_revoked || other.has_access(context.state)?;
             }
             is_known.then(|| {
@@ -273,50 +278,51 @@ fn denial<S: State>(
     })
 }
 
-/// The *namesakes* of `machine`: the enrolled devices whose certificates may name the same machine.
+/// The enrolled devices whose certificates may name the same computer as `machine`, by host name or serial number.
 pub(crate) fn namesakes<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
 ) -> Result<Vec<DeviceRecord>, ApplyError> {
-    // Enrolled devices get only half the slots of a host name, so that they cannot push an imported machine out.
-    let mut namesakes = namesakes_by_host(context, machine, CALLED_MAX / 2)?;
+    // Devices get only half the slots of a host name, so that they cannot crowd out an imported computer.
+    let mut devices = same_name_devices_by_host(context, machine, CALLED_MAX / 2)?;
     let mut by_serial = devices_of(context.state, &resolve(context.state, machine, "")?.id())?;
-    by_serial.retain(|device| !namesakes.contains(device));
-    namesakes.extend(by_serial);
-    Ok(namesakes)
+    by_serial.retain(|device| !devices.contains(device));
+    devices.extend(by_serial);
+    Ok(devices)
 }
 
-/// The namesakes that have the host name of `machine`. Refuses a further name if `most` devices have that host name.
-fn namesakes_by_host<S: State>(
+/// The devices with the host name of `machine` that may be the same computer. Refuses a new form of the name if `limit`
+/// devices already have that host name.
+fn same_name_devices_by_host<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineId,
-    most: usize,
+    limit: usize,
 ) -> Result<Vec<DeviceRecord>, ApplyError> {
     let devices: Vec<DeviceRecord> = context.state.rows(&DeviceRecord::prefix(machine), None, CALLED_MAX)?;
     let is_same_row =
         |device: &DeviceRecord| DeviceRecord::row_key(&device.machine) == DeviceRecord::row_key(machine);
-    if devices.len() >= most && !devices.iter().any(is_same_row) {
+    if devices.len() >= limit && !devices.iter().any(is_same_row) {
         return Err(Refusal::Conflict(format!(
-            "{most} devices have the host name of {machine}, which is the most"
+            "{limit} devices have the host name of {machine}, which is the most"
         ))
         .into());
     }
-    let (stated, own) = (lookup::policy(context.state)?.domains, machine.parts().1);
-    let (meant, mut namesakes) = (resolve(context.state, machine, "")?.id(), Vec::new());
+    let (domains, domain) = (lookup::policy(context.state)?.domains, machine.parts().1);
+    let (resolved_id, mut matching) = (resolve(context.state, machine, "")?.id(), Vec::new());
     for device in devices {
-        let other = device.machine.parts().1;
-        if own.is_empty()
-            || other.is_empty()
-            || is_same_domain(&stated, own, other)
-            || resolve(context.state, &device.machine, "")?.id() == meant
+        let device_domain = device.machine.parts().1;
+        if domain.is_empty()
+            || device_domain.is_empty()
+            || is_same_domain(&domains, domain, device_domain)
+            || resolve(context.state, &device.machine, "")?.id() == resolved_id
         {
-            namesakes.extend(device.with_earlier(context.state)?);
+            matching.extend(device.with_earlier(context.state)?);
         }
     }
-    Ok(namesakes)
+    Ok(matching)
 }
 
-fn known_key<S: State>(
+fn find_enrolment_key<S: State>(
     context: &ApplyContext<'_, S>,
     id: EnrolmentKeyId,
 ) -> Result<EnrolmentKeyRecord, ApplyError> {

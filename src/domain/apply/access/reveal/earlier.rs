@@ -1,6 +1,6 @@
-//! Reveals that were granted at feature levels 1 to 11.
+//! How reveals are granted and repeated at feature levels 1 to 11.
 
-use super::{record, require_rotation};
+use super::{audit_reveal, require_rotation};
 use crate::access::disclosure::{RepeatLimit, RevealRequest};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::command::{Reply, Reveal, Revealed};
@@ -10,24 +10,24 @@ use crate::reports::lookup;
 use crate::state::{State, StateError};
 
 /// Grants a reveal at level 1 or 2. These levels have no limits and no approvals, and store the time of a reveal only
-/// with the machine.
+/// with the computer.
 pub(super) fn grant<S: State>(
     context: &mut ApplyContext<'_, S>,
     reveal: &Reveal,
     reason: &str,
     key: KeyRecord,
 ) -> Result<Reply, ApplyError> {
-    let audit_sequence = record(context, reveal, reason, Some(key.machine.clone()), None);
+    let audit_sequence = audit_reveal(context, reveal, reason, Some(key.machine.clone()), None);
     let shown = Revealed { key_id: key.id, audit_sequence, at: context.at, position: context.position };
     require_rotation(context, key, context.at)?;
     requests::remember(context, Reply::Revealed(shown))
 }
 
-/// The answer to the repetition of a reveal that was remembered without a limit; `None` if it must be decided again.
-/// After an upgrade, the reveal gets the limit that it would have today.
+/// Answers the retry of a reveal that was remembered without a [`RepeatLimit`]. `None` if the reveal must be decided
+/// again. After an upgrade, the limit is derived as if the reveal had been granted at the current level.
 pub(super) fn repeat<S: State>(
     context: &ApplyContext<'_, S>,
-    asked: &RevealRequest<'_>,
+    request: &RevealRequest<'_>,
     shown: Revealed,
 ) -> Result<Option<Reply>, StateError> {
     if legacy::UNLIMITED_REPEATS.holds(context.state)? {
@@ -36,5 +36,5 @@ pub(super) fn repeat<S: State>(
     let policy = lookup::policy_record(context.state)?.filter(|policy| policy.set_at <= shown.at);
     let policy_version = policy.map_or(0, |policy| policy.version);
     let limit = RepeatLimit { shown_at: shown.at, approved_until: None, policy_version };
-    Ok(limit.allows(context.state, asked, shown.position.index)?.then_some(Reply::Revealed(shown)))
+    Ok(limit.allows(context.state, request, shown.position.index)?.then_some(Reply::Revealed(shown)))
 }

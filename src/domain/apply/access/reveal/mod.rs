@@ -1,9 +1,9 @@
 //! Reveals a recovery key. One log entry authorises the reveal, audits it, and makes a rotation due, or does none of
 //! these.
 //!
-//! The rules are in [`disclosure`]. Requests that are denied, need approval or name an unknown key are
-//! recorded too, up to a bound ([`denials`]). Only a malformed request, or one whose reason the policy does
-//! not accept, leaves no record.
+//! The rules are in [`disclosure`]. Requests that are denied, require approval or name an unknown key are audited too,
+//! up to a limit ([`denials`]). Only a malformed request, or one whose reason the policy does not accept, leaves no
+//! audit record.
 
 mod earlier;
 
@@ -26,7 +26,7 @@ use crate::state::rows::number_key;
 use crate::state::{State, StateError};
 use crate::values::ids::{Identity, KeyId, MachineId, Timestamp};
 
-/// `is_escalated` asks a second person to overrule a denial.
+/// Decides a reveal. With `is_escalated`, the caller asks an approver to override a denial.
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     reveal: &Reveal,
@@ -34,18 +34,18 @@ pub(crate) fn apply<S: State>(
 ) -> Result<Reply, ApplyError> {
     let reason = check_reason(&reveal.reason)?;
     let (level, policy) = (lookup::feature_level(context.state)?, lookup::policy(context.state)?);
-    let asked = RevealRequest {
+    let request = RevealRequest {
         by: context.by(),
         key_id: reveal.key_id,
         user: reveal.user.as_ref(),
         reason,
         at: context.at,
     };
-    let answered = repeatable(context, &asked)?;
+    let answered = remembered_reply(context, &request)?;
     // A node without a quorum may have denied the same request. It is then decided again, but a second denial is not
     // audited.
-    let denial_is_on_record = answered.as_ref().is_some_and(requests::is_note);
-    if let Some(reply) = answered.filter(|_| !denial_is_on_record) {
+    let is_denial_audited = answered.as_ref().is_some_and(requests::is_note);
+    if let Some(reply) = answered.filter(|_| !is_denial_audited) {
         return Ok(reply);
     }
     // The attempt of a caller who may not reveal keys is audited, whatever its reason.
@@ -62,7 +62,7 @@ pub(crate) fn apply<S: State>(
         level,
     };
     let (decision, mut denial) =
-        disclosure::judge_or_escalate(context.state, &grounds, &asked, is_escalated)?;
+        disclosure::judge_or_escalate(context.state, &grounds, &request, is_escalated)?;
     let (refusal, machine, is_no_fault) = match decision {
         Disclosure::Granted(granted) => return grant(context, reveal, reason, *granted),
         Disclosure::NeedsApproval { waiting: Some(waiting), .. } => {
@@ -76,11 +76,12 @@ pub(crate) fn apply<S: State>(
         }
         Disclosure::Denied { refusal, machine, is_no_fault } => (refusal, machine, is_no_fault),
     };
-    if is_no_fault && (denial_is_on_record || !denials::count_no_fault(context)?) {
+    // A denial that the caller could not avoid has a separate limit. Beyond that limit it is not audited.
+    if is_no_fault && (is_denial_audited || !denials::count_no_fault(context)?) {
         return Err(denial.map_or(refusal.into(), ApplyError::Denied));
     }
-    if !denial_is_on_record {
-        let sequence = record(context, reveal, reason, machine, Some(refusal.to_string()));
+    if !is_denial_audited {
+        let sequence = audit_reveal(context, reveal, reason, machine, Some(refusal.to_string()));
         if denial.is_some() && !legacy::DENIALS_AS_TEXT.holds_at(level) {
             AuditFields { denial }.put(context.state, &number_key(sequence));
         }
@@ -94,25 +95,25 @@ pub(crate) fn apply<S: State>(
     }
 }
 
-/// The remembered answer to this request, unless it is a reveal that may not be repeated any more.
-fn repeatable<S: State>(
+/// The remembered answer to this request, unless it granted a reveal that may no longer be repeated.
+fn remembered_reply<S: State>(
     context: &ApplyContext<'_, S>,
-    asked: &RevealRequest<'_>,
+    request: &RevealRequest<'_>,
 ) -> Result<Option<Reply>, ApplyError> {
     let (shown, limit) = match requests::answered(context)? {
         Some(Reply::Repeatable(shown, limit)) => (shown, limit),
-        Some(Reply::Revealed(shown)) => return Ok(earlier::repeat(context, asked, shown)?),
+        Some(Reply::Revealed(shown)) => return Ok(earlier::repeat(context, request, shown)?),
         other => return Ok(other),
     };
     let fields = RequestFields::read(context.state, &context.command.request.row_key())?;
-    let asked = RevealRequest {
-        user: asked.user.filter(|_| fields.is_none_or(|own| !own.is_for_other_user)),
-        ..*asked
+    let request = RevealRequest {
+        user: request.user.filter(|_| fields.is_none_or(|fields| !fields.is_for_other_user)),
+        ..*request
     };
-    Ok(limit.allows(context.state, &asked, shown.position.index)?.then_some(Reply::Revealed(shown)))
+    Ok(limit.allows(context.state, &request, shown.position.index)?.then_some(Reply::Revealed(shown)))
 }
 
-/// The form in which a reveal is remembered.
+/// The reply to store for retries of a granted reveal.
 pub(crate) fn to_remember<S: State>(
     context: &ApplyContext<'_, S>,
     shown: Revealed,
@@ -146,7 +147,7 @@ fn grant<S: State>(
         overruled = approval.overrules(context.state)?;
         approval::use_up(context, &approval);
     }
-    let audit_sequence = record(context, reveal, reason, Some(key.machine.clone()), None);
+    let audit_sequence = audit_reveal(context, reveal, reason, Some(key.machine.clone()), None);
     let key_id = key.id;
     copies::disclose(context, &key, context.at)?;
     agents::note_reveal(context, &key, context.at)?;
@@ -160,7 +161,7 @@ fn grant<S: State>(
     Ok(Reply::Revealed(shown))
 }
 
-/// Counts a reveal to `by` towards the limits.
+/// Counts a reveal towards the limit of the person `by` and the limit of the whole cluster.
 pub(crate) fn count<S: State>(
     context: &mut ApplyContext<'_, S>,
     by: &Identity,
@@ -174,8 +175,8 @@ pub(crate) fn count<S: State>(
     Ok(())
 }
 
-/// Records a reveal, or its denial.
-fn record<S: State>(
+/// Audits a reveal or its denial, and returns the sequence number of the audit record.
+fn audit_reveal<S: State>(
     context: &mut ApplyContext<'_, S>,
     reveal: &Reveal,
     reason: &str,
@@ -191,7 +192,7 @@ fn record<S: State>(
     })
 }
 
-/// Notes that a person saw the key at `shown_at`, and that its device must replace it.
+/// Records that a person saw the key at `shown_at`, and that its device must rotate it.
 pub(crate) fn mark_seen<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
@@ -202,8 +203,8 @@ pub(crate) fn mark_seen<S: State>(
     require_rotation(context, key, shown_at)
 }
 
-/// Marks `key` as disclosed, and its machine as due for a rotation. No rotation is due for a key that is replaced,
-/// disputed or withdrawn: it opens nothing in use, so no rotation could ever retire it.
+/// Marks `key` as disclosed, and its computer as due for a rotation. No rotation is due for a replaced, disputed or
+/// withdrawn key: such a key opens no drive in use, so no rotation could ever retire it.
 fn require_rotation<S: State>(
     context: &mut ApplyContext<'_, S>,
     mut key: KeyRecord,
