@@ -5,12 +5,12 @@
 //! A wrong command is answered with a [`Refusal`], the same on every replica. If the storage fails, the
 //! replica gets a [`StateError`] and stops.
 //!
-//! Commands are safe to send twice. An escrow is answered from the stored key. Commands that leave an audit
-//! record are remembered by their request id (`requests.rs`), so that a retry gets the first answer and no
-//! second record.
+//! Commands are safe to send twice. A repeated escrow is answered from the stored key. For a command that leaves an
+//! audit record, the reply is remembered under the request id (`requests.rs`), so that a retry gets the first reply and
+//! leaves no second record.
 //!
-//! Replicas of two releases run side by side. A release that changes what a command does, or the text of a refusal that
-//! is stored, needs a new [feature level](crate::state::features). `legacy.rs` says how the old rule is kept.
+//! Replicas of two releases run side by side. So a change to the effect of a command, or to the text of a stored
+//! refusal, needs a new [feature level](crate::state::features). `legacy.rs` explains how the old rule is kept.
 
 mod access;
 mod audit;
@@ -81,43 +81,43 @@ pub const SOURCE_ADDRESS_MAX_BYTES: usize = 128;
 impl Command {
     /// Applies this command, which is in the log entry at `position`.
     ///
-    /// It counts as given at its own stamp or at the last applied one, whichever is later: the clocks of proposers
-    /// differ, but time in the history never goes back.
+    /// The command takes effect at its timestamp or at that of the last applied command, whichever is later. The clocks
+    /// of proposers differ, but time in the log must never go backwards.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails or a row is missing. The replica must stop, and drop what this call
     /// wrote.
     pub fn apply<S: State>(&self, state: &mut S, position: LogPosition) -> Result<Answer, StateError> {
         let state = &mut Cascading(state);
-        let mut left_out = None;
+        let mut pending_import_denial = None;
         let outcome = ApplyContext::begin(state, position, self).and_then(|(mut context, cluster)| {
-            let outcome = context.act(cluster.as_ref());
+            let outcome = context.dispatch(cluster.as_ref());
             machines::changes::count(&mut context)?;
             control::users::audit(&mut context);
-            left_out = context.imported.waits;
+            pending_import_denial = context.imported.waits;
             salvage::note_decisions(&mut context)?;
             context.end();
             outcome
         });
         let denial = match outcome {
             Err(ApplyError::Denied(denial)) if !legacy::DENIALS_AS_TEXT.holds(state)? => Some(denial),
-            Ok(_) => left_out,
+            Ok(_) => pending_import_denial,
             Err(_) => None,
         };
         Ok(Answer { reply: outcome.or_else(ApplyError::into_reply)?, denial })
     }
 }
 
-/// One command while it is applied.
+/// The state and the working data of the command that is being applied.
 pub(crate) struct ApplyContext<'a, S> {
     state: &'a mut S,
     command: &'a Command,
     position: LogPosition,
-    /// The time of the command; never before that of the command before it.
+    /// The effective time of the command, which is never earlier than that of the previous command.
     at: Timestamp,
     heads: Heads,
     heads_before: Heads,
-    /// Keys that the node has sealed for their next places.
+    /// Secrets of keys that the command moves, which the proposing node has sealed again for their destinations.
     sealings: &'a [SealedCopy],
     /// The import that the command is part of, or undoes.
     import: Option<RequestId>,
@@ -127,7 +127,7 @@ pub(crate) struct ApplyContext<'a, S> {
 }
 
 impl<'a, S: State> ApplyContext<'a, S> {
-    /// Checks what every command must fulfil.
+    /// Runs the checks that apply to every command. Also returns the cluster's record, unless it is uninitialised.
     fn begin(
         state: &'a mut S,
         position: LogPosition,
@@ -136,25 +136,26 @@ impl<'a, S: State> ApplyContext<'a, S> {
         let cluster: Option<ClusterRecord> = state.row(ONLY_ROW)?;
         #[cfg(test)]
         crate::tests::pinned::recorder::record(position, command, cluster.is_none());
-        let trusted = match (&cluster, command.action.released()) {
+        let cluster_name = match (&cluster, command.action.released()) {
             (Some(cluster), _) => &cluster.name,
             (None, Some(Action::Initialize(first))) => &first.name,
             (None, _) => return Err(Refusal::Conflict("the cluster is not initialised".to_owned()).into()),
         };
-        if command.by.cluster != *trusted {
-            let why = format!("{} is an identity of another cluster than {trusted}", command.by);
+        if command.by.cluster != *cluster_name {
+            let why = format!("{} is an identity of another cluster than {cluster_name}", command.by);
             return Err(Refusal::Denied(why).into());
         }
         check_source("source", &command.source)?;
         feature_level::check(state, command)?;
-        // From here on, a caller that is no device has a credential that says so, and can be trusted.
+        // After this check, a caller that is not a device has a credential that proves it, and so can be trusted.
         if command.lacks_credential() && !legacy::CREDENTIAL_IN_ADDRESS.holds(state)? {
             return Err(Denial::NoCredential.into());
         }
         if let Some(profile) = command.source.profile() {
             invitations::check_profile(state, profile, &command.by)?;
         }
-        // A node retries these two until they are committed, and they give nobody anything.
+        // Sign-outs and sign-in records are accepted even for a disabled account: a node retries them until they are
+        // committed, and they grant no access.
         let is_about_session =
             matches!(command.action.released(), Some(Action::SignOut(_) | Action::NoteSignIn(_)));
         if !is_about_session && stops_caller(state, &command.by, &command.source.credential)? {
@@ -184,10 +185,10 @@ impl<'a, S: State> ApplyContext<'a, S> {
         ))
     }
 
-    fn act(&mut self, cluster: Option<&ClusterRecord>) -> Result<Reply, ApplyError> {
+    fn dispatch(&mut self, cluster: Option<&ClusterRecord>) -> Result<Reply, ApplyError> {
         let action = match &self.command.action {
             Grown::Released(action) => action,
-            Grown::Added(added) => return self.act_added(added),
+            Grown::Added(added) => return self.dispatch_added(added),
         };
         match action {
             Action::Initialize(initialize) => nodes::initialize(self, cluster, initialize),
@@ -239,15 +240,17 @@ impl<'a, S: State> ApplyContext<'a, S> {
             },
             Action::Filing(filing, sealings) => {
                 self.sealings = sealings;
-                self.file(filing)
+                self.dispatch_filing(filing)
             }
         }
     }
 
-    fn act_added(&mut self, action: &'a AddedAction) -> Result<Reply, ApplyError> {
+    fn dispatch_added(&mut self, action: &'a AddedAction) -> Result<Reply, ApplyError> {
         match *action {
             AddedAction::MoveNode(ref place) => nodes::relocate(self, place),
-            AddedAction::ReportAgent { ref report, ref own } => agents::report(self, report, own),
+            AddedAction::ReportAgent { ref report, own: ref agent_report } => {
+                agents::report(self, report, agent_report)
+            }
             AddedAction::HandedOverKeys(ref keys) => salvage::apply_handed_over(self, keys),
             AddedAction::SalvageChanges { ref changes, is_handed_over } => {
                 salvage::changes::apply(self, changes, is_handed_over)
@@ -278,7 +281,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
         }
     }
 
-    fn file(&mut self, filing: &Filing) -> Result<Reply, ApplyError> {
+    fn dispatch_filing(&mut self, filing: &Filing) -> Result<Reply, ApplyError> {
         match filing {
             Filing::Escrow(escrow, state @ (KeyState::Active | KeyState::Pending)) => {
                 escrow::apply(self, &Offer::direct(escrow, *state))
@@ -297,7 +300,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
 
     fn end(mut self) {
         self.heads.last_stamp = self.at;
-        // The first audit record is that of the initialisation. Before it there is no history.
+        // Initialisation writes the first audit record. A command that is refused before that must store nothing.
         let initialized = self.heads.audit.sequence > 0;
         if initialized && self.heads != self.heads_before {
             self.state.put(&self.heads);
@@ -325,21 +328,24 @@ impl<'a, S: State> ApplyContext<'a, S> {
         &self.command.by
     }
 
-    /// Refuses a role that may not do `operation`. The refusal reads "role agent", and then `verdict`.
+    /// Refuses a caller whose role does not allow `operation`. The refusal reads "role <role> <verdict>", for example
+    /// "role agent may not import people".
     fn check_role(&self, operation: Operation, verdict: &str) -> Result<(), Refusal> {
         let role = self.by().role;
         if allows(role, operation) { Ok(()) } else { Err(Refusal::Denied(format!("role {role} {verdict}"))) }
     }
 
-    /// Checks that the caller is a second person for what `first` has asked for. `own` is the refusal of the same person.
-    fn check_second(&self, first: &Identity, own: &str) -> Result<(), ApplyError> {
-        if !self.by().is_second_to(&first.person()) {
-            return Err(Refusal::Denied(own.to_owned()).into());
+    /// Checks that the caller may approve a request that `requester` has made. `self_approval_refusal` is the text of
+    /// the refusal if both are the same person.
+    fn check_second(&self, requester: &Identity, self_approval_refusal: &str) -> Result<(), ApplyError> {
+        if !self.by().is_second_to(&requester.person()) {
+            return Err(Refusal::Denied(self_approval_refusal.to_owned()).into());
         }
         Ok(second::check_credential(self.state, &self.command.source)??)
     }
 
-    /// As [`ApplyContext::check_role`], for what a member may do too. Root on its host could invite an operator anyway.
+    /// Like [`ApplyContext::check_role`], but also allows a member node. That grants nothing new, because root on a
+    /// node's host could invite an operator anyway.
     fn check_role_or_member(&self, operation: Operation, verdict: &str) -> Result<(), ApplyError> {
         if let Some(id) = self.by().node_id()
             && !legacy::ONLY_PEOPLE_MEND_NODES.holds(self.state)?
@@ -352,7 +358,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
     }
 }
 
-/// Checks the bounds of a source and of its subject.
+/// Checks the size limits of a caller's address, and of the subject and scope of the caller's account.
 fn check_source(field: &str, source: &Source) -> Result<(), Invalid> {
     let mut fits = source.address.len() <= SOURCE_ADDRESS_MAX_BYTES;
     if let Credential::Account { subject, scope } = &source.credential {
@@ -362,7 +368,7 @@ fn check_source(field: &str, source: &Source) -> Result<(), Invalid> {
     if fits { Ok(()) } else { Err(Invalid::new(field, format!("at most {SOURCE_ADDRESS_MAX_BYTES} bytes"))) }
 }
 
-/// Checks how many items a command has.
+/// Checks that a command has between 1 and `max` items.
 fn check_count(field: &str, count: usize, max: usize) -> Result<(), Invalid> {
     if (1..=max).contains(&count) {
         return Ok(());
@@ -376,9 +382,9 @@ pub(crate) enum ApplyError {
     Failed(StateError),
     /// The command is refused: every replica answers so.
     Refused(Refusal),
-    /// As `Refused`, by a rule that callers tell apart.
+    /// Like `Refused`, with a typed reason that callers can match on.
     Denied(Denial),
-    /// It needs these sealings to go on.
+    /// The command moves keys, and can continue only after the node has sealed their secrets for the destinations.
     Unsealed(Vec<SealingRequest>),
 }
 
@@ -390,7 +396,7 @@ impl ApplyError {
         }
     }
 
-    /// The refusal of one item of a batch, whose other items go on.
+    /// Converts the error into the refusal of one item of a batch, so that the other items can still be applied.
     fn into_refusal(self) -> Result<Refusal, StateError> {
         match self {
             Self::Failed(error) => Err(error),

@@ -1,8 +1,8 @@
 //! Remembers the answers to requests that leave an audit record, so that a retry gets the same answer and
 //! leaves no second record.
 //!
-//! The memory is a ring. The row of a request holds its answer. The row of a slot says which request to
-//! forget when the slot is used again.
+//! The answers are stored in a ring buffer. A [`RequestRow`] holds the answer to one request. A [`RequestSlot`] says
+//! which request to forget when its position in the ring is reused.
 
 use super::{ApplyContext, ApplyError};
 use crate::command::filing::Filing;
@@ -18,15 +18,15 @@ use crate::state::{State, StateError};
 use crate::values::digest::Canonical;
 use crate::values::refusal::Refusal;
 
-/// Names what is hashed and the version of its layout. If it changes, a retry across the upgrade is refused;
-/// nothing else depends on it.
+/// The domain separator of the request digest, with the version of its layout. Changing it only causes retries that
+/// span the upgrade to be refused.
 const REQUEST_LABEL: &str = "strongroom request v1";
 
 /// The answer to this request, if it is remembered.
 ///
 /// # Errors
-/// [`Refusal::Conflict`] if the id was used for another request. The caller is part of a request, so nobody
-/// gets an answer that was given to someone else. A [remembered denial](remember_denial) is an error again.
+/// [`Refusal::Conflict`] if the id was used for a different request. The digest includes the caller, so nobody gets an
+/// answer that was given to someone else. A [remembered denial](remember_denial) is returned as an error again.
 pub(crate) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<Reply>, ApplyError> {
     if Mutation::ForgetRequests.is_active() {
         return Ok(None);
@@ -78,7 +78,7 @@ pub(crate) fn remember_denial<S: State>(
     Err(denial.into())
 }
 
-/// Remembers an answer to `command`, which is not the one being applied, unless its id has one.
+/// Remembers an answer to `command`, which is not the one being applied, unless its request id already has an answer.
 pub(crate) fn remember_as<S: State>(
     context: &mut ApplyContext<'_, S>,
     command: &Command,
@@ -90,8 +90,8 @@ pub(crate) fn remember_as<S: State>(
     }
 }
 
-/// Whether `reply` is not the answer to a reveal, but the note that its denial without a quorum is on record.
-/// When the reveal is committed, it is decided anew and leaves no second denial.
+/// Whether `reply` is only a placeholder, which says that a node without a quorum has denied this reveal and that the
+/// denial is audited. If the same request is committed later, it is decided again, but no second denial is audited.
 pub(crate) fn is_note(reply: &Reply) -> bool {
     matches!(reply, Reply::Reconciled { .. })
 }
@@ -103,7 +103,7 @@ fn put<S: State>(
 ) -> Result<(), StateError> {
     let request = command.request;
     let row = RequestRow { request, digest: digest(command), reply: reply.clone() };
-    // A note gives way to the answer and leaves it its slot.
+    // The answer replaces an earlier one, such as a placeholder (see `is_note`), and reuses its slot.
     if context.state.row::<RequestRow>(&request.row_key())?.is_some() {
         context.state.put(&row);
         return Ok(());
@@ -118,9 +118,9 @@ fn put<S: State>(
     Ok(())
 }
 
-/// A digest of the caller and the request. It leaves out what may differ between two attempts: the time, the
-/// node that received the request, and what that node draws or seals (a key id that the caller did not name,
-/// ciphertexts, the keyring).
+/// A digest of the caller and the request. It leaves out what may differ between two attempts: the time, the node that
+/// received the request, and what that node generates or seals (a key id that the caller did not supply, ciphertexts,
+/// the keyring).
 fn digest(command: &Command) -> [u8; 32] {
     let canonical = Canonical::new(REQUEST_LABEL).text(&command.by.to_string());
     let action = match &command.action {
@@ -130,9 +130,9 @@ fn digest(command: &Command) -> [u8; 32] {
                 let canonical = canonical.number(160).number(place.node).text(&place.peer_address);
                 return canonical.text(&place.api_address).text(&place.zone).sha256();
             }
-            // Not remembered: its time decides.
+            // Not remembered: the time of the report decides whether it is new.
             crate::latest::AddedAction::ReportAgent { .. } => return canonical.number(170).sha256(),
-            // Not remembered: what has come back is recognised.
+            // Not remembered: keys and changes that are already salvaged are recognised.
             crate::latest::AddedAction::HandedOverKeys(_)
             | crate::latest::AddedAction::SalvageChanges { .. } => {
                 return canonical.number(25).sha256();
@@ -155,7 +155,7 @@ fn digest(command: &Command) -> [u8; 32] {
             crate::latest::AddedAction::StoreRevokingList(..) => return canonical.number(55).sha256(),
             crate::latest::AddedAction::RevealMany(ref page) => {
                 let canonical = canonical.number(184).uuid(page.request.0);
-                return canonical.list(&page.keys, |all, key| all.uuid(key.0)).sha256();
+                return canonical.list(&page.keys, |hasher, key| hasher.uuid(key.0)).sha256();
             }
             #[cfg(test)]
             crate::latest::AddedAction::Example(ref machine) => {
@@ -203,9 +203,9 @@ fn digest(command: &Command) -> [u8; 32] {
         Action::DecideApproval(decide) => {
             canonical.number(9).uuid(decide.approval.0).number(u64::from(decide.granted))
         }
-        // The receiving node draws the data key.
+        // The receiving node generates the data key.
         Action::RotateKeyring(_) => canonical.number(20),
-        // Not remembered: the leader proposes them and names what they are based on.
+        // Not remembered: the leader proposes these two, and each names the state that it is based on.
         Action::Reseal(_) => canonical.number(21),
         Action::DropDataKeys(_) => canonical.number(22),
         Action::Reconcile(entry) => canonical.number(10).bytes(&entry.hash()),
@@ -238,7 +238,7 @@ fn digest(command: &Command) -> [u8; 32] {
         // Not remembered: repeating it changes nothing.
         Action::Review(_) => canonical.number(27),
         Action::SignOut(_) => canonical.number(28),
-        // The node draws this id.
+        // The node generates this request id.
         Action::NoteSignIn(_) => canonical.number(80),
         Action::Notify(action) => {
             canonical.number(81).text(&serde_json::to_string(action).expect("texts and numbers, and no I/O"))
@@ -246,9 +246,9 @@ fn digest(command: &Command) -> [u8; 32] {
         Action::StoreList(..) => canonical.number(55),
         Action::Enrolment(_) => canonical.number(29),
         Action::Invitation(_) => canonical.number(50),
-        // Nodes draw these ids, so no caller can use one twice.
+        // Nodes generate these request ids, so no caller can use one twice.
         Action::Backup(_) => canonical.number(35),
-        // Not remembered: a repeated one takes the next step.
+        // Not remembered: repeating the command performs the next step of the expiry.
         Action::ExpireAudit => canonical.number(37),
         Action::Filing(Filing::Correct(correction), _) => {
             canonical.number(40).text(&serde_json::to_string(correction).expect("names and ids, and no I/O"))

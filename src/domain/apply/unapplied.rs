@@ -1,11 +1,12 @@
-//! Keys in log entries that were never applied in their place: Raft cut them off, or entries before them are lost.
+//! Recovers keys from log entries that were never applied, because Raft truncated them or earlier entries are lost.
 //!
 //! Such a key may have been acknowledged, so it must not be lost. It may also have been refused, so it must not count
-//! as a key of its machine unless that is certain. Every uncertain key is offered as disputed. Who gets the others is
-//! decided as for every salvaged key.
+//! as a key of its computer unless that is certain. Every uncertain key is therefore salvaged as disputed. Access to
+//! the other keys is decided as for every salvaged key.
 //!
-//! The user that an entry names is dropped. That person or the machine may have been erased since, and the state has no
-//! trace of either. The device or the import names the user again when it releases the key.
+//! The user named in an entry is dropped: that person or the computer may have been erased since, and an erasure leaves
+//! no trace in the state. The device or the import supplies the user again when it resends the key, which also stops
+//! the key being withheld.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +25,7 @@ use crate::state::{LogPosition, Rows, StateError};
 use crate::values::sealed::package_bytes;
 use crate::values::tally::DAY_MS;
 
-/// The keys of some commands, and the keyrings that may open them.
+/// The keys found in unapplied commands, and the keyrings that may decrypt them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unapplied {
     /// The oldest first.
@@ -33,12 +34,12 @@ pub struct Unapplied {
     pub keys: Vec<UnappliedKey>,
 }
 
-/// A key of a command.
+/// One key found in an unapplied command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnappliedKey {
     /// The key as the command would have stored it.
     pub key: KeyRecord,
-    /// The cluster has accepted it before.
+    /// The command was itself a salvage, so the cluster has accepted the key before.
     is_salvaged: bool,
 }
 
@@ -65,7 +66,8 @@ impl Unapplied {
             },
         };
         let offered = |escrow: &Escrow, state| {
-            // Salvage does not store which self-named device sent a key, and the rights to the key depend on that.
+            // Access to a key from a device that chose its own name depends on which device sent it, and a salvage does
+            // not store that.
             let state = if command.source.device().is_some() { KeyState::Disputed } else { state };
             let key = escrow.to_record(state, &command.by, command.at, position);
             UnappliedKey { key, is_salvaged: false }
@@ -122,15 +124,15 @@ impl Unapplied {
         self.keyrings.push(keyring.clone());
     }
 
-    /// Marks all keys as disputed: the state that would have judged them is not known.
+    /// Marks all keys as disputed, for when the state that their commands would have been applied to is unknown.
     pub fn dispute(&mut self) {
         self.keys.iter_mut().for_each(|offered| offered.key.state = disputed(offered.key.state));
     }
 }
 
 impl UnappliedKey {
-    /// The key as it is to be salvaged into `rows`. `None` if they have it, if it was purged, or if its sender may not
-    /// escrow.
+    /// The key in the form in which it should be salvaged into `rows`. `None` if `rows` already has the key, if the key
+    /// was purged, or if its sender may not escrow keys.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -140,7 +142,8 @@ impl UnappliedKey {
             return Ok(None);
         };
         let is_allowed = *is_salvaged || speaks_for(rows, &key.escrowed_by, Operation::Escrow, &key.machine)?;
-        // A device that does not speak for the machine now may have done so when its key was acknowledged.
+        // A device that may not act for the computer now may have been allowed to when its key was acknowledged. So the
+        // key is dropped only if the sender's role never escrows keys.
         if !is_allowed && !allows(key.escrowed_by.role, Operation::Escrow) {
             return Ok(None);
         }
@@ -152,7 +155,7 @@ impl UnappliedKey {
         for copy in &secret.keys {
             let Some(copy) = lookup::key(rows, *copy)? else { continue };
             if copy.machine == key.machine && key.id.is_derived() && key.sealed_package.is_none() {
-                // An escrow without an id is answered from that copy.
+                // An escrow without a key id would have been answered from this copy, and stored nothing.
                 return Ok(None);
             }
             is_contested |= copy.machine != key.machine;
@@ -167,8 +170,9 @@ impl UnappliedKey {
     }
 }
 
-/// Whether the machine of `key` is unknown, although a device would have repeated its escrow by now. Such a key makes a
-/// record of its machine again, so an officer must hear of it.
+/// Whether the computer of `key` is unknown although the key is more than a day old. A device would have retried its
+/// escrow by now, so the computer may have been purged. Salvaging the key recreates the computer's record, which an
+/// officer must be told about.
 fn may_be_of_purged_machine<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
     let age_ms = lookup::heads(rows)?.last_stamp.0.saturating_sub(key.escrowed_at.0);
     Ok(age_ms > DAY_MS && lookup::machine(rows, &key.machine)?.is_none())
