@@ -1,12 +1,13 @@
-//! Keeps a slot free for the next key of a machine.
+//! Keeps a slot free for the next key of a computer.
 //!
-//! An escrow reads the keys of its machine that may still open something. Each rotation leaves a key behind, so from
+//! An escrow reads those keys of its computer that may still open a volume. Each rotation leaves a key behind, so from
 //! time to time the replaced keys are *archived*. They are stored and found as before, but escrows no longer read them,
 //! and [no later owner](crate::access::MachineAccess::holders_of_any) gets them.
 //!
-//! If a machine never confirms its keys, none is known to be replaced. Its oldest keys are archived once it is full.
+//! If a computer never confirms its keys, none is known to be replaced. Its oldest keys are archived once all its slots
+//! are used.
 //!
-//! A daily limit stops a device that stores new keys without end.
+//! A daily limit stops a device that stores new keys endlessly.
 
 use std::collections::BTreeSet;
 
@@ -23,11 +24,11 @@ use crate::values::tally::DAY_MS;
 
 /// Replaced keys are archived whenever the number of unarchived keys is a multiple of this.
 const ARCHIVE_INTERVAL_KEYS: usize = 32;
-/// Most keys of a machine that are archived within a day. Beyond it, the machine has space for [`KEYS_PER_MACHINE_MAX`]
-/// more, and then for none until the day is over.
+/// Most keys of a computer that are archived within a day. After that, the computer can still fill its
+/// [`KEYS_PER_MACHINE_MAX`] slots, and further keys are refused until the day is over.
 const ARCHIVED_PER_DAY_MAX: u64 = 4_096;
 
-/// The keys of a machine that are not archived.
+/// The keys of a computer that are not archived.
 pub(crate) fn unarchived<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
@@ -35,10 +36,10 @@ pub(crate) fn unarchived<S: State>(
     context.state.rows(&MachineKey::prefix(id), None, KEYS_PER_MACHINE_MAX)
 }
 
-/// Reserves a slot for one more key of a machine, and returns whether there was one.
+/// Reserves a slot for one more key of a computer, and returns whether one was free.
 ///
-/// A command counts the keys of a large machine once, and again only when it has used up the free slots. So it must
-/// reserve the slots of all its keys here.
+/// If a computer has many keys, a command counts them once, and again only when it has used up the free slots. The
+/// count stays right only if the command reserves a slot here for every key that it adds.
 pub(crate) fn reserve_slot<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
@@ -55,8 +56,8 @@ pub(crate) fn reserve_slot<S: State>(
             KEYS_PER_MACHINE_MAX - keys.len()
         }
     };
-    // After the last slot, the count is dropped, so that the next key archives old ones. Zero means that archiving has
-    // freed no slot.
+    // After the last slot, the count is dropped, so that the next key triggers archiving. A count of zero means that
+    // archiving has freed no slot.
     if free != 1 {
         context.batch.free_slots.insert(id.clone(), free.saturating_sub(1));
     }
@@ -64,7 +65,7 @@ pub(crate) fn reserve_slot<S: State>(
 }
 
 /// Archives old keys if that is due, and returns whether one more key fits. `keys` are the unarchived keys of one
-/// machine, and are updated.
+/// computer, and are updated.
 pub(crate) fn free_slot<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &mut Vec<MachineKey>,
@@ -79,38 +80,39 @@ pub(crate) fn free_slot<S: State>(
     let id = first.machine.clone();
     let access =
         if legacy::RIGHTS_BY_NAME.holds(context.state)? { None } else { lookup::access(context.state, &id)? };
-    // A stranger must leave some of the day's keys to the real device.
-    let is_believed =
+    // An unverified device gets half of the daily limit, so that an impostor leaves some for the real device.
+    let is_authoritative =
         access.as_ref().is_none_or(|access| access.is_authoritative(context.command.source.device()));
-    let daily_limit = if is_believed { ARCHIVED_PER_DAY_MAX } else { ARCHIVED_PER_DAY_MAX / 2 };
-    let known: Result<Vec<MachineKeyState>, _> =
+    let daily_limit = if is_authoritative { ARCHIVED_PER_DAY_MAX } else { ARCHIVED_PER_DAY_MAX / 2 };
+    let states: Result<Vec<MachineKeyState>, _> =
         keys.iter().map(|row| key_of(context.state, row.key_id)).collect();
     let (mut to_archive, mut others): (Vec<_>, Vec<_>) =
-        known?.into_iter().partition(|known| known.history.replaced_by.is_some());
+        states?.into_iter().partition(|stored| stored.history.replaced_by.is_some());
     if to_archive.is_empty() && !has_free_slot(keys) {
-        // A stranger's keys come first. Disclosed keys come last, because their rotation is due.
+        // Withheld keys, such as those of an unverified device, are archived first. Disclosed keys come last, because
+        // their rotation is due.
         let withheld = BTreeSet::from_iter(access.iter().flat_map(|access| &access.withheld));
-        others.order_by_key(|known| {
-            (!withheld.contains(&known.key.id), known.history.disclosed_at.is_some(), known.key.position)
+        others.order_by_key(|stored| {
+            (!withheld.contains(&stored.key.id), stored.history.disclosed_at.is_some(), stored.key.position)
         });
         others.truncate(KEYS_PER_MACHINE_MAX / 4);
         to_archive = others;
     }
-    to_archive.order_by_key(|known| known.key.position);
+    to_archive.order_by_key(|stored| stored.key.position);
     for MachineKeyState { key, .. } in to_archive {
         if has_archived_today(context, &id, daily_limit)? {
             break;
         }
         archive(context, &id, key.id)?;
-        let place = keys.iter().position(|row| row.key_id == key.id);
-        if let Some(row) = place.map(|place| keys.remove(place)) {
+        let index = keys.iter().position(|row| row.key_id == key.id);
+        if let Some(row) = index.map(|index| keys.remove(index)) {
             context.state.delete::<MachineKey>(&row.key());
         }
     }
     Ok(has_free_slot(keys))
 }
 
-/// Adds a key to the archive of its machine. The caller deletes its [`MachineKey`] row.
+/// Adds a key to its computer's archive. The caller deletes the key's [`MachineKey`] row.
 pub(crate) fn archive<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -126,7 +128,7 @@ fn last_number<S: State>(context: &ApplyContext<'_, S>, id: &MachineId) -> Resul
     Ok(last.first().map_or(0, |row| row.number))
 }
 
-/// Whether `count` keys of the machine were archived within the last day.
+/// Whether at least `count` keys of the computer were archived within the last day.
 fn has_archived_today<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,

@@ -1,5 +1,5 @@
-//! Tracks the *copies* of a secret: the keys that have it, under any id and on any machine. A reveal of one copy
-//! discloses all of them. Copies that are in use on two machines are a finding.
+//! Tracks the *copies* of a secret: the keys that have it, under any id and on any computer. A reveal of one copy
+//! discloses all of them. Copies that are in use on two computers are reported as a finding.
 //!
 //! Call these functions while no [`AccessEdit`](crate::apply::access::AccessEdit) is open.
 
@@ -16,9 +16,10 @@ use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 use crate::values::sealed::Fingerprint;
 
-/// Most copies that an escrow looks at: the newest. A thousand clones of one image must not cost a million reads.
+/// An escrow is compared with at most this many copies, the newest. A thousand clones of one image must not cost a
+/// million reads.
 const COMPARED_MAX: usize = 16;
-/// Keys of older releases that one entry adds to the index.
+/// How many keys from older releases one log entry adds to the index of secrets.
 const INDEXED_PER_ENTRY: usize = 512;
 
 /// The newest keys that have `secret`.
@@ -37,7 +38,8 @@ pub(crate) fn unarchived_on<S: State>(
     fingerprint: Fingerprint,
 ) -> Result<Vec<MachineKey>, StateError> {
     let SecretRecord { mut keys, former_ids, .. } = SecretRecord::read(context.state, fingerprint)?;
-    // The index may have dropped some of many copies, and lacks the keys of older releases until it is complete.
+    // Scan the computer's keys if the index of secrets may be incomplete: it drops copies when there are many, and
+    // lacks the keys of older releases until they are all indexed.
     let mut listed = if keys.len() + former_ids.len() > COMPARED_MAX
         || context.state.row::<IndexProgress>(ONLY_ROW)?.is_some()
     {
@@ -51,7 +53,8 @@ pub(crate) fn unarchived_on<S: State>(
     Ok(listed)
 }
 
-/// Notes a key that was stored, or sent again. If a person has seen its secret, the key counts as seen.
+/// Adds a key that was stored or sent again to the index of secrets. If the secret has been revealed, the key is marked
+/// as disclosed.
 pub(crate) fn note<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
@@ -75,7 +78,7 @@ fn add(secret: &mut SecretRecord, id: KeyId) {
     secret.keys.drain(..secret.keys.len().saturating_sub(COPIES_MAX));
 }
 
-/// Notes that a person saw the secret of `key` at the time `at`, under every id that it has.
+/// Records that the secret of `key` was revealed at the time `at`, and marks every copy as disclosed.
 pub(crate) fn disclose<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -97,7 +100,7 @@ pub(crate) fn disclose<S: State>(
         .try_for_each(|copy| reveal::mark_seen(context, *copy, at))
 }
 
-/// Notes that `key` has the id `new` now; `None` if it is purged.
+/// Updates the index of secrets after `key` has got the id `new`, or has been purged if that is `None`.
 pub(crate) fn replace<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -117,7 +120,7 @@ pub(crate) fn is_live(key: &KeyRecord) -> bool {
     key.kind.opens_volume() && matches!(key.state, KeyState::Active | KeyState::Disclosed | KeyState::Pending)
 }
 
-/// Marks the copies of a secret that are in use on two machines, and unmarks the others.
+/// Marks the copies of a secret as shared if they are in use on two computers, and unmarks the others.
 pub(crate) fn update_shared_marks<S: State>(
     context: &mut ApplyContext<'_, S>,
     fingerprint: Fingerprint,
@@ -143,8 +146,8 @@ pub(crate) fn update_shared_marks<S: State>(
     Ok(())
 }
 
-/// Adds the next keys of older releases to the index. It changes no key: a reveal from before the upgrade marks a copy
-/// when that is next sent.
+/// Adds the next keys from older releases to the index of secrets. No key changes: if a secret was revealed before the
+/// upgrade, a copy is marked as disclosed when it is next sent.
 pub(crate) fn index<S: State>(
     context: &mut ApplyContext<'_, S>,
     after: Option<KeyId>,
@@ -167,7 +170,7 @@ pub(crate) fn index<S: State>(
     Ok(())
 }
 
-/// Continues the index, and returns whether it was incomplete.
+/// Indexes the next keys, and returns whether the index was still incomplete.
 pub(crate) fn index_more<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
     let Some(IndexProgress { after }) = context.state.row(ONLY_ROW)? else { return Ok(false) };
     index(context, Some(after)).map(|()| true)

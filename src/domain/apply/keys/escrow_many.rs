@@ -1,8 +1,8 @@
-//! Storing many recovery keys in one log entry: an import needs one round of consensus for all of them.
+//! Stores many recovery keys in one log entry, so that an import needs one round of consensus for all of them.
 //!
-//! The escrows are judged one by one, in their order ([`escrow`]). One that is refused, or is sealed under an old data
-//! key, does not hold up the others. Each has its own request id: a retry may come in another batch, and a
-//! contradiction is still recorded once.
+//! The escrows are applied one by one, in order (see [`escrow`]). One that is refused, or is sealed under an old data
+//! key, does not hold up the others. Each has its own request id, so a conflict is audited once even if the retry comes
+//! in another batch.
 
 use super::batch;
 use super::escrow::{self, Offer};
@@ -19,7 +19,7 @@ use crate::values::ids::{Invalid, RequestId};
 use crate::values::refusal::Refusal;
 use crate::values::sealed;
 
-/// Most escrows of one command. More would gain little, and commands behind it have to wait for all of them.
+/// Most escrows in one command. More would gain little, and later commands have to wait for all of them.
 pub const ESCROWS_PER_ENTRY_MAX: usize = 256;
 /// Most sealed bytes of one command: enough for the largest secret with its package, and a quarter of the
 /// largest command.
@@ -29,7 +29,7 @@ pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     escrows: &[BatchedEscrow],
 ) -> Result<Reply, ApplyError> {
-    check(context, escrows.iter().map(|one| &one.escrow))?;
+    check(context, escrows.iter().map(|batched| &batched.escrow))?;
     imports::begin(context)?;
     let import = (!legacy::IMPORT_IS_CONTACT.holds(context.state)?).then_some(context.command.request);
     let offers = escrows.iter().map(|BatchedEscrow { request, escrow }| {
@@ -61,15 +61,15 @@ fn apply_all<'k, S: State>(
     reply(context, answers)
 }
 
-/// Counts the new keys, and asks for no more sealings than the next command can hold.
+/// Counts the new keys, and builds the reply. The reply asks for no more sealings than the next command can hold.
 fn reply<S: State>(
     context: &mut ApplyContext<'_, S>,
     mut answers: Vec<EscrowAnswer>,
 ) -> Result<Reply, ApplyError> {
-    let (mut new, mut bytes) = (0, 0);
+    let (mut new_keys, mut bytes) = (0, 0);
     for answer in &mut answers {
         match answer {
-            EscrowAnswer::Escrowed(escrowed) => new += usize::from(!escrowed.already_escrowed),
+            EscrowAnswer::Escrowed(escrowed) => new_keys += usize::from(!escrowed.already_escrowed),
             EscrowAnswer::NeedsSealing(requests) => {
                 let is_first = bytes == 0;
                 bytes += requests.iter().map(SealingRequest::bytes).sum::<usize>();
@@ -78,7 +78,7 @@ fn reply<S: State>(
             _ => {}
         }
     }
-    imports::count(context, new, 0)?;
+    imports::count(context, new_keys, 0)?;
     Ok(Reply::EscrowedMany(answers))
 }
 

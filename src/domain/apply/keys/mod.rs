@@ -1,15 +1,14 @@
-//! The commands that store keys, and change their state or place.
+//! The commands that store keys, move them, or change their state.
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`escrow`], [`escrow_many`] | store one key, or the keys of an import |
-//! | [`disputes`] | an escrow whose id or secret is already stored |
+//! | [`escrow`], [`escrow_many`] | store one key, or the keys of an import, and resolve conflicts with stored keys |
 //! | [`rotation`] | confirms a key, and retires the keys that it replaces |
 //! | [`refile`] | moves a key, or changes its state |
 //! | [`reseal`] | seals stored keys under a new data key |
 //! | [`capacity`] | archives old keys, so that the next one fits |
 //! | [`copies`] | keys that have the same secret |
-//! | [`batch`] | work that a command does once for each machine |
+//! | [`batch`] | work that a command does once for each computer |
 
 pub(super) mod batch;
 pub(super) mod capacity;

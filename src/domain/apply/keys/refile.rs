@@ -1,4 +1,4 @@
-//! Every correction consists of two kinds of change: a key gets another *place*, which is its id, machine and volume,
+//! The two changes that every correction is made of: a key gets another *place*, which is its id, computer and volume,
 //! or another state. Neither deletes a secret.
 
 use super::batch::keys_changed;
@@ -24,15 +24,15 @@ use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, State, StateError};
 use crate::values::ids::KeyId;
 
-/// Most rivals that are linked to one id. A *rival* is a key that came with this id, and is stored under another.
-/// Further rivals are found through their machines.
+/// Most rivals that are linked to one id. A *rival* is a key that was sent with this id, but is stored under another.
+/// Further rivals can still be found through their computers.
 const RIVALS_MAX: usize = 32;
 
-/// The keys of `moves` in their new places, with the sealings that the command has brought for them. Call this before
-/// the first write that depends on them.
+/// Returns the keys of `moves` in their new places. A secret is sealed for its place, so the command must bring a new
+/// sealing for each key. Call this before the first write that depends on the moves.
 ///
-/// # Errors
-/// [`ApplyError::Unsealed`] with all of them if one has no sealing, because the next command brings only what is asked for.
+/// Fails with [`ApplyError::Unsealed`] if any sealing is missing. The error asks for all of them, because the next
+/// command brings only what is asked for.
 pub(crate) fn sealed_for<S: State>(
     context: &ApplyContext<'_, S>,
     moves: Vec<(&KeyRecord, KeyPlace)>,
@@ -44,11 +44,12 @@ pub(crate) fn sealed_for<S: State>(
         Some(KeyRecord { id: to.key_id, machine: to.machine.clone(), volume: to.volume.clone(), ..sealed })
     };
     let request = |(key, to): (&KeyRecord, KeyPlace)| SealingRequest { key: key.clone(), to };
-    let all: Option<Vec<_>> = moves.iter().map(moved).collect();
-    all.ok_or_else(|| ApplyError::Unsealed(moves.into_iter().map(request).collect()))
+    let moved_keys: Option<Vec<_>> = moves.iter().map(moved).collect();
+    moved_keys.ok_or_else(|| ApplyError::Unsealed(moves.into_iter().map(request).collect()))
 }
 
-/// Does `step` for each of `items`, and asks for the sealings of several at once. The others are asked for when the command comes again.
+/// Runs `step` for each of `items`, and collects the missing sealings into one error, up to a size limit. The rest are
+/// asked for when the command is sent again.
 pub(crate) fn for_each<T>(
     items: &[T],
     mut step: impl FnMut(&T) -> Result<(), ApplyError>,
@@ -69,7 +70,7 @@ pub(crate) fn for_each<T>(
     if unsealed.is_empty() { Ok(()) } else { Err(ApplyError::Unsealed(unsealed)) }
 }
 
-/// Moves a key to the place `to`, and returns the moved key. The id in `to` must be the key's own, or free.
+/// Moves a key to the place `to`, and returns the moved key. The id in `to` must be the key's own, or unused.
 pub(crate) fn to_place<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -83,13 +84,14 @@ pub(crate) fn to_place<S: State>(
     Ok(new)
 }
 
-/// The place of `key` under an id that is free. Salvage looks for the secret there too.
+/// The place of `key` under an unused id. A salvage looks for the secret under the same id.
 pub(crate) fn place_under_free_id<S: State>(
     context: &ApplyContext<'_, S>,
     key: &KeyRecord,
 ) -> Result<KeyPlace, StateError> {
     let mut key_id = key.id.beside(&key.fingerprint);
-    // Each round needs another stored copy of the secret with this id, and a machine holds few of those.
+    // The loop ends soon: each iteration needs another stored copy of this secret and id, and a computer holds few of
+    // those.
     while lookup::key(context.state, key_id)?.is_some() {
         key_id = key_id.beside(&key.fingerprint);
     }
@@ -111,22 +113,22 @@ pub(crate) fn displace<S: State>(
     Ok(moved.remove(0))
 }
 
-/// Moves a single key with its marks, and audits that unless only its volume changes.
+/// Moves a key and updates the records that refer to it. The move is audited unless only the volume changes.
 fn move_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     old: &KeyRecord,
     new: &KeyRecord,
 ) -> Result<(), StateError> {
-    let stays = old.machine == new.machine;
-    if !stays {
+    let is_same_machine = old.machine == new.machine;
+    if !is_same_machine {
         need::keep_with_key(context, old, true)?;
         freed_names::take_key(context, &new.machine)?;
     }
     edit_id(context, &old.machine, |access| {
-        if stays { access.rename_key(old.id, new.id) } else { access.forget_proofs_of(old.id) }
+        if is_same_machine { access.rename_key(old.id, new.id) } else { access.forget_proofs_of(old.id) }
     })?;
     store(context, old, new)?;
-    if !stays {
+    if !is_same_machine {
         holds::note_moved(context, old, new)?;
         sources::note_moved(context, new)?;
         guesses::note_moved(context, (&old.machine, &new.machine), &Evidence::Key(old.id))?;
@@ -157,8 +159,8 @@ pub(crate) fn store<S: State>(
         return Ok(());
     }
     if old.machine != new.machine {
-        let (known, now) = (lookup::machine(context.state, &new.machine)?, context.at);
-        machine::note_machine(context, known, &new.machine, Vec::new())?;
+        let (stored_machine, now) = (lookup::machine(context.state, &new.machine)?, context.at);
+        machine::note_machine(context, stored_machine, &new.machine, Vec::new())?;
         edit_id(context, &new.machine, |access| access.life.restart_purge_wait(now))?;
     }
     let was_archived = detach_from_machine(context, old)?;
@@ -180,8 +182,8 @@ pub(crate) fn store<S: State>(
     Ok(())
 }
 
-/// Removes a key from the index of its machine, and deletes its requests for approval, which were made for that place.
-/// Returns whether the key was archived.
+/// Removes a key from its computer's index, and deletes the key's requests for approval, which were made for that
+/// place. Returns whether the key was archived.
 pub(crate) fn detach_from_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -189,27 +191,28 @@ pub(crate) fn detach_from_machine<S: State>(
     for approval in context.state.rows::<Approval>(&key.id.row_key(), None, APPROVALS_MAX)? {
         context.state.delete::<Approval>(&approval.key());
     }
-    let listed = MachineKey::row_key(&key.machine, key.id);
-    if context.state.row::<MachineKey>(&listed)?.is_some() {
-        context.state.delete::<MachineKey>(&listed);
+    let index_key = MachineKey::row_key(&key.machine, key.id);
+    if context.state.row::<MachineKey>(&index_key)?.is_some() {
+        context.state.delete::<MachineKey>(&index_key);
         context.batch.free_slots.remove(&key.machine);
         return Ok(false);
     }
     // A merge and a purge take the keys in the order of these rows, so the first page is short.
-    let (mut after, mut size) = (None, 1);
+    let (mut after, mut page_size) = (None, 1);
     loop {
         let page: Vec<OlderKey> =
-            context.state.rows(&OlderKey::prefix(&key.machine), after.as_deref(), size)?;
+            context.state.rows(&OlderKey::prefix(&key.machine), after.as_deref(), page_size)?;
         let found = page.iter().find(|row| row.key_id == key.id);
         found.iter().for_each(|row| context.state.delete::<OlderKey>(&row.key()));
-        if found.is_some() || page.len() < size {
+        if found.is_some() || page.len() < page_size {
             return Ok(true);
         }
-        (after, size) = (page.last().map(Row::key), (2 * size).min(FIND_ROWS_MAX));
+        (after, page_size) = (page.last().map(Row::key), (2 * page_size).min(FIND_ROWS_MAX));
     }
 }
 
-/// Moves the rows under the id of `old` to `key_id`. The list of rivals stays under the id that they came with.
+/// Moves the rows under the id of `old` to `key_id`. The list of rivals stays under the id that the rivals were sent
+/// with.
 fn change_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     old: &KeyRecord,
@@ -251,7 +254,7 @@ pub(crate) fn delete_rows<S: State>(context: &mut ApplyContext<'_, S>, id: KeyId
     context.state.delete::<KeySources>(&row);
 }
 
-/// Notes that the key `rival` came with the id `id`.
+/// Records that the key `rival` was sent with the id `id`.
 pub(crate) fn link_rival<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
@@ -302,12 +305,12 @@ pub(crate) fn change_state<S: State>(
         Verdict::Withdrawn(cause) => (KeyState::Withdrawn, Some(cause)),
     };
     let sources = KeySources::read(context.state, key_id)?;
-    // That ends a hold, so it is audited even if the key was withdrawn before.
-    let is_confirmed = withdrawal == Some(Withdrawal::ByOfficer)
+    // An officer's withdrawal ends a hold against purging, so it is audited even if the key was already withdrawn.
+    let is_officer_confirming = withdrawal == Some(Withdrawal::ByOfficer)
         && (holds::lift(context, key_id)? == Some(LASTING) || sources.withdrawal != withdrawal)
         && !legacy::PURGE_TAKES_ANY_KEY.holds(context.state)?;
     context.state.put(&KeySources { withdrawal, ..sources });
-    if state == key.state && !is_confirmed {
+    if state == key.state && !is_officer_confirming {
         return Ok(());
     }
     if state.is_disputed_or_withdrawn() && !key.state.is_disputed_or_withdrawn() {
@@ -319,7 +322,7 @@ pub(crate) fn change_state<S: State>(
     if state == KeyState::Active {
         context.state.delete::<KeyHistory>(&key_id.row_key());
     } else if key.state == KeyState::Disclosed && history.disclosed_at.is_none() {
-        // The first release did not store the time.
+        // The first release did not store when a key was revealed.
         context.state.put(&KeyHistory { disclosed_at: Some(context.at), ..history });
     }
     context.state.put(&KeyRecord { state, ..key.clone() });

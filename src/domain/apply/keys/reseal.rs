@@ -1,12 +1,12 @@
-//! Sealing stored keys under the current data key, and dropping the older data keys at the end.
+//! Seals the stored keys again under the current data key, and then drops the older data keys.
 //!
 //! The leader opens some keys, seals them again and proposes them. Each replaces only the exact stored key that it was
-//! made from. The domain cannot see the secret, so it skips a change that could lose one: another length, or a package
-//! that appears or disappears.
+//! made from. The domain cannot see the secret, so it skips a change that could lose one: a different length, or a key
+//! package that appears or disappears.
 //!
-//! Each step covers the next keys in the order of their ids, and checks itself which of them are still under older data
-//! keys. So the state, not the leader, says when a pass is complete: no [escrow](super::escrow) stores a key under an
-//! older data key, and the pass has looked at all others.
+//! A *pass* goes through all keys in the order of their ids. Each step covers the next keys, and checks which of them
+//! are still under older data keys. So the state, not the leader, decides when a pass is complete: no
+//! [escrow](super::escrow) stores a new key under an older data key, and the pass has checked all the others.
 
 use crate::apply::cluster::nodes;
 use crate::apply::{ApplyContext, ApplyError};
@@ -50,7 +50,7 @@ pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>, step: &Reseal) 
     if step.key_version != current {
         return Ok(Reply::OldDataKey { current });
     }
-    let mut pass = pass(context, step)?;
+    let mut pass = begin_or_continue_pass(context, step)?;
     let keys = lookup::keys_after(context.state, step.after, step.rows as usize)?;
     pass.done = keys.len() < step.rows as usize;
     pass.after = keys.last().map(|key| key.id).or(pass.after);
@@ -68,9 +68,11 @@ pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>, step: &Reseal) 
     Ok(Reply::Resealed(pass))
 }
 
-/// The pass that the step begins or continues. A step that comes twice is refused, since the pass has moved
-/// on.
-fn pass<S: State>(context: &ApplyContext<'_, S>, step: &Reseal) -> Result<ResealRecord, ApplyError> {
+/// The pass that `step` begins or continues. A repeated step is refused, since the pass has moved on.
+fn begin_or_continue_pass<S: State>(
+    context: &ApplyContext<'_, S>,
+    step: &Reseal,
+) -> Result<ResealRecord, ApplyError> {
     let key_version = step.key_version;
     let pass = lookup::resealing(context.state)?.filter(|pass| pass.key_version == key_version);
     match (pass, step.after) {
@@ -88,7 +90,7 @@ fn pass<S: State>(context: &ApplyContext<'_, S>, step: &Reseal) -> Result<Reseal
     }
 }
 
-/// The key with the new sealing, if it can be the same secret.
+/// Returns `key` with the new sealing; `None` if that sealing cannot be of the same secret, or is not under `current`.
 pub(crate) fn with_new_sealing(key: KeyRecord, resealed: &ResealedKey, current: u32) -> Option<KeyRecord> {
     if resealed.was != sealed_digest(&key) {
         return None;
@@ -111,10 +113,10 @@ pub(crate) fn with_new_sealing(key: KeyRecord, resealed: &ResealedKey, current: 
     })
 }
 
-/// Drops older data keys, once a pass for the current one has looked at every key and left none.
+/// Drops the older data keys, once a pass for the current data key has resealed every stored key.
 ///
-/// Nobody needs them any more. A lagging replica, a snapshot or a backup may hold keys under older data keys,
-/// but each holds the keyring of its own time as well.
+/// A lagging replica, a snapshot or a backup may still hold keys under older data keys, but each also holds the keyring
+/// of its own time.
 pub(crate) fn apply_drop<S: State>(
     context: &mut ApplyContext<'_, S>,
     keyring: &KeyringRecord,
@@ -123,9 +125,9 @@ pub(crate) fn apply_drop<S: State>(
     nodes::check_keyring(keyring)?;
     let stored: KeyringRecord = context.state.required(ONLY_ROW)?;
     let current = stored.current_key_version;
-    let complete =
+    let is_complete =
         |pass: &ResealRecord| pass.key_version == current && pass.done && pass.left == 0 && !pass.dropped;
-    let Some(pass) = lookup::resealing(context.state)?.filter(complete) else {
+    let Some(pass) = lookup::resealing(context.state)?.filter(is_complete) else {
         let why = format!("older data keys than {current} are needed, or dropped already");
         return Err(Refusal::Conflict(why).into());
     };

@@ -1,17 +1,20 @@
-//! Decides between an escrow and the stored keys that have its secret or its id. Nothing here writes. The key that loses
-//! is kept under an id of its own.
+//! Decides between an escrow and the stored keys that have the same secret or id. Nothing here writes. The key that
+//! loses is stored under a separate id.
 //!
-//! | the stored key | the offer | what happens |
+//! The *holder* is the stored key that has the offered id. A *rival* is a key that was sent with that id, but is stored
+//! under another.
+//!
+//! | the stored key | offered by | result |
 //! |---|---|---|
-//! | has the same secret, and only imports have named its volume | a device | it gets the device's name for the volume |
-//! | has the same secret under another record of this computer | a device, or a directory | the records are joined |
-//! | has another secret, and was only imported | a device of its machine | it is disputed, and the offer takes its id |
+//! | has the same secret, and only imports have named its volume | a device | the key gets the device's name for the volume |
+//! | has the same secret under another record of this computer | a device, or a directory | the records are merged |
+//! | has another secret, and was only imported | a device of its computer | the key is disputed, and the offer takes its id |
 //! | the same | such a device that has proved no key | the offer is disputed, and acknowledged |
-//! | rests on earlier imports alone | an import that overrules | it is moved, or withdrawn |
-//! | has the same ID and secret under another machine | any other import | it answers for the row, and no purge deletes it unseen |
-//! | is withdrawn | any | the offer takes its id |
-//! | has the same secret under another machine | a device, for a data volume | the disk is visiting: the offer is refused |
-//! | any other | any other | the offer is disputed, and refused |
+//! | is supported only by earlier imports | an import that overrules | the key is moved, or withdrawn |
+//! | has the same id and secret under another computer | any other import | the row is acknowledged, and the key is held against a purge |
+//! | is withdrawn | anybody | the offer takes its id |
+//! | has the same secret under another computer | a device, for a data volume | the disk is only plugged in there: the offer is refused |
+//! | any other | anybody else | the offer is disputed, and refused |
 
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
@@ -34,48 +37,50 @@ use crate::salvage::Subject;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, VolumeId};
 
-/// What happens to a copy of the offered secret under another machine.
+/// What happens to a copy of the offered secret that is stored under another computer.
 #[expect(clippy::large_enum_variant, reason = "it is executed at once, and never stored")]
 pub(super) enum CopyCase {
-    /// It stays where it is.
+    /// The copy stays where it is.
     Stays,
-    /// An import repeats this key, which answers.
+    /// An import repeats this key, and the reply is made from the copy.
     Repeated(Repeat),
-    /// It stays, and answers. The row supports neither its place nor a user.
+    /// The copy stays, and the reply is made from it. The row supports neither the key's place nor a user.
     Elsewhere,
-    /// It belongs to the offer's machine.
+    /// The copy moves to the offer's computer.
     Moves,
-    /// Its machine is another record of the same computer.
+    /// The copy is under another record of the same computer, so the two records are merged.
     JoinsMachines,
-    /// Its machine has got the offer's name.
+    /// The copy's computer was renamed to the name in the offer.
     RenamesMachine,
-    /// That may be so. The import sends the row again at its end.
+    /// The computer may have been renamed. The importer sends the row again at the end of its file.
     Deferred,
-    /// This import withdraws it.
+    /// This import withdraws the copy.
     Overruled(RequestId),
 }
 
-/// What happens to the keys of the offer's own machine, and to the holder of its id.
+/// What happens to the keys of the offer's own computer, and to the holder of the offered id.
 #[expect(clippy::large_enum_variant, reason = "it is executed at once, and never stored")]
 pub(super) enum OwnCase {
-    /// Nothing.
+    /// No stored key changes.
     Stays,
     /// The offer must be sealed again first.
-    Stale(Reply),
-    /// An import repeats a row that was corrected.
+    OldDataKey(Reply),
+    /// An import repeats a row that has since been corrected.
     Repeated(Repeat),
-    /// The offer is this stored key.
+    /// The offer is the same key as a stored one, and may update it.
     TakesOver(TakeOver),
-    /// A device that has proved no key contradicts an imported one. The offer is stored as disputed, and acknowledged.
-    Waits { holder: KeyId, rival: Option<KeyRecord> },
-    /// The offer gets the id. Its `rival` is its own secret, if an earlier dispute has stored that.
+    /// A device that has proved no key conflicts with an imported key. The offer is stored as disputed, and
+    /// acknowledged.
+    StoredAsDisputed { holder: KeyId, rival: Option<KeyRecord> },
+    /// The offer takes the id from `holder`. `rival` is the offered secret, if an earlier dispute has already stored
+    /// it.
     Wins { holder: KeyRecord, rival: Option<KeyRecord>, overrules: bool },
 }
 
-/// A stored key that answers for a row of an import, and the parts of that row that still count.
+/// The stored key that an imported row repeats, and the parts of that row that still apply.
 pub(super) struct Repeat {
     pub key: KeyRecord,
-    pub names_user: bool,
+    pub assigns_user: bool,
     pub notes: RowNotes,
 }
 
@@ -90,11 +95,11 @@ pub(super) struct TakeOver {
 pub(super) enum Revival {
     No,
     Yes,
-    /// It becomes disputed if its machine has other keys in use.
+    /// Only if the computer has no other key in use. Otherwise the key becomes disputed.
     IfAlone,
 }
 
-/// The keys with the offered `secret` that are in use under other machines.
+/// The keys with the offered `secret` that are in use under other computers.
 pub(super) fn copies_elsewhere<S: State>(
     context: &ApplyContext<'_, S>,
     escrow: &Escrow,
@@ -110,7 +115,7 @@ pub(super) fn copies_elsewhere<S: State>(
     Ok(copies)
 }
 
-/// Decides about a `copy` of the offered secret under another machine.
+/// Decides about a `copy` of the offered secret that is stored under another computer.
 pub(super) fn classify_copy<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -119,20 +124,23 @@ pub(super) fn classify_copy<S: State>(
     let (escrow, other) = (offer.escrow, access_of(context, &copy.machine)?);
     let is_same_id = copy.id == escrow.key_id || !escrow.key_id_given || copy.id.is_derived();
     let is_repeated = offer.import.is_some() && is_same_id && has_package(copy, escrow);
-    let repeated = |names_user, notes| CopyCase::Repeated(Repeat { key: copy.clone(), names_user, notes });
+    let repeated =
+        |assigns_user, notes| CopyCase::Repeated(Repeat { key: copy.clone(), assigns_user, notes });
     if escrow.machine.is_stand_in() {
         return Ok(if is_repeated { repeated(false, offer.notes) } else { CopyCase::Stays });
     }
-    let of_other_machine =
+    let repeated_without_user =
         || repeated(false, RowNotes { is_disclosed: offer.notes.is_disclosed, ..RowNotes::default() });
-    // The source still has the mistake that an officer has corrected, so the row is about another machine.
+    // An officer has corrected the key's place, but the source still has the mistake. So the row is about another
+    // computer.
     if is_repeated
         && copy.id == escrow.key_id
         && !copy.machine.is_stand_in()
         && is_filed_by_officer(context, copy.id)?
     {
-        return Ok(of_other_machine());
+        return Ok(repeated_without_user());
     }
+    // The key was imported without a computer, and the offer now names one.
     if copy.machine.is_stand_in() && is_same_id {
         let moves = offer.import.is_some()
             || access_of(context, &escrow.machine)?.is_authoritative(context.command.source.device());
@@ -147,22 +155,23 @@ pub(super) fn classify_copy<S: State>(
     };
     let has_old_name = other.former_ids.iter().any(|former| former.has_host_of(&escrow.machine));
     if has_old_name && is_repeated && !offer.notes.overrules {
-        // After a lost rename, the old name may be that of a namesake.
+        // If a restore has lost a rename, the old name may now belong to another computer.
         let is_in_doubt = !other.usage.renames.lost.is_empty();
-        return Ok(if is_in_doubt { of_other_machine() } else { repeated(true, offer.notes) });
+        return Ok(if is_in_doubt { repeated_without_user() } else { repeated(true, offer.notes) });
     }
     let may_be_renamed = copy.id == escrow.key_id
         && !other.is_named_by(import)
         && !other.is_only_salvaged(copy.id)
         && !may_mix_two(context.state, &copy.machine, &escrow.machine)?
-        && (imports::is_new_machine(context, &escrow.machine)? || Leave::is_granted(context, &copy.machine, renaming_to(&escrow.machine))?)
-        // One misfiled key must not join a computer in use with another that has keys.
+        && (imports::is_new_machine(context, &escrow.machine)? || Leave::is_granted(context, &copy.machine, describe_rename(&escrow.machine))?)
+        // One misfiled key must not merge a computer that is in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()
             || first_keys_of(context.state, &escrow.machine, 1)?.is_empty());
     Ok(match offer.notes.rename {
         Renaming::Later if may_be_renamed => CopyCase::Deferred,
         Renaming::Now if may_be_renamed => CopyCase::RenamesMachine,
-        // A copy would add nothing, and a nightly export would fail for as long as its source has the key.
+        // A second copy would add nothing, and a refusal would fail a nightly import for as long as its source has the
+        // key.
         _ if is_repeated
             && copy.id == escrow.key_id
             && !offer.notes.overrules
@@ -176,61 +185,67 @@ pub(super) fn classify_copy<S: State>(
     })
 }
 
-/// Whether an officer has decided the place of `key`, here or in a lost history.
+/// Whether an officer has decided the place of `key`, even in changes that a restore has lost.
 fn is_filed_by_officer<S: State>(context: &ApplyContext<'_, S>, key: KeyId) -> Result<bool, StateError> {
     Ok(KeySources::read(context.state, key)?.is_vouched()
         || Subject::LostFiling(key).decided_at(context.state)?.is_some())
 }
 
-/// A rename, as a request lists it.
-pub(super) fn renaming_to(machine: &MachineId) -> String {
+/// The description of a rename in a request for approval.
+pub(super) fn describe_rename(machine: &MachineId) -> String {
     format!("it is renamed to {machine}")
 }
 
-/// Whether `other` is the record that an import made of `machine`: no device has called under it, it has the same
-/// host name, and the caller has shown its secret `copy`, which no person has seen.
+/// Whether `other` is a record that an import created for the same computer as `machine`. That requires that no device
+/// has checked in under `other`, that the host name is the same, and that the caller has sent the secret of `copy`,
+/// which was never revealed.
 fn is_other_record<S: State>(
     context: &ApplyContext<'_, S>,
     copy: &KeyRecord,
     other: &MachineAccess,
     machine: &MachineId,
 ) -> Result<bool, StateError> {
-    let own = access_of(context, machine)?;
+    let access = access_of(context, machine)?;
     let device = context.command.source.device();
-    // A stranger must not give the keys of the other record to the users of a machine that is in use.
-    let is_believed = own.is_authoritative(device) || lookup::last_contact(context.state, machine)?.is_none();
-    let has_name =
+    // An unverified device must not give the other record's keys to the users of a computer that is in use.
+    let is_caller_credible =
+        access.is_authoritative(device) || lookup::last_contact(context.state, machine)?.is_none();
+    let has_same_host_name =
         other.names.iter().any(|name| MachineId::called(name).is_ok_and(|name| name.has_host_of(machine)));
-    let serials_differ = own.serial.is_some() && other.serial.is_some() && own.serial != other.serial;
+    let serials_differ = access.serial.is_some() && other.serial.is_some() && access.serial != other.serial;
     let is_proof = copy.state == KeyState::Active
         && SecretRecord::read(context.state, copy.fingerprint)?.seen_at.is_none();
-    Ok(has_name
-        && is_believed
+    Ok(has_same_host_name
+        && is_caller_credible
         && is_proof
         && !serials_differ
         && lookup::last_contact(context.state, &other.machine)?.is_none())
 }
 
-/// Decides about the keys of the offer's machine that have its secret, and about the holder of its id.
+/// Decides about the keys of the offer's computer that have the offered secret, and about the holder of the offered id.
 pub(super) fn classify_own<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
 ) -> Result<OwnCase, ApplyError> {
     let escrow = offer.escrow;
-    let (own, holder) = (own_copies(context, escrow)?, lookup::key(context.state, escrow.key_id)?);
-    let same = match &holder {
+    let (local_copies, holder) =
+        (copies_on_machine(context, escrow)?, lookup::key(context.state, escrow.key_id)?);
+    let same_key = match &holder {
         Some(holder) if escrow.key_id_given => is_same(holder, escrow).then(|| holder.clone()),
-        _ => under_other_id(context, offer, own.clone())?,
+        _ => find_under_other_id(context, offer, local_copies.clone())?,
     };
-    match (same, holder) {
+    match (same_key, holder) {
         (Some(key), _) => Ok(OwnCase::TakesOver(plan_take_over(context, offer, key)?)),
-        (None, Some(holder)) if !is_same(&holder, escrow) => contest(context, offer, holder, &own),
+        (None, Some(holder)) if !is_same(&holder, escrow) => {
+            decide_contested_id(context, offer, holder, &local_copies)
+        }
         (None, _) => Ok(OwnCase::Stays),
     }
 }
 
-/// The keys of the offer's machine that have its secret, the oldest first.
-pub(super) fn own_copies<S: State>(
+/// The unarchived keys of the offer's computer that have the offered secret. Keys in use come first, then retired keys,
+/// then disputed and withdrawn ones; each group has the oldest first.
+pub(super) fn copies_on_machine<S: State>(
     context: &ApplyContext<'_, S>,
     escrow: &Escrow,
 ) -> Result<Vec<KeyRecord>, StateError> {
@@ -244,26 +259,29 @@ pub(super) fn own_copies<S: State>(
     Ok(copies)
 }
 
-/// The one of `own` that the offer means under another id. Between an import and a device, the name of the volume does
-/// not matter. Between two imports or two devices it does: one passphrase may open two volumes.
-fn under_other_id<S: State>(
+/// Finds the key among `local_copies` that is the offered key under another id. An import and a device may name one
+/// volume differently, so between them the name is ignored. Between two imports or two devices the name must match,
+/// because one passphrase may open two volumes.
+fn find_under_other_id<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
-    mut own: Vec<KeyRecord>,
+    mut local_copies: Vec<KeyRecord>,
 ) -> Result<Option<KeyRecord>, StateError> {
     let (escrow, access) = (offer.escrow, access_of(context, &offer.escrow.machine)?);
-    // A key with an id of its own is another key, and one that is out of use stays so.
-    own.retain(|key| !escrow.key_id_given || (key.id.is_derived() && !key.state.is_disputed_or_withdrawn()));
-    let is_of_other_sort = |key: &KeyRecord| match access.is_only_imported(key) {
+    // An offer with a real id matches only derived ids, and does not bring back a disputed or withdrawn key.
+    local_copies
+        .retain(|key| !escrow.key_id_given || (key.id.is_derived() && !key.state.is_disputed_or_withdrawn()));
+    let is_from_other_kind_of_source = |key: &KeyRecord| match access.is_only_imported(key) {
         true => offer.is_of_device(context),
         false => offer.import.is_some(),
     };
-    let found = (own.iter().position(|key| key.volume.is_same(&escrow.volume)))
-        .or_else(|| own.iter().position(|key| key.volume.is_of_directory() || is_of_other_sort(key)));
-    Ok(found.map(|place| own.swap_remove(place)))
+    let found = (local_copies.iter().position(|key| key.volume.is_same(&escrow.volume))).or_else(|| {
+        local_copies.iter().position(|key| key.volume.is_of_directory() || is_from_other_kind_of_source(key))
+    });
+    Ok(found.map(|index| local_copies.swap_remove(index)))
 }
 
-/// What the offer changes about `key`, which has its secret.
+/// Plans what the offer changes about `key`, which has the same secret.
 pub(super) fn plan_take_over<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -273,9 +291,9 @@ pub(super) fn plan_take_over<S: State>(
     let sources = KeySources::read(context.state, key.id)?;
     let names_volume = match offer.is_of_device(context) {
         true => access.is_only_imported(&key),
-        false => is_wanted(offer, &sources) && access.rests_on_imports(&key),
+        false => is_revived_by_import(offer, &sources) && access.rests_on_imports(&key),
     };
-    // In this case the escrow completes the key afterwards, with its own sealing.
+    // `Case::Completes` then renames the volume afterwards, using the ciphertext of the escrow.
     let completes = key.id == escrow.key_id
         && escrow.key_id_given
         && key.volume.is_of_directory()
@@ -284,35 +302,41 @@ pub(super) fn plan_take_over<S: State>(
     let revival = match offer.is_of_device(context) {
         _ if sources.stands_for.is_some() => Revival::No,
         true if access.is_authoritative(context.command.source.device()) => Revival::Yes,
-        // It is acknowledged, so the key must not stay withdrawn. But it may be on another computer of this name.
+        // The escrow is acknowledged, so the key must not stay withdrawn. But the unverified device may be another
+        // computer with the same name.
         true if sources.is_undone() => Revival::IfAlone,
-        false if is_wanted(offer, &sources) => Revival::Yes,
+        false if is_revived_by_import(offer, &sources) => Revival::Yes,
         _ => Revival::No,
     };
     let renames_volume = names_volume && !completes && escrow.volume.folded() != VolumeId::UNKNOWN;
     Ok(TakeOver { key, renames_volume, revival })
 }
 
-/// Decides between the offer and the `holder` of its id. `own` may have the offer from an earlier time.
-fn contest<S: State>(
+/// Decides between the offer and the `holder` of its id. `local_copies` may include the offered secret, stored by an
+/// earlier dispute.
+fn decide_contested_id<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
     holder: KeyRecord,
-    own: &[KeyRecord],
+    local_copies: &[KeyRecord],
 ) -> Result<OwnCase, ApplyError> {
-    let (escrow, rival) = (offer.escrow, rival_among(context, offer.escrow, own)?);
+    let (escrow, rival) = (offer.escrow, rival_among(context, offer.escrow, local_copies)?);
     if let Some(reply) = sealed_with_old_key(context, escrow)? {
-        return Ok(OwnCase::Stale(reply));
+        return Ok(OwnCase::OldDataKey(reply));
     }
     let access = access_of(context, &holder.machine)?;
     if offer.import.is_some()
         && holder.fingerprint == escrow.fingerprint
         && holder.state.is_disputed_or_withdrawn()
-        && evades_salvage(context, offer, &holder)?
+        && would_bypass_salvage(context, offer, &holder)?
     {
-        return Ok(OwnCase::Repeated(Repeat { key: holder, names_user: false, notes: RowNotes::default() }));
+        return Ok(OwnCase::Repeated(Repeat {
+            key: holder,
+            assigns_user: false,
+            notes: RowNotes::default(),
+        }));
     }
-    // An import repeats a row that was corrected. If an officer has thrown it out, it names no user either.
+    // An import repeats a row that was corrected. If an officer has withdrawn the key, the row assigns no user either.
     for key in
         rival.iter().chain([&holder]).filter(|key| offer.import.is_some() && key.state == KeyState::Withdrawn)
     {
@@ -320,63 +344,64 @@ fn contest<S: State>(
         let was_here = is_filed_by_officer(context, key.id)?
             || access.former_ids.iter().any(|id| id.has_host_of(&escrow.machine));
         let is_repeated = key.fingerprint == escrow.fingerprint && (key.id != holder.id || was_here);
-        if is_repeated && !is_wanted(offer, &sources) {
-            let is_thrown_out = key.id == holder.id || sources.withdrawal == Some(Withdrawal::ByOfficer);
-            let notes = if is_thrown_out { RowNotes::default() } else { offer.notes };
-            return Ok(OwnCase::Repeated(Repeat { key: key.clone(), names_user: !is_thrown_out, notes }));
+        if is_repeated && !is_revived_by_import(offer, &sources) {
+            let is_discarded = key.id == holder.id || sources.withdrawal == Some(Withdrawal::ByOfficer);
+            let notes = if is_discarded { RowNotes::default() } else { offer.notes };
+            return Ok(OwnCase::Repeated(Repeat { key: key.clone(), assigns_user: !is_discarded, notes }));
         }
     }
     let overrules = may_overrule(context, offer, &holder)?;
-    let gives_way = match holder.state {
-        // A device must not take the id of another machine's key, which may yet be right.
+    let holder_gives_way = match holder.state {
+        // A device must not take the id of another computer's key, which may still turn out to be right.
         KeyState::Disputed => {
             holder.machine == escrow.machine
                 || (is_elsewhere(&holder, escrow)
-                    && !is_visiting(context, offer, &holder)
+                    && !is_visiting_disk(context, offer, &holder)
                     && KeySources::read(context.state, holder.id)?.is_undone())
-                || (offer.import.is_some() && !was_overruled_elsewhere(context.state, holder.id)?)
+                || (offer.import.is_some() && !was_overruled_in_lost_changes(context.state, holder.id)?)
         }
         state => state == KeyState::Withdrawn,
     };
-    let is_own_import =
+    let is_import_of_same_machine =
         offer.is_of_device(context) && holder.machine == escrow.machine && access.is_only_imported(&holder);
-    let wins = (gives_way && !offer.notes.is_invalid)
+    let wins = (holder_gives_way && !offer.notes.is_invalid)
         || overrules
-        || (is_own_import
+        || (is_import_of_same_machine
             && access.outranks_imports(
                 context.command.source.device(),
                 &recent_keys_of(context.state, &holder.machine)?,
             ));
     Ok(match () {
         () if wins => OwnCase::Wins { holder, rival, overrules },
-        () if is_own_import => OwnCase::Waits { holder: holder.id, rival },
+        () if is_import_of_same_machine => OwnCase::StoredAsDisputed { holder: holder.id, rival },
         () => OwnCase::Stays,
     })
 }
 
-/// Whether a new copy of `holder` would shed what a salvage knows of it: a lost move, or a lost correction of its secret.
-fn evades_salvage<S: State>(
+/// Whether a new copy of `holder` would bypass what a salvage has recorded about it: that a restore has lost a move of
+/// the key, or a correction of its secret.
+fn would_bypass_salvage<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
     holder: &KeyRecord,
 ) -> Result<bool, StateError> {
     let (rows, id) = (&*context.state, holder.id);
-    Ok((was_overruled_elsewhere(rows, id)? && !offer.notes.overrules)
+    Ok((was_overruled_in_lost_changes(rows, id)? && !offer.notes.overrules)
         || (holds::awaits_move(context, holder)? && !holds::is_home(rows, id, &offer.escrow.machine)?))
 }
 
-/// Whether a lost history has overruled `key`, and nobody has put it into use since.
-fn was_overruled_elsewhere<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
+/// Whether `key` was overruled in changes that a restore has lost, and nobody has put it back into use since.
+fn was_overruled_in_lost_changes<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
     Ok(Subject::LostOverruling(key).decided_at(rows)? > Subject::Key(key).decided_at(rows)?)
 }
 
-/// The one of `own` that an earlier dispute about the escrow's id has stored.
+/// Finds the key among `local_copies` that an earlier dispute about the escrow's id has stored.
 pub(super) fn rival_among<S: State>(
     context: &ApplyContext<'_, S>,
     escrow: &Escrow,
-    own: &[KeyRecord],
+    local_copies: &[KeyRecord],
 ) -> Result<Option<KeyRecord>, StateError> {
-    for key in own.iter().filter(|key| has_package(key, escrow)) {
+    for key in local_copies.iter().filter(|key| has_package(key, escrow)) {
         if KeySources::read(context.state, key.id)?.stands_for == Some(escrow.key_id) {
             return Ok(Some(key.clone()));
         }
@@ -384,9 +409,9 @@ pub(super) fn rival_among<S: State>(
     Ok(None)
 }
 
-/// Whether a device offers the key of another machine's data disk, which is plugged into it. Nothing is lost without a
-/// copy, and the users of this machine would get one.
-pub(super) fn is_visiting<S: State>(
+/// Whether a device offers the key of another computer's data disk, which is plugged into it. No copy is stored then:
+/// the key is already escrowed, and a copy would give it to the users of this computer.
+pub(super) fn is_visiting_disk<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
     holder: &KeyRecord,
@@ -403,7 +428,7 @@ pub(super) fn is_elsewhere(holder: &KeyRecord, escrow: &Escrow) -> bool {
     holder.fingerprint == escrow.fingerprint && holder.machine != escrow.machine
 }
 
-/// With the control on: the keys in use that the offer would move or withdraw.
+/// The keys in use that the offer would move or withdraw. Empty unless two-person control is on.
 pub(super) fn overruled_by<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -414,10 +439,12 @@ pub(super) fn overruled_by<S: State>(
     let (escrow, mut overruled) = (offer.escrow, Vec::<KeyRecord>::new());
     let secret = SecretRecord::read(context.state, escrow.fingerprint)?;
     let holder = lookup::key(context.state, escrow.key_id)?.filter(|key| !is_same(key, escrow));
-    // No user gets the key of a removable drive.
-    let mut own = if escrow.volume.is_removable() { own_copies(context, escrow)? } else { Vec::new() };
-    own.retain(|key| !key.volume.is_removable());
-    for key in copies_elsewhere(context, escrow, &secret, None)?.into_iter().chain(holder).chain(own) {
+    // Marking a drive as removable also takes its key away from the users.
+    let mut local_copies =
+        if escrow.volume.is_removable() { copies_on_machine(context, escrow)? } else { Vec::new() };
+    local_copies.retain(|key| !key.volume.is_removable());
+    for key in copies_elsewhere(context, escrow, &secret, None)?.into_iter().chain(holder).chain(local_copies)
+    {
         let is_in_use = !key.state.is_disputed_or_withdrawn() && !key.machine.is_stand_in();
         if is_in_use && !overruled.contains(&key) && may_overrule(context, offer, &key)? {
             overruled.push(key);
@@ -440,9 +467,9 @@ pub(super) fn may_overrule<S: State>(
     Ok(!is_of_this_import && !sources.is_vouched() && access_of(context, &key.machine)?.rests_on_imports(key))
 }
 
-/// Whether an import puts a key back into use. One that only repeats itself does not undo a correction, and none
-/// overrules an officer.
-fn is_wanted(offer: &Offer<'_>, sources: &KeySources) -> bool {
+/// Whether an import puts a key back into use. An import that only repeats a row does not undo a correction, and no
+/// import overrules an officer.
+fn is_revived_by_import(offer: &Offer<'_>, sources: &KeySources) -> bool {
     !offer.notes.is_invalid
         && match sources.withdrawal {
             Some(Withdrawal::ByOfficer) => false,

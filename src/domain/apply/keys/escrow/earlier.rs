@@ -1,13 +1,13 @@
-//! The escrow of feature levels 1 to 11, where [`legacy::NO_DISPUTES`] holds. Only old logs come here, and clusters
-//! that are being upgraded.
+//! Escrow at feature levels 1 to 11, where [`legacy::NO_DISPUTES`] holds. This code runs only for old logs, and in
+//! clusters that are being upgraded.
 
 use super::classify::{
-    by_id, differences, has_package, is_moved, is_replaced, same_key, sealed_with_old_key,
+    classify_by_id, differences, find_same_key, has_package, is_moved, is_replaced, sealed_with_old_key,
 };
 use super::execute::{
-    execute, in_words, machine_is_full, record_conflict, sealed_for_another_name, unarchived_keys,
+    describe_fields, execute, machine_is_full, record_conflict, sealed_for_another_name, unarchived_keys,
 };
-use super::store::{already_escrowed, escrowed, keep, retire_derived_ids};
+use super::store::{already_escrowed, escrowed, retire_derived_ids, write_new_key};
 use super::{Offer, check};
 use crate::access::names::domain_by;
 use crate::apply::keys::{capacity, rotation};
@@ -31,9 +31,9 @@ pub(super) fn apply<S: State>(
         if legacy::EXACT_MACHINE_NAMES.holds_at(level) { "" } else { domain_by(context.by(), offer.domain) };
     let offer = &Offer { domain, ..*offer };
     let stored = lookup::key(context.state, escrow.key_id)?;
-    let answers_first =
+    let is_matched_by_id =
         |stored: &&KeyRecord| legacy::RETIRED_IDS_ANSWER.holds_at(level) || !is_replaced(stored, escrow);
-    if let Some(stored) = stored.as_ref().filter(answers_first)
+    if let Some(stored) = stored.as_ref().filter(is_matched_by_id)
         && let Some(reply) = answer_by_id(context, stored, offer, level)?
     {
         return Ok(reply);
@@ -49,8 +49,8 @@ pub(super) fn apply<S: State>(
         return Ok(already_escrowed(context, &same, offer)?);
     }
     if let Some(stored) = stored {
-        if !answers_first(&&stored)
-            && let Some(reply) = adopt(context, &stored, offer)?
+        if !is_matched_by_id(&&stored)
+            && let Some(reply) = answer_if_same_key(context, &stored, offer)?
         {
             return Ok(reply);
         }
@@ -73,14 +73,14 @@ pub(super) fn apply<S: State>(
     }
     let keys_left =
         legacy::FIXED_NUMBER_OF_KEYS.holds_at(level).then_some(KEYS_PER_MACHINE_MAX - keys.len() - 1);
-    let key = keep(context, machine, offer, None)?;
+    let key = write_new_key(context, machine, offer, None)?;
     if escrow.key_id_given && state == KeyState::Active && !legacy::EXACT_VOLUME_NAMES.holds_at(level) {
         retire_derived_ids(context, &keys, &key)?;
     }
     Ok(Reply::Escrowed(Escrowed { keys_left, ..escrowed(&key, false) }))
 }
 
-/// The answer from the `stored` key of the offer's id, if that is the same key.
+/// Replies from the `stored` key that has the offered id, if that is the same key.
 fn answer_by_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     stored: &KeyRecord,
@@ -88,21 +88,21 @@ fn answer_by_id<S: State>(
     level: FeatureLevel,
 ) -> Result<Option<Reply>, ApplyError> {
     if !legacy::EXACT_VOLUME_NAMES.holds_at(level) {
-        return adopt(context, stored, offer);
+        return answer_if_same_key(context, stored, offer);
     }
     let is_same = exact_differences(stored, offer.escrow).is_empty();
     Ok(is_same.then(|| already_escrowed(context, stored, offer)).transpose()?)
 }
 
-fn adopt<S: State>(
+fn answer_if_same_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     stored: &KeyRecord,
     offer: &Offer<'_>,
 ) -> Result<Option<Reply>, ApplyError> {
-    by_id(stored, offer.escrow).map(|case| execute(context, offer, case)).transpose()
+    classify_by_id(stored, offer.escrow).map(|case| execute(context, offer, case)).transpose()
 }
 
-/// The one of the machine's `keys` that the escrow names again under another id.
+/// Finds the key among the computer's `keys` that the escrow repeats under another id.
 fn find_by_secret<S: State>(
     context: &ApplyContext<'_, S>,
     keys: &[MachineKey],
@@ -110,13 +110,13 @@ fn find_by_secret<S: State>(
     level: FeatureLevel,
 ) -> Result<Option<KeyRecord>, ApplyError> {
     if !legacy::EXACT_VOLUME_NAMES.holds_at(level) {
-        return Ok(same_key(context, keys, escrow)?);
+        return Ok(find_same_key(context, keys, escrow)?);
     }
-    let same = keys.iter().filter(|row| row.fingerprint == escrow.fingerprint);
-    let same: Vec<KeyRecord> =
-        same.map(|row| context.state.required(&row.key_id.row_key())).collect::<Result<_, _>>()?;
-    let same = same.into_iter().filter(|key| exact_differences(key, escrow).is_empty());
-    Ok(same.min_by_key(|key| key.position))
+    let matching = keys.iter().filter(|row| row.fingerprint == escrow.fingerprint);
+    let matching: Vec<KeyRecord> =
+        matching.map(|row| context.state.required(&row.key_id.row_key())).collect::<Result<_, _>>()?;
+    let matching = matching.into_iter().filter(|key| exact_differences(key, escrow).is_empty());
+    Ok(matching.min_by_key(|key| key.position))
 }
 
 fn conflict<S: State>(
@@ -129,7 +129,7 @@ fn conflict<S: State>(
         return Ok(reply);
     }
     let compare = if legacy::EXACT_VOLUME_NAMES.holds_at(level) { exact_differences } else { differences };
-    let differing = in_words(&compare(stored, escrow));
+    let differing = describe_fields(&compare(stored, escrow));
     let why = format!("key {} is already kept with another {differing}; nothing was changed", stored.id);
     record_conflict(context, escrow, Refusal::Conflict(why))
 }
@@ -143,5 +143,5 @@ fn exact_differences(stored: &KeyRecord, escrow: &Escrow) -> Vec<&'static str> {
         ("secret", stored.fingerprint == escrow.fingerprint),
         ("package", has_package(stored, escrow)),
     ];
-    fields.into_iter().filter(|(_, same)| !same).map(|(field, _)| field).collect()
+    fields.into_iter().filter(|(_, is_equal)| !is_equal).map(|(field, _)| field).collect()
 }

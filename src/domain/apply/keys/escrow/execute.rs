@@ -1,4 +1,4 @@
-//! Carries out the case of an escrow, and answers it.
+//! Makes the changes for a classified escrow, and builds the reply.
 
 use super::classify::{self, Case, differences, has_package, sealed_with_old_key};
 use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
@@ -25,7 +25,7 @@ use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, RequestId, Role};
 use crate::values::refusal::Refusal;
 
-/// A case that only prepares the escrow ends in the case of what remains.
+/// Executes `case`. `Readdressed` and `Overlaps` are preparatory steps, after which the escrow is classified again.
 pub(super) fn execute<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -39,7 +39,9 @@ pub(super) fn execute<S: State>(
         Case::Readdressed { machine, holder } => {
             match sealed_for_another_name(context, offer, machine.is_some())? {
                 Some(reply) => Ok(reply),
-                None => execute(context, offer, classify::on_machine(context, escrow, machine, holder)?),
+                None => {
+                    execute(context, offer, classify::classify_on_machine(context, escrow, machine, holder)?)
+                }
             }
         }
         Case::Overlaps { secret, holder } => match settle_disputes(context, offer, &secret, holder)? {
@@ -73,14 +75,14 @@ fn add_new<S: State>(
     if state == KeyState::Pending {
         rotation::displace(context, &unarchived_keys(context, machine.as_ref())?, escrow, edit.as_ref())?;
     }
-    let key = store::keep(context, machine, offer, edit)?;
+    let key = store::write_new_key(context, machine, offer, edit)?;
     if escrow.key_id_given && state == KeyState::Active {
         store::retire_derived_ids(context, copies, &key)?;
     }
     Ok(Reply::Escrowed(store::escrowed(&key, false)))
 }
 
-/// The keys of a machine that an escrow looks at.
+/// The keys that an escrow is compared with. Empty for an unknown computer.
 pub(super) fn unarchived_keys<S: State>(
     context: &ApplyContext<'_, S>,
     machine: Option<&MachineRecord>,
@@ -88,11 +90,12 @@ pub(super) fn unarchived_keys<S: State>(
     machine.map_or(Ok(Vec::new()), |machine| capacity::unarchived(context, &machine.id))
 }
 
-/// The refusal of a key for which its machine has no free place.
+/// The refusal of a key for which the computer has no free slot.
 pub(crate) fn machine_is_full(machine: &MachineId) -> Refusal {
     Refusal::Conflict(format!("machine {machine} has {KEYS_PER_MACHINE_MAX} keys, which is the most"))
 }
 
+/// Adds the key package or a better volume name to the `stored` key.
 fn complete<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -102,7 +105,8 @@ fn complete<S: State>(
     if let Some(reply) = sealed_with_old_key(context, escrow)? {
         return Ok(reply);
     }
-    // Sealed for the new name of the volume. By its fingerprint the secret is the same.
+    // Take the ciphertext of the escrow, which is sealed for the new volume name. The fingerprint shows that the secret
+    // is the same.
     let key = KeyRecord {
         volume: escrow.volume.clone(),
         sealed: escrow.sealed.clone(),
@@ -113,8 +117,9 @@ fn complete<S: State>(
     Ok(store::already_escrowed(context, &key, offer)?)
 }
 
-/// The answer to an escrow that is sealed for another name of its machine. The domain in the name is stored
-/// first, so that the node knows the machine when it seals again.
+/// The reply to an escrow that is sealed for another name than the one under which its computer is stored. `OldDataKey`
+/// makes the node seal the key again. The computer's domain is stored first, so that the node then finds the right
+/// name.
 pub(super) fn sealed_for_another_name<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -128,8 +133,8 @@ pub(super) fn sealed_for_another_name<S: State>(
     Ok(Some(Reply::OldDataKey { current }))
 }
 
-/// Handles each key that has the offer's secret or id. A step may move other keys, so each is classified after the one
-/// before it. `None` if the offer is not answered by that.
+/// Resolves each key that has the offered secret or id. A step may move other keys, so each key is classified only
+/// after the previous step. `None` if no step has produced a reply.
 fn settle_disputes<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -140,8 +145,9 @@ fn settle_disputes<S: State>(
     if let Some(reply) = sealed_for_another_name(context, offer, is_known)? {
         return Ok(Some(reply));
     }
-    for before in disputes::copies_elsewhere(context, offer.escrow, secret, holder)? {
-        if let Some(copy) = lookup::key(context.state, before.id)?.filter(|now| now.machine == before.machine)
+    for candidate in disputes::copies_elsewhere(context, offer.escrow, secret, holder)? {
+        if let Some(copy) =
+            lookup::key(context.state, candidate.id)?.filter(|current| current.machine == candidate.machine)
             && let Some(reply) =
                 resolve_copy(context, offer, &copy, disputes::classify_copy(context, offer, &copy)?)?
         {
@@ -158,7 +164,7 @@ fn resolve_copy<S: State>(
     case: CopyCase,
 ) -> Result<Option<Reply>, ApplyError> {
     let machine = &offer.escrow.machine;
-    let here = || KeyPlace { machine: machine.clone(), ..copy.place() };
+    let new_place = || KeyPlace { machine: machine.clone(), ..copy.place() };
     match case {
         CopyCase::Stays => {}
         CopyCase::Repeated(repeat) => return Ok(Some(answer_repeat(context, offer, repeat)?)),
@@ -167,16 +173,18 @@ fn resolve_copy<S: State>(
             return Ok(Some(Reply::Escrowed(store::escrowed(copy, true))));
         }
         CopyCase::Deferred => return Ok(Some(Reply::Unfinished)),
-        CopyCase::Moves if offer.import.is_some() => imports::claim_move(context, offer, copy, here())?,
-        CopyCase::Moves => drop(refile::to_place(context, copy, here())?),
+        CopyCase::Moves if offer.import.is_some() => imports::claim_move(context, offer, copy, new_place())?,
+        CopyCase::Moves => drop(refile::to_place(context, copy, new_place())?),
         CopyCase::JoinsMachines => {
             guesses::make(context, (&copy.machine, machine), Evidence::Key(copy.id), merge::join)?;
         }
         CopyCase::RenamesMachine => {
-            // It gets the users, the unit and the groups of the new name.
-            let Some(leave) = Leave::for_other(context, &copy.machine, disputes::renaming_to(machine))?
+            // A rename may require approval, because the computer gets the users, the OU and the groups of the new
+            // name.
+            let Some(allowance) =
+                Leave::for_other(context, &copy.machine, disputes::describe_rename(machine))?
             else {
-                // A copy under the new name would speak against the rename later.
+                // Store no disputed copy: a key under the new name would later count as evidence against the rename.
                 let why = format!(
                     "the key is kept under {}, whose new name waits for a second person",
                     copy.machine
@@ -186,7 +194,7 @@ fn resolve_copy<S: State>(
             let renamed =
                 guesses::make(context, (&copy.machine, machine), Evidence::Key(copy.id), merge::rename);
             if !matches!(renamed, Err(ApplyError::Unsealed(_))) {
-                leave.use_up(context)?;
+                allowance.use_up(context)?;
             }
             renamed?;
         }
@@ -203,22 +211,23 @@ fn resolve_own<S: State>(
     let escrow = offer.escrow;
     match case {
         OwnCase::Stays => Ok(None),
-        OwnCase::Stale(reply) => Ok(Some(reply)),
+        OwnCase::OldDataKey(reply) => Ok(Some(reply)),
         OwnCase::Repeated(repeat) => Ok(Some(answer_repeat(context, offer, repeat)?)),
         OwnCase::TakesOver(plan) => {
             let key = take_over(context, offer, plan)?;
-            let answers = !escrow.key_id_given && has_package(&key, escrow);
-            Ok(answers.then(|| store::already_escrowed(context, &key, offer)).transpose()?)
+            let is_answered = !escrow.key_id_given && has_package(&key, escrow);
+            Ok(is_answered.then(|| store::already_escrowed(context, &key, offer)).transpose()?)
         }
-        OwnCase::Waits { holder, rival } => {
+        OwnCase::StoredAsDisputed { holder, rival } => {
             let is_new = rival.is_none();
-            let Some(kept) = store_as_disputed(context, offer, rival)? else { return Ok(None) };
+            let Some(escrowed) = store_as_disputed(context, offer, rival)? else { return Ok(None) };
             if is_new {
-                let (key_id, machine, state) = (kept.key_id, kept.machine.clone(), KeyState::Disputed);
+                let (key_id, machine, state) =
+                    (escrowed.key_id, escrowed.machine.clone(), KeyState::Disputed);
                 let reason = format!("a device that has proved no key sent it for the imported key {holder}");
                 context.audit(AuditEvent::KeyStateChanged { key_id, machine, state, reason, import: None });
             }
-            Ok(Some(Reply::Escrowed(Escrowed { key_id: escrow.key_id, ..kept })))
+            Ok(Some(Reply::Escrowed(Escrowed { key_id: escrow.key_id, ..escrowed })))
         }
         OwnCase::Wins { holder, rival, overrules } => {
             let loser = refile::displace(context, &holder, rival.as_ref())?;
@@ -250,9 +259,9 @@ fn resolve_own<S: State>(
 fn answer_repeat<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
-    Repeat { key, names_user, notes }: Repeat,
+    Repeat { key, assigns_user, notes }: Repeat,
 ) -> Result<Reply, StateError> {
-    let escrow = if names_user { offer.escrow } else { &without_user(offer.escrow) };
+    let escrow = if assigns_user { offer.escrow } else { &without_user(offer.escrow) };
     store::already_escrowed(context, &key, &Offer { escrow, notes, ..*offer })
 }
 
@@ -260,7 +269,7 @@ fn without_user(escrow: &Escrow) -> Escrow {
     Escrow { user: None, ..escrow.clone() }
 }
 
-/// Returns the key as it is afterwards. A derived id changes with the name of the volume.
+/// Updates a stored key from the offer, and returns the updated key. A derived id changes with the name of the volume.
 fn take_over<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -277,7 +286,7 @@ fn take_over<S: State>(
         Revival::Yes => Some(Verdict::InUse),
         Revival::IfAlone => {
             let has_others =
-                recent_keys_of(context.state, &key.machine)?.iter().any(|own| copies::is_live(&own.key));
+                recent_keys_of(context.state, &key.machine)?.iter().any(|other| copies::is_live(&other.key));
             match has_others {
                 true => (key.state == KeyState::Withdrawn).then_some(Verdict::Disputed),
                 false => Some(Verdict::InUse),
@@ -302,7 +311,7 @@ fn overrule<S: State>(
     )
 }
 
-/// Refuses an escrow that contradicts the stored key of its id, and records the attempt.
+/// Refuses an escrow that conflicts with the stored key of the same id, and audits the attempt.
 fn conflict<S: State>(
     context: &mut ApplyContext<'_, S>,
     stored: &KeyRecord,
@@ -314,7 +323,7 @@ fn conflict<S: State>(
     if let Some(reply) = sealed_with_old_key(context, offer.escrow)? {
         return Ok(reply);
     }
-    let refusal = refuse(context, offer, stored, &in_words(&differences(stored, offer.escrow)))?;
+    let refusal = refuse(context, offer, stored, &describe_fields(&differences(stored, offer.escrow)))?;
     record_conflict(context, offer.escrow, refusal)
 }
 
@@ -330,12 +339,13 @@ pub(super) fn record_conflict<S: State>(
     requests::remember(context, Reply::Refused(refusal))
 }
 
-/// The differing `fields`, for a refusal. If there are none, a package came for another name of the volume.
-pub(super) fn in_words(fields: &[&str]) -> String {
+/// Lists the differing `fields` for a refusal. If there are none, a key package was sent for another name of the
+/// volume.
+pub(super) fn describe_fields(fields: &[&str]) -> String {
     if fields.is_empty() { "volume".to_owned() } else { fields.join(", ") }
 }
 
-/// Stores an offer that contradicts `holder` as disputed, and returns the refusal of it.
+/// Stores an offer that conflicts with `holder` as disputed, and returns the refusal for the caller.
 fn refuse<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -343,38 +353,42 @@ fn refuse<S: State>(
     differing: &str,
 ) -> Result<Refusal, ApplyError> {
     let (escrow, id) = (offer.escrow, holder.id);
-    let rival = disputes::rival_among(context, escrow, &disputes::own_copies(context, escrow)?)?;
-    let is_visiting = disputes::is_visiting(context, offer, holder);
-    // A row that is refused assigns nobody.
-    let nameless = Offer { escrow: &without_user(escrow), ..*offer };
-    let kept = if is_visiting { None } else { store_as_disputed(context, &nameless, rival)? };
-    // A device must not learn the names of other machines.
-    let is_named =
+    let rival = disputes::rival_among(context, escrow, &disputes::copies_on_machine(context, escrow)?)?;
+    let is_visiting = disputes::is_visiting_disk(context, offer, holder);
+    // A refused row assigns no user.
+    let offer_without_user = Offer { escrow: &without_user(escrow), ..*offer };
+    let stored_copy =
+        if is_visiting { None } else { store_as_disputed(context, &offer_without_user, rival)? };
+    // A device must not learn the names of other computers.
+    let may_name_machine =
         holder.machine != escrow.machine && context.by().role != Role::Agent && !offer.is_of_device(context);
-    let place = if is_named { format!(", under {}", holder.machine) } else { String::new() };
-    let outcome = match &kept {
-        Some(kept) => format!("this one is kept aside as {}", kept.key_id),
+    let place = if may_name_machine { format!(", under {}", holder.machine) } else { String::new() };
+    let outcome = match &stored_copy {
+        Some(stored_copy) => format!("this one is kept aside as {}", stored_copy.key_id),
         None if is_visiting => "the disk counts as a visitor".to_owned(),
         None => format!("this one is not kept, since {} has too many disputed keys", escrow.machine),
     };
-    let command = match kept {
+    let command = match stored_copy {
         _ if disputes::is_elsewhere(holder, escrow) => format!("key move {id} --to {}", escrow.machine),
-        Some(kept) if legacy::KEY_RESTORE.holds(context.state)? => format!("key restore {}", kept.key_id),
-        Some(kept) => format!("key accept {}", kept.key_id),
+        Some(stored_copy) if legacy::KEY_RESTORE.holds(context.state)? => {
+            format!("key restore {}", stored_copy.key_id)
+        }
+        Some(stored_copy) => format!("key accept {}", stored_copy.key_id),
         None => format!("key withdraw {id}"),
     };
-    let or = if offer.import.is_some() && !offer.notes.overrules {
+    let import_hint = if offer.import.is_some() && !offer.notes.overrules {
         ", or the file is imported with --correct"
     } else {
         ""
     };
     Ok(Refusal::Conflict(format!(
         "key {id} is already kept with another {differing}{place}; {outcome}. If this one is right, an officer runs \
-         `strongroom {command}`{or}"
+         `strongroom {command}`{import_hint}"
     )))
 }
 
-/// Stores the offer as a disputed key, unless it is stored as `rival`. `None` if its machine has too many of those.
+/// Stores the offer as a disputed key, unless it is already stored as `rival`. `None` if the computer has too many
+/// disputed keys, or no free slot.
 fn store_as_disputed<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -391,14 +405,14 @@ fn store_as_disputed<S: State>(
         }
         None => {
             let mut disputed = recent_keys_of(context.state, &escrow.machine)?;
-            disputed.retain(|known| known.key.state == KeyState::Disputed);
-            // A stranger must not use up the places of the real device.
+            disputed.retain(|stored| stored.key.state == KeyState::Disputed);
+            // Count only the caller's disputed keys, so that an impostor cannot use up the limit of the real device.
             if let Some(device) = context.command.source.device()
                 && !legacy::SHARED_BOUND_OF_DISPUTES.holds(context.state)?
             {
                 let access = access_of(context, &escrow.machine)?;
-                let own = access.device(device).map_or(&[][..], |own| &own.proved);
-                disputed.retain(|known| own.contains(&known.key.id));
+                let sent_keys = access.device(device).map_or(&[][..], |device| &device.proved);
+                disputed.retain(|stored| sent_keys.contains(&stored.key.id));
             }
             if disputed.len() >= DISPUTED_MAX {
                 return Ok(None);
@@ -420,30 +434,31 @@ fn store_as_disputed<S: State>(
             (key, true)
         }
     };
-    let kept = store::escrowed(&key, !is_new);
-    note_sources(context, offer, &kept)?;
-    Ok(Some(kept))
+    let escrowed = store::escrowed(&key, !is_new);
+    note_sources(context, offer, &escrowed)?;
+    Ok(Some(escrowed))
 }
 
-/// Notes the secret in its index, and the claim of an import, once the offer is stored as `kept`.
+/// Adds the key to the index of secrets, and records that the import supports it. Called once the offer is stored.
 pub(super) fn note_sources<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
-    kept: &Escrowed,
+    escrowed: &Escrowed,
 ) -> Result<(), StateError> {
-    let key: KeyRecord = context.state.required(&kept.key_id.row_key())?;
-    // A disputed key is acknowledged under the id that it came with.
-    if key.fingerprint != kept.fingerprint {
+    let key: KeyRecord = context.state.required(&escrowed.key_id.row_key())?;
+    // A disputed key is acknowledged under the id that it was sent with, and that id belongs to another secret.
+    if key.fingerprint != escrowed.fingerprint {
         return Ok(());
     }
     copies::note(context, key.id, key.fingerprint)?;
     let Some(import) = offer.import else { return Ok(()) };
-    // An import that has the key under another machine must not keep it here once the others are undone.
+    // An import that lists the key under another computer does not support its current place. Otherwise the key would
+    // stay here after the other imports are undone.
     if key.machine != offer.escrow.machine && holds::is_noted_elsewhere(context, &key)? {
         return Ok(());
     }
-    imports::claim(context, offer, &key, !kept.already_escrowed)?;
-    // A correction also settles what earlier imports have disputed.
+    imports::claim(context, offer, &key, !escrowed.already_escrowed)?;
+    // An import that overrules also withdraws the rivals that earlier imports have left as disputed.
     let settles = offer.notes.overrules && !key.state.is_disputed_or_withdrawn();
     for rival in KeySources::read(context.state, key.id)?.rivals.into_iter().filter(|_| settles) {
         let Some(rival) =

@@ -1,15 +1,16 @@
-//! Storing a recovery key: [`classify`] says which case an escrow is, and writes nothing. [`execute`] carries that out.
+//! Stores a recovery key. [`classify`] compares the escrow with the stored keys and writes nothing. [`execute`] then
+//! makes the changes.
 //!
-//! No secret is overwritten or turned away. An escrow of the same key is answered from the stored one. An escrow that
-//! contradicts it is kept under an id of its own, and leaves an audit record: a device or an importer is wrong about a key
+//! No secret is overwritten or turned away. A repeated escrow is answered from the stored key. An escrow that conflicts
+//! with a stored key is stored under a separate id and audited, because a device or an importer is wrong about a key
 //! that somebody may need.
 //!
-//! Stored keys are sealed under the current data key. A node that lags may seal with an older one, which a
-//! removed node has too. Such an escrow is not stored: the caller is told to seal it again. The same holds if
-//! the node did not know yet under which name the machine is stored.
+//! Keys are stored only if they are sealed under the current data key. A lagging node may seal with an older data key,
+//! which a removed node also has, so the caller is told to seal the key again. The same happens if the node did not yet
+//! know under which name the computer is stored.
 //!
-//! A key that a device is about to use is stored as pending, beside the key in use. An escrow of a stored key
-//! never changes its state. Only the device's confirmation does (`rotation.rs`).
+//! A key that a device is about to use is stored as pending, beside the key in use. Escrowing a pending key again does
+//! not activate it. Only the device's confirmation does (see [`rotation`](super::rotation)).
 
 mod classify;
 mod disputes;
@@ -40,15 +41,15 @@ use crate::values::secrets::{SECRET_MAX_BYTES, SecretKind};
 
 /// Most bytes that sealing adds to a secret: the tag, and space for a header or for padding.
 pub const SEALED_OVERHEAD_MAX_BYTES: usize = 64;
-/// Most disputed keys of a machine that conflicts may add. A device that chose its name has a count of its own.
+/// Most disputed keys that conflicts may add to a computer. A device that chose its own name is counted separately.
 pub const DISPUTED_MAX: usize = 8;
 
-/// Names what is hashed. If it changed, secrets that came without an id would be stored a second time.
+/// The hash label of derived ids. If it changed, secrets that came without an id would be stored a second time.
 const DERIVED_ID_LABEL: &str = "strongroom key id v1";
 
 impl KeyId {
-    /// The id of a key that came without one. It is the same for the same secret of the same volume, so that
-    /// the key is stored once however often it comes.
+    /// Derives the id of a key that was sent without one. The same secret on the same volume always gets the same id,
+    /// so the key is stored once however often it is sent.
     pub fn of_secret(
         machine: &MachineId,
         volume: &VolumeId,
@@ -60,24 +61,25 @@ impl KeyId {
     }
 }
 
-/// An escrow, with what is known beside it.
+/// A key that is offered for storage: the escrow, and what is known about its origin.
 #[derive(Clone, Copy)]
 pub(crate) struct Offer<'a> {
     pub escrow: &'a Escrow,
     /// Active or pending.
     pub state: KeyState,
-    /// The import that it is part of. A direct escrow updates the last contact; an import does not.
+    /// The import that the escrow is part of. A direct escrow updates the computer's last contact; an import does not.
     pub import: Option<RequestId>,
-    /// The domain of the machine, if it is given apart from the name; otherwise empty.
+    /// The computer's domain, if it is given separately from the name; otherwise empty.
     pub domain: &'a str,
-    /// When the key was made, if its source says so.
+    /// When the key was created, if the source has that date.
     pub made_at: Option<Timestamp>,
-    /// What its import says beside it.
+    /// The flags of the imported row.
     pub notes: RowNotes,
 }
 
 impl<'a> Offer<'a> {
-    /// Whether its row has no machine, and so does not speak for the one that `key` has.
+    /// Whether the imported row names no computer, while `key` is stored under a real one. Such a row is no evidence
+    /// that the key belongs to that computer.
     pub fn only_follows(&self, key: &KeyRecord) -> bool {
         self.escrow.machine.is_stand_in() && !key.machine.is_stand_in()
     }
@@ -87,7 +89,7 @@ impl<'a> Offer<'a> {
         Self { escrow, state, import: None, domain: "", made_at: None, notes: RowNotes::default() }
     }
 
-    /// Whether it comes from the computer that has the disk.
+    /// Whether the escrow comes from the computer that has the disk.
     pub fn is_of_device<S: State>(&self, context: &ApplyContext<'_, S>) -> bool {
         self.import.is_none()
             && (context.by().role == Role::Agent || context.command.source.device().is_some())
@@ -104,30 +106,31 @@ pub(crate) fn apply<S: State>(
     }
     check(context, offer.escrow)?;
     let mut offer = Offer { domain: domain_by(context.by(), offer.domain), ..*offer };
-    let mut leaves = Vec::new();
+    let mut allowances = Vec::new();
     for key in disputes::overruled_by(context, &offer)? {
-        let what = format!("key {} gives way to one of {}", key.id, offer.escrow.machine);
-        leaves.push((Leave::for_other(context, &key.machine, what)?, key));
+        let description = format!("key {} gives way to one of {}", key.id, offer.escrow.machine);
+        allowances.push((Leave::for_other(context, &key.machine, description)?, key));
     }
-    // The row is then kept aside, as any other that contradicts a key.
-    offer.notes.overrules &= leaves.iter().all(|(leave, _)| leave.is_some());
+    // If a change must wait for approval, the row overrules nothing, and is stored as disputed like any other conflict.
+    offer.notes.overrules &= allowances.iter().all(|(allowance, _)| allowance.is_some());
     let offer = &offer;
     let case = classify(context, offer)?;
     let reply = execute(context, offer, case);
-    // A row may take a key out of use, and then be refused.
-    for (leave, key) in leaves {
+    // Count each changed key towards the importer's daily limit before looking at `reply`: a row may take a key out of
+    // use, and then be refused.
+    for (allowance, key) in allowances {
         if lookup::key(context.state, key.id)? != Some(key) {
-            leave.map(|leave| leave.use_up(context)).transpose()?;
+            allowance.map(|allowance| allowance.use_up(context)).transpose()?;
         }
     }
     let reply = reply?;
-    if let Reply::Escrowed(kept) = &reply {
-        execute::note_sources(context, offer, kept)?;
+    if let Reply::Escrowed(escrowed) = &reply {
+        execute::note_sources(context, offer, escrowed)?;
     }
     Ok(reply)
 }
 
-/// Checks the caller's right to the machine, and the sizes.
+/// Checks that the caller may escrow keys of this computer, and that the sizes are within bounds.
 fn check<S: State>(context: &ApplyContext<'_, S>, escrow: &Escrow) -> Result<(), ApplyError> {
     if !speaks_for(context.state, context.by(), Operation::Escrow, &escrow.machine)? {
         let why = format!("{} may not escrow keys of machine {}", context.by(), escrow.machine);

@@ -1,4 +1,4 @@
-//! Writes the rows of an escrowed key, and what the escrow says about its machine.
+//! Writes the rows of an escrowed key, and updates its computer from the escrow.
 
 use super::Offer;
 use crate::access::sign_ins::Call;
@@ -16,7 +16,7 @@ use crate::values::ids::KeyId;
 use crate::values::secrets::SecretKind;
 
 /// Writes a new key, and every row by which it is found.
-pub(super) fn keep<S: State>(
+pub(super) fn write_new_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: Option<MachineRecord>,
     offer: &Offer<'_>,
@@ -34,7 +34,7 @@ pub(super) fn keep<S: State>(
         machine::note_domain(context, &key.machine, domain)?;
     }
     if let Some(edit) = &mut edit {
-        // An imported key that comes again with its own id is no new secret.
+        // An imported key that is sent again with its real id is not a new secret, so it counts as a resent key.
         if let Some(machine) = machine.as_ref().filter(|_| !edit.access.devices.is_empty())
             && let Some(copy) = copies::unarchived_on(context, &key.machine, key.fingerprint)?
                 .iter()
@@ -53,7 +53,7 @@ pub(super) fn keep<S: State>(
     Ok(key)
 }
 
-/// Stores a key whose id is free, whatever other keys there are. `None` if its machine is full.
+/// Stores a key under an unused id, without comparing it with other keys. `None` if the computer has no free slot.
 pub(super) fn add<S: State>(
     context: &mut ApplyContext<'_, S>,
     offer: &Offer<'_>,
@@ -64,15 +64,15 @@ pub(super) fn add<S: State>(
     }
     let machine = lookup::machine(context.state, id)?;
     let edit = AccessEdit::of(context, id, machine.as_ref())?;
-    keep(context, machine, offer, Some(edit)).map(Some)
+    write_new_key(context, machine, offer, Some(edit)).map(Some)
 }
 
-/// The offer as a key that is stored now.
+/// The record that the offer would get if it were stored now.
 pub(super) fn record_of<S: State>(context: &ApplyContext<'_, S>, offer: &Offer<'_>) -> KeyRecord {
     offer.escrow.to_record(offer.state, context.by(), context.at, context.position)
 }
 
-/// Answers from the stored key. Only what is known of its machine moves on.
+/// Replies from the stored key. Only the key's creation date and the computer's record are updated.
 pub(super) fn already_escrowed<S: State>(
     context: &mut ApplyContext<'_, S>,
     stored: &KeyRecord,
@@ -82,7 +82,7 @@ pub(super) fn already_escrowed<S: State>(
     let machine = context.state.required(&stored.machine.row_key())?;
     let mut edit = AccessEdit::begin(context, &stored.machine, Some(&machine))?;
     if let Some(edit) =
-        edit.as_mut().filter(|own| !(offer.only_follows(stored) && own.access.is_only_salvaged(stored.id)))
+        edit.as_mut().filter(|edit| !(offer.only_follows(stored) && edit.access.is_only_salvaged(stored.id)))
     {
         edit.note_resent_key(context, &machine, (stored, &offer.escrow.volume))?;
     }
@@ -103,19 +103,19 @@ pub(super) fn escrowed(key: &KeyRecord, already_escrowed: bool) -> Escrowed {
     }
 }
 
-/// Retires derived ids of `key`. A BitLocker key that came without its id is stored under a derived one,
-/// which no locked screen shows. Once the same secret comes with its id, that one counts.
+/// Retires the copies of `key` that have derived ids. A BitLocker key that was sent without its id is stored under a
+/// derived id, which no recovery screen shows. Once the same secret is sent with its real id, that key replaces it.
 pub(super) fn retire_derived_ids<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &[MachineKey],
     key: &KeyRecord,
 ) -> Result<(), StateError> {
-    let is_same = |row: &&MachineKey| row.fingerprint == key.fingerprint && row.key_id.is_derived();
-    let same: Vec<&MachineKey> = keys.iter().filter(is_same).collect();
-    if same.is_empty() || key.kind != SecretKind::BitlockerPassword {
+    let is_derived_copy = |row: &&MachineKey| row.fingerprint == key.fingerprint && row.key_id.is_derived();
+    let derived_copies: Vec<&MachineKey> = keys.iter().filter(is_derived_copy).collect();
+    if derived_copies.is_empty() || key.kind != SecretKind::BitlockerPassword {
         return Ok(());
     }
-    for row in same {
+    for row in derived_copies {
         let MachineKeyState { key: old, history } = key_of(context.state, row.key_id)?;
         let loses_package = old.sealed_package.is_some() && key.sealed_package.is_none();
         if old.kind != key.kind
@@ -135,7 +135,7 @@ pub(super) fn retire_derived_ids<S: State>(
     Ok(())
 }
 
-/// Stores when a key was made, unless that is known already and the offer does not overrule it.
+/// Stores when a key was created. A known date is replaced only by an offer that overrules earlier imports.
 fn note_origin<S: State>(
     context: &mut ApplyContext<'_, S>,
     key_id: KeyId,
@@ -149,29 +149,33 @@ fn note_origin<S: State>(
     Ok(())
 }
 
-/// Stores what an escrow says about the machine of `key`: the contact, and the user.
+/// Updates the computer of `key` from an escrow: its last contact, and its user.
 fn note_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
-    known: Option<MachineRecord>,
+    stored_machine: Option<MachineRecord>,
     key: &KeyRecord,
     (offer, has_new_key): (&Offer<'_>, bool),
     edit: Option<AccessEdit>,
 ) -> Result<(), StateError> {
     let (id, users, now) = (&key.machine, offer.escrow.user.as_slice(), context.at);
-    let seen = users.iter().filter(|_| edit.is_none()).map(|user| (user.clone(), now)).collect();
-    match (offer.import, &known) {
-        (Some(_), _) => machine::note_machine(context, known, id, seen)?,
-        (None, Some(_)) => {
-            machine::note_contact(context, known, id, seen, lookup::last_report(context.state, id)?)?
-        }
-        (None, None) => machine::note_contact(context, known, id, seen, None)?,
+    let seen_users = users.iter().filter(|_| edit.is_none()).map(|user| (user.clone(), now)).collect();
+    match (offer.import, &stored_machine) {
+        (Some(_), _) => machine::note_machine(context, stored_machine, id, seen_users)?,
+        (None, Some(_)) => machine::note_contact(
+            context,
+            stored_machine,
+            id,
+            seen_users,
+            lookup::last_report(context.state, id)?,
+        )?,
+        (None, None) => machine::note_contact(context, stored_machine, id, seen_users, None)?,
     }
     let Some(mut edit) = edit else { return Ok(()) };
-    // The row may be about the other computer of a lost rename, purge or move.
+    // A restore has lost a rename, purge or move that affects this key, so the row may be about another computer.
     if offer.import.is_some() && edit.access.usage.renames.unsorted.contains(&key.id) {
         return edit.finish(context);
     }
-    let stands = if offer.import.is_some() {
+    let is_change_applied = if offer.import.is_some() {
         let made_at = offer.made_at.map(|made_at| made_at.min(now));
         imports::state_users(context, &mut edit, (users, offer.notes), (made_at, has_new_key))?
     } else {
@@ -186,7 +190,7 @@ fn note_machine<S: State>(
         edit.settle_users(context)?
     };
     if let Some(user) = users.first() {
-        control::users::note_user_of_key(context, (key, has_new_key), user, stands)?;
+        control::users::note_user_of_key(context, (key, has_new_key), user, is_change_applied)?;
     }
     edit.finish(context)
 }

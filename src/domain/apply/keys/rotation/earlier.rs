@@ -1,8 +1,8 @@
-//! Rotation at feature levels 3 to 11. A device may confirm and retire every key of its machine, and clones are not
-//! noticed. `data-GUID` and `removable-GUID` are two volumes, even with the same GUID.
+//! Rotation at feature levels 3 to 11. A device may confirm and retire every key of its computer, and clones are not
+//! detected. `data-GUID` and `removable-GUID` are two volumes, even with the same GUID.
 
 use super::{
-    answer, bring_into_use, is_on_other_volume, replaced_keys, reported_volumes, retire,
+    bring_into_use, finish_confirmation, is_on_other_volume, replaced_keys, reported_volumes, retire,
     retire_oldest_pending, settle_by_volumes, was_replaced_by,
 };
 use crate::apply::{ApplyContext, ApplyError, requests};
@@ -32,12 +32,12 @@ pub(super) fn confirm_key<S: State>(
         older.map(|other| other.key.id).collect()
     } else {
         let volumes = reported_volumes(context, &machine)?;
-        let may_go = |key: &KeyRecord| !is_on_other_volume(&volumes, volume, key);
-        replaced_keys(&confirmed, (&machine, &keys), (volume, VolumeId::is_same), may_go)
+        let is_retirable = |key: &KeyRecord| !is_on_other_volume(&volumes, volume, key);
+        replaced_keys(&confirmed, (&machine, &keys), (volume, VolumeId::is_same), is_retirable)
     };
     retire(context, &mut keys, &replaced, confirmed.key.id);
     let is_new = was_unconfirmed || !replaced.is_empty();
-    let reply = answer(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
+    let reply = finish_confirmation(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
     if is_new { requests::remember(context, reply) } else { Ok(reply) }
 }
 

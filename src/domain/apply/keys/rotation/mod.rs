@@ -1,4 +1,4 @@
-//! Confirmation that a device uses a key, which retires older ones. [`rotation`](crate::keys::rotation)
+//! Applies a device's confirmation that it uses a key, which retires older keys. [`rotation`](crate::keys::rotation)
 //! describes the whole procedure.
 
 pub(in crate::apply) mod earlier;
@@ -24,7 +24,7 @@ use crate::state::{Row, State, StateError};
 use crate::values::ids::{KeyId, Timestamp, VolumeId};
 use crate::values::refusal::Refusal;
 
-/// Confirms a key. Doing it again changes nothing and leaves no record, since no older key is left to retire.
+/// Confirms a key. A repeated confirmation changes nothing and is not audited, since no older key is left to retire.
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     confirm: &ConfirmKey,
@@ -70,30 +70,31 @@ fn confirm_key<S: State>(
         return Err(Refusal::Conflict(why).into());
     }
     let was_replaced = confirmed.history.replaced_by.take().is_some();
-    let on_clones: Vec<KeyId> = edit.access.used_again(context.at).collect();
-    let is_own = may_retire(Some(&edit), &confirmed.key);
-    let was_unconfirmed = is_own && (was_replaced || confirmed.is_unconfirmed());
+    let keys_on_clones: Vec<KeyId> = edit.access.used_again(context.at).collect();
+    let may_confirm = may_retire(Some(&edit), &confirmed.key);
+    let was_unconfirmed = may_confirm && (was_replaced || confirmed.is_unconfirmed());
     if was_unconfirmed {
         bring_into_use(context, &mut confirmed);
     }
     let volumes = reported_volumes(context, &machine)?;
     let volume = &confirmed.key.volume;
-    // Active keys of other clones stay. A disclosed one is retired; a clone that still has it will bring it back.
-    let is_kept = |key: &KeyRecord| {
+    // Active keys of other clones stay. A disclosed key is retired; a clone that still has it will confirm it again.
+    let must_stay = |key: &KeyRecord| {
         is_on_other_volume(&volumes, volume, key)
-            || (key.state == KeyState::Active && on_clones.contains(&key.id))
+            || (key.state == KeyState::Active && keys_on_clones.contains(&key.id))
     };
-    let may_go = |key: &KeyRecord| is_own && may_retire(Some(&edit), key) && !is_kept(key);
+    let is_retirable = |key: &KeyRecord| may_confirm && may_retire(Some(&edit), key) && !must_stay(key);
     let mut keys = keys_of(context.state, &machine)?;
-    let replaced = replaced_keys(&confirmed, (&machine, &keys), (volume, is_same_volume), may_go);
+    let replaced = replaced_keys(&confirmed, (&machine, &keys), (volume, is_same_volume), is_retirable);
     retire(context, &mut keys, &replaced, confirmed.key.id);
     let is_new = was_unconfirmed || !replaced.is_empty();
-    let reply = answer(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
+    let reply = finish_confirmation(context, &confirmed.key, (machine, &keys), replaced, is_new)?;
     edit.finish(context)?;
     if is_new { requests::remember(context, reply) } else { Ok(reply) }
 }
 
-/// Whether the caller uses a key that it has not proved. The agent on Linux keeps no secret, so only a new key helps its users.
+/// Whether the caller confirms a key whose secret it still has to send. The Linux agent stores no secrets, so there
+/// only a rotation gives the users a key.
 fn must_prove<S: State>(
     context: &ApplyContext<'_, S>,
     edit: &AccessEdit,
@@ -102,7 +103,7 @@ fn must_prove<S: State>(
     if edit.access.is_by_name || may_retire(Some(edit), key) || edit.access.is_rejected(edit.device) {
         return Ok(false);
     }
-    // Its own secret for this id may be stored as disputed.
+    // The secret that the caller has sent for this id may be stored as disputed.
     let rivals = KeySources::read(context.state, key.id)?.rivals;
     Ok(!rivals.into_iter().any(|rival| edit.access.may_confirm_or_retire(edit.device, rival)))
 }
@@ -112,8 +113,8 @@ fn is_on_other_volume(volumes: &[VolumeReport], volume: &VolumeId, key: &KeyReco
     volumes.iter().any(|other| !other.volume.is_same(volume) && other.lists(key.id))
 }
 
-/// Audits a confirmation if it `is_new`, notes the contact of the device, and returns the reply.
-fn answer<S: State>(
+/// Audits a confirmation if it `is_new`, updates the computer's last contact, and returns the reply.
+fn finish_confirmation<S: State>(
     context: &mut ApplyContext<'_, S>,
     confirmed: &KeyRecord,
     (mut machine, keys): (MachineRecord, &[MachineKeyState]),
@@ -121,7 +122,7 @@ fn answer<S: State>(
     is_new: bool,
 ) -> Result<Reply, StateError> {
     if is_new {
-        record(context, (&mut machine, keys), confirmed.id, replaced.clone());
+        audit_confirmation(context, (&mut machine, keys), confirmed.id, replaced.clone());
     }
     let rotation_owed_since = machine.rotation_owed_since;
     let last_report = lookup::last_report(context.state, &machine.id)?;
@@ -134,12 +135,13 @@ fn answer<S: State>(
     }))
 }
 
-/// Notes that a device uses a key which was replaced at some time. Returns whether that has recently happened to
-/// another key too. Then clones of one disk call as one machine, and would replace each other's keys for ever.
-fn is_of_clone(edit: &mut AccessEdit, known: &MachineKeyState, now: Timestamp) -> bool {
-    let (access, id) = (&mut edit.access, known.key.id);
+/// Notes the reuse if the device confirms a key that was once replaced, and returns whether another replaced key was
+/// recently reused too. If so, clones of one disk check in as one computer, and would replace each other's keys
+/// forever.
+fn is_of_clone(edit: &mut AccessEdit, confirmed: &MachineKeyState, now: Timestamp) -> bool {
+    let (access, id) = (&mut edit.access, confirmed.key.id);
     let is_noted = access.used_again(now).any(|key| key == id);
-    if !(is_noted || known.history.replaced_by.is_some())
+    if !(is_noted || confirmed.history.replaced_by.is_some())
         || !access.is_authoritative(edit.device)
         || !access.may_confirm_or_retire(edit.device, id)
     {
@@ -155,8 +157,8 @@ fn may_retire(edit: Option<&AccessEdit>, key: &KeyRecord) -> bool {
         || Mutation::RetireUnprovedKeys.is_active()
 }
 
-/// Audits a confirmation, and updates since when a rotation of the machine is due.
-fn record<S: State>(
+/// Audits a confirmation, and updates the time since which the computer's rotation is due.
+fn audit_confirmation<S: State>(
     context: &mut ApplyContext<'_, S>,
     (machine, keys): (&mut MachineRecord, &[MachineKeyState]),
     key_id: KeyId,
@@ -169,8 +171,8 @@ fn record<S: State>(
     context.state.put(machine);
 }
 
-/// Frees a slot for one more pending key of the volume and kind of `escrow`, whose machine has `keys`. Only
-/// [earlier levels](earlier) have no `edit`.
+/// Frees a slot for one more pending key with the volume and kind of `escrow`. `keys` are the computer's keys. `edit`
+/// is `None` only at [earlier feature levels](earlier).
 pub(crate) fn displace<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &[MachineKey],
@@ -178,22 +180,22 @@ pub(crate) fn displace<S: State>(
     edit: Option<&AccessEdit>,
 ) -> Result<(), StateError> {
     let Some(edit) = edit else { return earlier::displace(context, keys, escrow) };
-    let is_rival = |key: &KeyRecord| {
+    let shares_limit = |key: &KeyRecord| {
         key.volume.is_same(&escrow.volume) && key.kind == escrow.kind && may_retire(Some(edit), key)
     };
-    retire_oldest_pending(context, keys, is_rival)
+    retire_oldest_pending(context, keys, shares_limit)
 }
 
-/// Retires the oldest pending keys that `is_rival` selects, until one more fits.
+/// Retires the oldest pending keys for which `shares_limit` is true, until one more fits.
 fn retire_oldest_pending<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &[MachineKey],
-    is_rival: impl Fn(&KeyRecord) -> bool,
+    shares_limit: impl Fn(&KeyRecord) -> bool,
 ) -> Result<(), StateError> {
     let mut pending = Vec::new();
     for row in keys {
         let key: KeyRecord = context.state.required(&row.key_id.row_key())?;
-        if key.state == KeyState::Pending && is_rival(&key) {
+        if key.state == KeyState::Pending && shares_limit(&key) {
             pending.push(key);
         }
     }
@@ -252,9 +254,12 @@ fn reported_volumes<S: State>(
     Ok(report.map_or_else(Vec::new, |record| record.report.volumes))
 }
 
-/// Retires the keys of imports and earlier installations that the caller's report has left behind. If a rotation is due, the last
-/// report also counts as a confirmation, and retires the keys that it no longer lists. Pending keys stay, because the device may
-/// be about to use them. With an `edit`, this happens only if the caller sent that report.
+/// Retires keys on the evidence of a report, in two steps:
+///
+/// - Keys from imports and earlier installations are retired if the caller's report shows that they are gone.
+/// - If a rotation is due, the last report counts as a confirmation, and retires the keys that it no longer lists.
+///   Pending keys stay, because the device may be about to use them. With an `edit`, this step happens only if the
+///   caller sent that report.
 pub(crate) fn settle_by_report<S: State>(
     context: &mut ApplyContext<'_, S>,
     mut machine: MachineRecord,
@@ -263,7 +268,7 @@ pub(crate) fn settle_by_report<S: State>(
     if let Some(History { keys: gone, successor }) = edit.and_then(|edit| edit.history.as_ref()) {
         let mut keys = keys_of(context.state, &machine)?;
         retire(context, &mut keys, gone, *successor);
-        record(context, (&mut machine, &keys), *successor, gone.clone());
+        audit_confirmation(context, (&mut machine, &keys), *successor, gone.clone());
     }
     if edit.is_some_and(|edit| !edit.is_reporter()) {
         return Ok(machine);
@@ -293,11 +298,13 @@ fn settle_by_volumes<S: State>(
             && (all_listed || !key.volume.is_of_directory())
     };
     for VolumeReport { volume, recovery_keys, .. } in &volumes {
-        let there = recovery_keys.as_deref().unwrap_or_default();
-        let there = keys.iter().enumerate().filter(|(_, known)| {
-            there.contains(&known.key.id) && known.history.replaced_by.is_none() && may_retire(&known.key)
+        let listed_ids = recovery_keys.as_deref().unwrap_or_default();
+        let listed = keys.iter().enumerate().filter(|(_, stored)| {
+            listed_ids.contains(&stored.key.id)
+                && stored.history.replaced_by.is_none()
+                && may_retire(&stored.key)
         });
-        let Some((place, newest)) = there.max_by_key(|(_, known)| known.key.position) else { continue };
+        let Some((index, newest)) = listed.max_by_key(|(_, stored)| stored.key.position) else { continue };
         let newest = newest.clone();
         let replaced = replaced_keys(&newest, (&machine, &keys), (volume, is_same), is_gone);
         retire(context, &mut keys, &replaced, newest.key.id);
@@ -305,48 +312,53 @@ fn settle_by_volumes<S: State>(
             continue;
         }
         if newest.is_unconfirmed() {
-            bring_into_use(context, &mut keys[place]);
+            bring_into_use(context, &mut keys[index]);
         }
-        record(context, (&mut machine, &keys), newest.key.id, replaced);
+        audit_confirmation(context, (&mut machine, &keys), newest.key.id, replaced);
     }
     Ok(machine)
 }
 
-/// Whether both name one volume. The agent changes `removable-GUID` to `data-GUID` when a drive turns out to be built in.
+/// Whether both ids name one volume. The agent changes `removable-GUID` to `data-GUID` when a drive turns out to be
+/// built in.
 fn is_same_volume(one: &VolumeId, other: &VolumeId) -> bool {
     one.is_same(other) || one.data_guid().is_some_and(|guid| other.data_guid() == Some(guid))
 }
 
-/// The keys that `confirmed` replaces on `volume`, as far as `may_go` allows. `known` are the keys of `machine`.
+/// The keys that `confirmed` replaces on `volume`, limited by `is_retirable`. `keys` are the keys of `machine`.
 ///
-/// A directory's name for a volume does not say which volume it is. A key under such a name counts as a key of this
-/// volume in two cases: its rotation is due, which could otherwise never end; or it can belong to no other volume.
+/// A volume name from a directory does not say which volume is meant. A key under such a name counts as a key of this
+/// volume in two cases: its rotation is due, and could otherwise never finish; or it can belong to no other volume.
 fn replaced_keys(
     confirmed: &MachineKeyState,
-    (machine, known): (&MachineRecord, &[MachineKeyState]),
+    (machine, keys): (&MachineRecord, &[MachineKeyState]),
     (volume, is_same): (&VolumeId, fn(&VolumeId, &VolumeId) -> bool),
-    may_go: impl Fn(&KeyRecord) -> bool,
+    is_retirable: impl Fn(&KeyRecord) -> bool,
 ) -> Vec<KeyId> {
-    let older = || known.iter().filter(|other| confirmed.follows(other));
-    let has_named = older().any(|other| other.key.volume.is_same(volume));
-    let mut unnamed = older().map(|other| &other.key.volume).filter(|volume| volume.is_of_directory());
-    let is_only_one =
-        !has_named && unnamed.next().is_some_and(|first| unnamed.all(|other| other.is_same(first)));
+    let older = || keys.iter().filter(|other| confirmed.follows(other));
+    let has_key_under_this_name = older().any(|other| other.key.volume.is_same(volume));
+    let mut directory_volumes =
+        older().map(|other| &other.key.volume).filter(|volume| volume.is_of_directory());
+    let is_only_volume = !has_key_under_this_name
+        && directory_volumes.next().is_some_and(|first| directory_volumes.all(|other| other.is_same(first)));
     let is_of_volume = |other: &MachineKeyState| {
         is_same(&other.key.volume, volume)
-            || (other.key.volume.is_of_directory() && (other.owes_since(machine).is_some() || is_only_one))
+            || (other.key.volume.is_of_directory() && (other.owes_since(machine).is_some() || is_only_volume))
     };
-    older().filter(|other| is_of_volume(other) && may_go(&other.key)).map(|other| other.key.id).collect()
+    older()
+        .filter(|other| is_of_volume(other) && is_retirable(&other.key))
+        .map(|other| other.key.id)
+        .collect()
 }
 
-/// Retires the `replaced` keys in favour of `successor`, both in the state and in `known`.
+/// Retires the `replaced` keys in favour of `successor`, both in the state and in `keys`.
 fn retire<S: State>(
     context: &mut ApplyContext<'_, S>,
-    known: &mut [MachineKeyState],
+    keys: &mut [MachineKeyState],
     replaced: &[KeyId],
     successor: KeyId,
 ) {
-    for MachineKeyState { key, history } in known.iter_mut().filter(|old| replaced.contains(&old.key.id)) {
+    for MachineKeyState { key, history } in keys.iter_mut().filter(|old| replaced.contains(&old.key.id)) {
         history.retired_at.get_or_insert(context.at);
         (key.state, history.replaced_by) = (KeyState::Retired, Some(successor));
         context.state.put(history);
@@ -354,7 +366,7 @@ fn retire<S: State>(
     }
 }
 
-/// Since when a rotation is due for the keys that the machine has now.
+/// The time since which a rotation is due, computed from the computer's current keys.
 pub(crate) fn rotation_due_since<S: State>(
     context: &ApplyContext<'_, S>,
     machine: &MachineRecord,
@@ -363,5 +375,5 @@ pub(crate) fn rotation_due_since<S: State>(
 }
 
 fn earliest_due(machine: &MachineRecord, keys: &[MachineKeyState]) -> Option<Timestamp> {
-    keys.iter().filter_map(|known| known.owes_since(machine)).min()
+    keys.iter().filter_map(|key| key.owes_since(machine)).min()
 }
