@@ -1,7 +1,7 @@
-//! Deletes audit records that are older than the policy keeps them. [`expiry`] has the rules.
+//! Deletes audit records that are older than the policy's retention period. [`expiry`] has the rules.
 //!
-//! The command names no records, so no caller can choose what is deleted. A repeated command takes the next step,
-//! or changes nothing.
+//! The command names no records, so no caller can choose what is deleted. A repeated command takes the next step, or
+//! changes nothing.
 
 use data_encoding::HEXLOWER;
 
@@ -22,7 +22,7 @@ pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply
     if role != Role::Node {
         return Err(Refusal::Denied(format!("role {role} does not delete audit records")).into());
     }
-    // Not `context.at`: after one stamp from a clock that ran ahead, that stays in the future.
+    // Not `context.at`, which never goes back: one timestamp from a clock that ran ahead would leave it in the future.
     let now = context.command.at;
     let mut expiry = lookup::audit_expiry(context.state)?;
     if let Some((record, audit_days)) = expiry::last_due(context.state, now)? {
@@ -47,7 +47,7 @@ pub(crate) fn apply<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply
     Ok(Reply::AuditExpired)
 }
 
-/// Lets no further record expire for [`GRACE_DAYS`].
+/// Pauses the expiry of further records for [`GRACE_DAYS`].
 pub(crate) fn pause<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
     let paused_until = Timestamp(context.at.0.saturating_add(GRACE_DAYS * DAY_MS));
     let expiry = lookup::audit_expiry(context.state)?;

@@ -1,5 +1,5 @@
-//! Keeps the positions of the receivers of notifications. Moving one leaves no audit record, which would have to be
-//! delivered in turn.
+//! Tracks how far the audit trail has been delivered to each notification receiver. Advancing a position is not
+//! audited, because that record would have to be delivered in turn.
 
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;
@@ -32,11 +32,11 @@ pub(crate) fn apply<S: State>(
 
 fn register<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<(), ApplyError> {
     check_receiver_name(name)?;
-    let all = ReceiverRecord::all(context.state)?;
-    if all.iter().any(|receiver| receiver.name == name) {
+    let receivers = ReceiverRecord::all(context.state)?;
+    if receivers.iter().any(|receiver| receiver.name == name) {
         return Ok(());
     }
-    if all.len() >= RECEIVERS_MAX {
+    if receivers.len() >= RECEIVERS_MAX {
         let why = format!("there are {RECEIVERS_MAX} receivers: drop one with `strongroom notify forget`");
         return Err(Refusal::Conflict(why).into());
     }
@@ -45,7 +45,7 @@ fn register<S: State>(context: &mut ApplyContext<'_, S>, name: &str) -> Result<(
     Ok(())
 }
 
-/// A retry, or a late command of a former leader, changes nothing.
+/// Advances a receiver's position. A retry, or a late command of a former leader, changes nothing.
 fn advance<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &str,
@@ -55,7 +55,8 @@ fn advance<S: State>(
     if to > context.heads.audit.sequence {
         return Err(Invalid::new("position", "a record of the audit trail").into());
     }
-    let Some(mut receiver) = ReceiverRecord::read(context.state, name)?.filter(|own| own.position < to)
+    let Some(mut receiver) =
+        ReceiverRecord::read(context.state, name)?.filter(|receiver| receiver.position < to)
     else {
         return Ok(());
     };

@@ -1,18 +1,17 @@
-//! Puts on record what a node decided without a quorum: audit record, disclosure, rotation debt and limits in
-//! one log entry. Each journal entry is recorded once, whoever proposes it and however often. It is known by
-//! its hash: a journal that was restored from an older copy can have two entries with one number, and both
-//! are recorded.
+//! Commits what a node decided without a quorum and wrote to its journal. One log entry writes the audit record, marks
+//! the key as disclosed, makes its rotation due and counts the reveal towards the limits.
 //!
-//! The same request may have been committed too: the node proposed it before it gave up waiting, or the
-//! caller went on to another node without a quorum.
+//! Each journal entry is recorded once, whoever proposes it and however often. Entries are identified by their hash: a
+//! journal that was restored from an older copy can have two entries with one number, and both are recorded.
 //!
-//! - If its reveal is on record already, then only the link to the journal entry is added, and nothing counts
-//!   twice.
-//! - If the request is committed later, it is answered from what is remembered here. That does not hold for a
-//!   denial, since a quorum may know better: the request is decided anew, and recorded if it is granted after
-//!   all.
+//! The same request may also have been committed, because the node proposed it before it gave up waiting, or because
+//! the caller went on to another node.
 //!
-//! Approvals that were given without a quorum are recorded and have no other effect: see
+//! - If the reveal is already audited, only a link to the journal entry is added, and nothing counts twice.
+//! - If the request is committed later, it gets the reply that is remembered here. A denial is the exception, since a
+//!   quorum may have newer state: the request is decided again, and is audited if it is then granted.
+//!
+//! Approvals that were given without a quorum are audited and have no other effect: see
 //! [`approvals`](crate::audit::journal::approvals).
 
 use crate::access::approval::Approval;
@@ -40,39 +39,40 @@ pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     entry: &JournalEntry,
 ) -> Result<Reply, ApplyError> {
-    put_on_record(context, entry, true)
+    check_role_and_record(context, entry, true)
 }
 
-/// As [`apply`], for an entry from a cluster that this one has replaced. The ids of its nodes may be those of members.
+/// As [`apply`], for an entry from a cluster that this one has replaced. Its node ids may now belong to current
+/// members.
 pub(crate) fn inherit<S: State>(
     context: &mut ApplyContext<'_, S>,
     entry: &JournalEntry,
 ) -> Result<Reply, ApplyError> {
-    put_on_record(context, entry, false)
+    check_role_and_record(context, entry, false)
 }
 
-fn put_on_record<S: State>(
+fn check_role_and_record<S: State>(
     context: &mut ApplyContext<'_, S>,
     entry: &JournalEntry,
-    is_own: bool,
+    is_of_this_cluster: bool,
 ) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reconcile, "does not reconcile journals")?;
-    record_once(context, entry, is_own)
+    record_once(context, entry, is_of_this_cluster)
 }
 
-/// As [`put_on_record`], for a caller whose role is checked.
+/// Records `entry` unless it is already recorded. The caller must have checked the role.
 pub(crate) fn record_once<S: State>(
     context: &mut ApplyContext<'_, S>,
     entry: &JournalEntry,
-    is_own: bool,
+    is_of_this_cluster: bool,
 ) -> Result<Reply, ApplyError> {
     check(entry, &context.by().cluster)?;
-    if let Some(known) = lookup::reconciled(context.state, entry)? {
-        return Ok(Reply::Reconciled { audit_sequence: known.audit_sequence });
+    if let Some(reconciled) = lookup::reconciled(context.state, entry)? {
+        return Ok(Reply::Reconciled { audit_sequence: reconciled.audit_sequence });
     }
     let place = entry.place;
     let audit_sequence = match &entry.what {
-        JournalEvent::Reveal(reveal) => apply_reveal(context, place, reveal, is_own)?,
+        JournalEvent::Reveal(reveal) => apply_reveal(context, place, reveal, is_of_this_cluster)?,
         JournalEvent::ApprovalAsked(ask) => {
             Some(context.audit(AuditEvent::ApprovalAskReconciled { place, ask: Box::new(ask.clone()) }))
         }
@@ -88,22 +88,22 @@ pub(crate) fn record_once<S: State>(
     Ok(Reply::Reconciled { audit_sequence })
 }
 
-/// Records a reveal and returns its audit record; `None` if the same request was committed and denied as
-/// well.
+/// Records a reveal, and returns the sequence number of its audit record; `None` if it was denied, and the same request
+/// was also committed and denied.
 fn apply_reveal<S: State>(
     context: &mut ApplyContext<'_, S>,
     place: JournalPlace,
     reveal: &DegradedReveal,
-    is_own: bool,
+    is_of_this_cluster: bool,
 ) -> Result<Option<u64>, StateError> {
     // The command that would have been committed, had there been a quorum.
     let DegradedReveal { request, at, by, source, key_id, user, reason, .. } = reveal.clone();
     let action = Action::Reveal(Reveal { key_id, user, reason }).into();
-    let same = Command { request, at, by, source: source.parsed(), action };
-    let remembered = match requests::remembered(context, &same)? {
+    let command = Command { request, at, by, source: source.parsed(), action };
+    let remembered = match requests::remembered(context, &command)? {
         Some(Reply::Repeatable(shown, limit)) => {
-            // Either may have come first. If they are too far apart, they are two reveals. The node's clock may be
-            // ahead, but the key was shown before this command.
+            // The journalled or the committed reveal may have come first. If they are too far apart, they count as two.
+            // The node's clock may be ahead, but the key was shown before this command.
             let at = at.min(context.at);
             let is_same = limit.covers(at, reveal.knowledge.policy_version)
                 && limit.shown_at.0 <= at.0.saturating_add(REPEAT_MAX_MS);
@@ -111,12 +111,12 @@ fn apply_reveal<S: State>(
         }
         other => other,
     };
-    // One old node has it in its journal, another in its audit trail, and so it comes in two places.
+    // A reveal of a replaced cluster can arrive twice: from one node's journal, and from another node's audit trail.
     if let Some(Reply::Reconciled { audit_sequence: Some(sequence) }) = remembered
-        && !is_own
+        && !is_of_this_cluster
         && let Some(AuditRecord { event, .. }) = context.state.row(&number_key(sequence))?
-        && let Some(AuditEvent::RevealReconciled { reveal: known, .. }) = event.released()
-        && **known == *reveal
+        && let Some(AuditEvent::RevealReconciled { reveal: recorded, .. }) = event.released()
+        && **recorded == *reveal
     {
         return Ok(Some(sequence));
     }
@@ -129,7 +129,7 @@ fn apply_reveal<S: State>(
             at,
             audit_sequence: shown.audit_sequence,
         }),
-        _ => record(context, place, reveal, &same, is_own)?,
+        _ => record_reveal(context, place, reveal, &command, is_of_this_cluster)?,
     };
     if reveal.was_shown() && is_single_reveal(context, reveal)? {
         approval::note_degraded_use(context, reveal, audit_sequence)?;
@@ -144,12 +144,12 @@ fn is_single_reveal<S: State>(
     Ok(!reveal.is_one_of_many() || legacy::ONLY_SINGLE_REVEALS.holds(context.state)?)
 }
 
-fn record<S: State>(
+fn record_reveal<S: State>(
     context: &mut ApplyContext<'_, S>,
     place: JournalPlace,
     reveal: &DegradedReveal,
-    same: &Command,
-    is_own: bool,
+    command: &Command,
+    is_of_this_cluster: bool,
 ) -> Result<u64, StateError> {
     let limit = reveal.repeat_limit(context.state, None)?;
     let is_single = is_single_reveal(context, reveal)?;
@@ -158,7 +158,7 @@ fn record<S: State>(
     } else if let Some(id) = reveal.approval {
         let approval: Option<Approval> =
             context.state.row(&Approval::row_key(reveal.key_id, &reveal.by.person()))?;
-        // Gone if it has expired since, or was used on both sides of a partition.
+        // The approval is gone if it has expired since, or was used on both sides of a partition.
         if let Some(approval) = approval.filter(|approval| approval.id == id) {
             approval::use_up(context, &approval);
         }
@@ -169,53 +169,58 @@ fn record<S: State>(
     if reveal.was_shown() {
         // The node's clock may be ahead, but the key was shown before this command.
         let shown_at = reveal.at.min(context.at);
-        // A history that was recovered on a node with an older state may lack the key.
+        // The key may be missing, if the cluster was recovered on a node with an older state.
         let sources = KeySources::read(context.state, reveal.key_id)?;
-        // The node may have shown a secret that has lost this id since.
+        // If the id has gone to another secret since, the node may have shown a key that is now one of its rivals.
         let is_refiled = sources.refiled_at > reveal.knowledge.position.index;
         for id in [reveal.key_id].into_iter().chain(sources.rivals.into_iter().filter(|_| is_refiled)) {
             lookup::key(context.state, id)?
                 .map(|key| copies::disclose(context, &key, shown_at))
                 .transpose()?;
         }
-        // Otherwise an old node could use up the limits, and keep everybody from their keys.
-        if is_own && is_single {
+        // Reveals of a replaced cluster are not counted, or an old node could use up the limits and block everybody's
+        // reveals.
+        if is_of_this_cluster && is_single {
             reveal::count(context, &reveal.by, shown_at)?;
             if let Some(key) = lookup::key(context.state, reveal.key_id)? {
                 agents::note_reveal(context, &key, shown_at)?;
             }
         }
-        // A node that left may still have a certificate, but no current data key. Its reveals go on record
-        // and get nobody a key: if the same request comes again, it is decided anew.
-        if is_own && is_single && !lookup::has_departed(context.state, reveal.source.node)? && !is_refiled {
+        // A removed node may still have a certificate, but no current data key. Its reveals are audited, but must not
+        // get anybody a key: if the same request comes again, it is decided again.
+        if is_of_this_cluster
+            && is_single
+            && !lookup::has_departed(context.state, reveal.source.node)?
+            && !is_refiled
+        {
             let (key_id, at, position) = (reveal.key_id, context.at, context.position);
             let limit = RepeatLimit { shown_at, ..limit };
             reply = reveal::to_remember(context, Revealed { key_id, audit_sequence, at, position }, limit)?;
         }
     }
-    // Thousands of keys would make the cluster forget the requests of everybody else.
-    if is_single || !is_own {
-        requests::remember_as(context, same, reply)?;
+    // The keys of a bulk reveal are not remembered: thousands of them would evict everybody else's requests.
+    if is_single || !is_of_this_cluster {
+        requests::remember_as(context, command, reply)?;
     }
     Ok(audit_sequence)
 }
 
-/// Checks a journal entry. It comes from a node that decided alone, so this bounds what every replica must
+/// Validates a journal entry. The entry comes from a node that decided alone, so this bounds what every replica must
 /// store of it.
 ///
 /// # Errors
-/// [`Invalid`] if it is not well formed. Then it can never go on record.
+/// [`Invalid`] if the entry is malformed. Such an entry can never be recorded.
 pub fn check(entry: &JournalEntry, cluster: &ClusterName) -> Result<(), Invalid> {
     let invalid = |field: &str, expected: &str| Err(Invalid::new(format!("entry.{field}"), expected));
-    let what = &entry.what;
+    let event = &entry.what;
     if entry.place.sequence == 0 {
         return invalid("sequence", "from 1");
     }
-    if what.by().cluster != *cluster {
+    if event.by().cluster != *cluster {
         return invalid("by", "an identity of this cluster");
     }
-    check_source("entry.source", &what.source().clone().parsed())?;
-    let (reason, denied) = match what {
+    check_source("entry.source", &event.source().clone().parsed())?;
+    let (reason, denied) = match event {
         JournalEvent::Reveal(reveal) => (Some(&reveal.reason), reveal.denied.as_ref()),
         JournalEvent::ApprovalAsked(ask) => (Some(&ask.reason), None),
         JournalEvent::ApprovalDecided(decision) => (None, decision.denied.as_ref()),
