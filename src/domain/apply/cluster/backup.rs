@@ -1,4 +1,4 @@
-//! Records backups and drills, and turns the state of a backup into that of a new cluster.
+//! Records backups and restore tests (drills), and turns the state of a backup into that of a new cluster.
 
 use super::nodes;
 use crate::access::approval::{APPROVALS_MAX, Approval};
@@ -20,13 +20,13 @@ pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     action: &BackupAction,
 ) -> Result<Reply, ApplyError> {
-    let is_ordered = match action {
+    let is_manual = match action {
         BackupAction::Export => true,
         BackupAction::Drilled(_) => context.by().node_id().is_none(),
         BackupAction::Restore(_) | BackupAction::RestoreCopy(_) | BackupAction::Verified(_) => false,
         BackupAction::Inherit(entry) => return reconcile::inherit(context, entry),
     };
-    let operation = if is_ordered { Operation::BackUp } else { Operation::KeepBackups };
+    let operation = if is_manual { Operation::BackUp } else { Operation::KeepBackups };
     context.check_role(operation, &format!("may not {operation}"))?;
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
@@ -56,8 +56,10 @@ pub(crate) fn apply<S: State>(
     requests::remember(context, Reply::BackupRecorded)
 }
 
-/// The ids of the old members become free, so that their configurations serve again. That is safe because no
-/// data directory of the old cluster is part of the new one, and nodes address each other by their directories.
+/// Turns a restored state into a new cluster with one node.
+///
+/// The ids of the old members become free, so that their configuration files can be used again. That is safe because no
+/// data directory of the old cluster is part of the new one, and nodes identify each other by their data directories.
 fn begin_cluster<S: State>(
     context: &mut ApplyContext<'_, S>,
     restore: &RestoreCluster,
@@ -70,9 +72,9 @@ fn begin_cluster<S: State>(
     nodes::check_has_not_departed(context, node.id)?;
     let stored: ClusterRecord = context.state.required(ONLY_ROW)?;
     if is_copy {
-        // With the ancestors of the original it would be its rival.
+        // If the copy kept the lineage, it would compete with the original as the successor of the same clusters.
         context.state.delete::<Lineage>(ONLY_ROW);
-        // A copy usually lacks the receivers of the original, and must not send them its backlog.
+        // A copy usually lacks the notification receivers of the original, and must not send them its backlog.
         for receiver in ReceiverRecord::all(context.state)? {
             context.state.delete::<ReceiverRecord>(&receiver.key());
         }
@@ -80,20 +82,21 @@ fn begin_cluster<S: State>(
         let fork = Fork { cluster: stored.id, index: backup.index, at: context.at };
         Lineage::extend(context.state, fork, context.command.request)?;
     }
-    for old in lookup::nodes(context.state)? {
-        context.state.delete::<BackupRecord>(&old.key());
-        if !lookup::has_departed(context.state, old.id)? {
-            context.state.delete::<NodeRecord>(&old.key());
+    for old_node in lookup::nodes(context.state)? {
+        context.state.delete::<BackupRecord>(&old_node.key());
+        if !lookup::has_departed(context.state, old_node.id)? {
+            context.state.delete::<NodeRecord>(&old_node.key());
         }
     }
     // An approval is good for one reveal, which may have happened after the backup.
     for approval in context.state.rows::<Approval>(&[], None, APPROVALS_MAX)? {
         context.state.delete::<Approval>(&approval.key());
     }
-    // Any other consent may have been used or withdrawn since, too.
+    // Any other approval may also have been used or withdrawn since the backup.
     endings::drop_waiting_recipients(context, |_| true)?;
     endings::end_consents(context, &|_| true)?;
-    // The backup may be restored for its old audit records, or hold a period that was taken back since.
+    // Pause expiry: the backup may be restored for its old audit records, or have a retention period that was changed
+    // since.
     if lookup::policy(context.state)?.retention.audit_days().is_some() {
         audit_expiry::pause(context)?;
     }

@@ -1,4 +1,4 @@
-//! Refusing the commands of a newer release until every member can apply them, and allowing them then.
+//! Refuses the commands of a newer release until every member can apply them, and then raises the feature level.
 
 use crate::apply::control::upgrade;
 use crate::apply::keys::copies;
@@ -15,10 +15,10 @@ use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::values::refusal::Refusal;
 
-/// Refuses a command that not every member may be able to apply.
+/// Refuses a command that needs a higher feature level than the cluster has.
 pub(crate) fn check<S: State>(state: &S, command: &Command) -> Result<(), ApplyError> {
     let required = command.required_level();
-    // True of nearly every command, so they need no read.
+    // This is true of nearly every command, and saves a read.
     if required == FeatureLevel::FIRST {
         return Ok(());
     }
@@ -33,8 +33,8 @@ pub fn too_new(required: FeatureLevel, allowed: FeatureLevel) -> Refusal {
     ))
 }
 
-/// Raises the feature level. A level that is reached already changes nothing, so a repeated command leaves
-/// one record.
+/// Raises the feature level. A level that is already reached changes nothing, so a repeated command leaves only one
+/// audit record.
 pub(crate) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     level: FeatureLevel,
@@ -45,10 +45,10 @@ pub(crate) fn apply<S: State>(
         return Ok(Reply::FeatureLevel(before));
     }
     if before < FeatureLevel::SPOKEN_NAMES && level >= FeatureLevel::SPOKEN_NAMES {
-        // Machines are found by more names now: the migration looks at all of them again.
+        // This level finds computers by more names, so the migration must go through all of them again.
         context.state.delete::<ReviewRecord>(ONLY_ROW);
     }
-    // A new cluster has no machines to migrate. Releases below this level leave the record to the leader.
+    // A new cluster has no computers to migrate. Below this level, the leader's migration writes the record.
     if level >= FeatureLevel::BACKUPS && context.state.rows::<MachineRecord>(&[], None, 1)?.is_empty() {
         context.state.put(&ReviewRecord { done_at: context.at });
     }
@@ -62,7 +62,8 @@ pub(crate) fn apply<S: State>(
     if before < FeatureLevel::VERSION_0_3 && level >= FeatureLevel::VERSION_0_3 {
         upgrade::queue_earlier_requests(context)?;
     }
-    // The rules for machines from level 12 read this time as the moment when they stopped applying.
+    // From level 13 on, `raised_at` no longer changes: the upgrade of level 12 records reads it as the time when the
+    // rules of level 12 stopped applying.
     let raised_at = match before >= FeatureLevel::VERSION_0_3 {
         true => context.state.required::<FeatureLevelRecord>(ONLY_ROW)?.raised_at,
         false => context.at,
@@ -75,7 +76,7 @@ pub(crate) fn apply<S: State>(
     Ok(Reply::FeatureLevel(level))
 }
 
-/// Takes the next step of the work that a rise has begun.
+/// Takes the next step of the migrations that raising the feature level has begun.
 pub(crate) fn go_on<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reseal, "does not index secrets")?;
     let has_worked = copies::index_more(context)? || access::upgrade::go_on(context)?;

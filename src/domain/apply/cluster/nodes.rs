@@ -1,11 +1,11 @@
-//! Nodes and the keyring that is sealed to them: the first node of a cluster, nodes that join and leave,
-//! recovery on one survivor, and a new data key.
+//! Nodes and the keyring that is sealed to them: initialising a cluster, adding and removing nodes, recovering on one
+//! surviving node, and rotating the data key.
 //!
-//! The keyring is opened and sealed again by the leader, outside of the domain. Here it must directly follow
-//! the generation that it was made from, so that two changes at once cannot undo each other.
+//! The leader opens the keyring and seals it again, outside of the domain. Apply requires a new keyring to be the next
+//! generation of the stored one, so that two concurrent changes cannot undo each other.
 //!
-//! A node that left can still open everything that was sealed until then. So a keyring without it has a new
-//! data key.
+//! A removed node can still open everything that was sealed until its removal. So the keyring that excludes it must
+//! have a new data key.
 
 use crate::access::control::Deed;
 use crate::access::invitations::NodeKeyRecord;
@@ -33,7 +33,7 @@ pub const RECIPIENT_MAX_BYTES: usize = 256;
 /// Largest keyring, in bytes: tens of thousands of data keys, sealed to more members than a cluster has.
 pub const KEYRING_MAX_BYTES: usize = 1 << 20;
 
-/// Makes the first entry of a new cluster.
+/// Applies the first log entry of a new cluster.
 pub(crate) fn initialize<S: State>(
     context: &mut ApplyContext<'_, S>,
     stored: Option<&ClusterRecord>,
@@ -42,7 +42,7 @@ pub(crate) fn initialize<S: State>(
     context.check_role(Operation::Initialize, "does not initialise clusters")?;
     let Initialize { cluster, name, offline_recipient, node, keyring } = initialize;
     if let Some(stored) = stored {
-        // A retry changes nothing. Another history must not be merged into this one.
+        // A retry changes nothing. The log of a different cluster must not be merged into this one.
         if stored.id == *cluster {
             return Ok(Reply::Initialized);
         }
@@ -63,16 +63,17 @@ pub(crate) fn initialize<S: State>(
     Ok(Reply::Initialized)
 }
 
-/// Registers a node and hands it the keyring. The caller is the operator who asked for it, not the node, so
-/// that the audit record names a person or their tool. A member only admits the new identity of a registered node.
+/// Registers a node and stores the keyring that is sealed to it. The caller is the operator who asked for it, not the
+/// node, so that the audit record names a person or their tool. A member may only admit a new identity (private key) of
+/// a node that is already registered.
 pub(crate) fn admit<S: State>(
     context: &mut ApplyContext<'_, S>,
     admit: &AdmitNode,
 ) -> Result<Reply, ApplyError> {
     let AdmitNode { node, keyring } = admit;
-    let is_same_but_identity =
-        |known: NodeRecord| NodeRecord { recipient: node.recipient.clone(), ..known } == *node;
-    if lookup::node(context.state, node.id)?.is_some_and(is_same_but_identity) {
+    let differs_only_in_identity =
+        |stored: NodeRecord| NodeRecord { recipient: node.recipient.clone(), ..stored } == *node;
+    if lookup::node(context.state, node.id)?.is_some_and(differs_only_in_identity) {
         context.check_role_or_member(Operation::ChangeMembership, "does not add members")?;
     } else {
         context.check_role(Operation::ChangeMembership, "does not add members")?;
@@ -84,10 +85,10 @@ pub(crate) fn admit<S: State>(
     }
     check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
     // A registered node with the same disk comes back, perhaps at another address.
-    let known = registered(context, node)?;
-    // The key of an invited node was approved when it came.
+    let stored = registered(context, node)?;
+    // An invited node needs no approval here, because its key was approved when it enrolled.
     let key: Option<NodeKeyRecord> = context.state.row(&number_key(node.id))?;
-    if known.is_none()
+    if stored.is_none()
         && key.map(|key| key.valid_key(context.state, context.at)).transpose()?.flatten().is_none()
     {
         let NodeRecord { id, peer_address, recipient, .. } = node.clone();
@@ -95,8 +96,8 @@ pub(crate) fn admit<S: State>(
     }
     // Two members may admit a new identity at once.
     let is_repeated = context.by().role == Role::Node
-        && known.as_ref().is_some_and(|known| known.recipient == node.recipient);
-    let admitted_at = known.map_or(context.at, |known| known.admitted_at);
+        && stored.as_ref().is_some_and(|stored| stored.recipient == node.recipient);
+    let admitted_at = stored.map_or(context.at, |stored| stored.admitted_at);
     context.state.put(&NodeRecord { admitted_at, ..node.clone() });
     context.state.put(keyring);
     if !is_repeated {
@@ -105,7 +106,7 @@ pub(crate) fn admit<S: State>(
     requests::remember(context, Reply::NodeAdmitted)
 }
 
-/// Records where a member runs now. Its disk and its key stay those that an operator has admitted.
+/// Records the new addresses and zone of a member. Its disk and its key stay those that an operator has admitted.
 pub(crate) fn relocate<S: State>(
     context: &mut ApplyContext<'_, S>,
     place: &NodePlace,
@@ -118,13 +119,13 @@ pub(crate) fn relocate<S: State>(
         return Ok(reply);
     }
     let NodePlace { node, peer_address, api_address, zone } = place.clone();
-    let Some(known) = lookup::node(context.state, node)? else {
+    let Some(stored) = lookup::node(context.state, node)? else {
         return Err(Refusal::NotFound(format!("no node {node} was ever a member")).into());
     };
     check_has_not_departed(context, node)?;
-    let moved = NodeRecord { peer_address, api_address, zone, ..known.clone() };
+    let moved = NodeRecord { peer_address, api_address, zone, ..stored.clone() };
     check_node(&moved)?;
-    if moved != known {
+    if moved != stored {
         context.state.put(&moved);
         let NodeRecord { peer_address, api_address, zone, .. } = moved;
         context.audit(Grown::Added(AddedEvent::NodeMoved { node, peer_address, api_address, zone }));
@@ -132,7 +133,7 @@ pub(crate) fn relocate<S: State>(
     requests::remember(context, Reply::Noted)
 }
 
-/// Notes that a node left.
+/// Records that a node has left, and stores the keyring that excludes it.
 pub(crate) fn remove<S: State>(
     context: &mut ApplyContext<'_, S>,
     remove: &RemoveNode,
@@ -156,10 +157,10 @@ pub(crate) fn remove<S: State>(
     requests::remember(context, Reply::NodeRemoved)
 }
 
-/// Begins a new history on what one node has, after a quorum was lost for ever.
+/// Begins a new cluster from the state of one surviving node, after the quorum was permanently lost.
 ///
-/// Everything stays except the identity of the cluster and its members. All other nodes have departed, so
-/// that none of them can come back with a history of its own.
+/// Everything stays except the cluster's id and its members. All other nodes are marked as departed, so that none of
+/// them can come back with a diverging log.
 pub(crate) fn recover<S: State>(
     context: &mut ApplyContext<'_, S>,
     recover: &RecoverCluster,
@@ -205,8 +206,8 @@ pub(crate) fn rotate_keyring<S: State>(
     requests::remember(context, Reply::KeyringRotated { key_version })
 }
 
-/// Checks that `keyring` was made from the stored one. Otherwise data keys that only the stored one has would
-/// be lost, and with them every secret that they seal.
+/// Checks that `keyring` was made from the stored one. Otherwise data keys that only the stored keyring has would be
+/// lost, and with them every secret that they seal.
 pub(crate) fn check_follows(stored: &KeyringRecord, keyring: &KeyringRecord) -> Result<(), Refusal> {
     if keyring.generation != stored.generation + 1 {
         return Err(Refusal::Conflict(format!(
@@ -237,31 +238,31 @@ pub(crate) fn check_rotates(stored: &KeyringRecord, keyring: &KeyringRecord) -> 
 
 /// The stored record of `node`, if it is registered.
 ///
-/// A node is its id and its disk together. A wiped disk has forgotten its votes: under its old id it could
-/// vote twice in one term. A copied disk under another id would count one voter twice.
+/// A node is identified by its id and its disk together. A wiped disk has forgotten its votes, so under its old id it
+/// could vote twice in one term. A copied disk under another id would count one voter twice.
 fn registered<S: State>(
     context: &ApplyContext<'_, S>,
     node: &NodeRecord,
 ) -> Result<Option<NodeRecord>, ApplyError> {
     let nodes = lookup::nodes(context.state)?;
-    if let Some(other) = nodes.iter().find(|known| known.id != node.id && known.storage == node.storage) {
+    if let Some(other) = nodes.iter().find(|other| other.id != node.id && other.storage == node.storage) {
         let why = format!("storage {} is registered as node {}, not {}", node.storage, other.id, node.id);
         return Err(Refusal::Conflict(why).into());
     }
     check_has_not_departed(context, node.id)?;
-    let known = lookup::node(context.state, node.id)?;
-    match &known {
-        Some(known) if known.storage != node.storage => {
+    let stored = lookup::node(context.state, node.id)?;
+    match &stored {
+        Some(stored) if stored.storage != node.storage => {
             let why = format!(
                 "node {} is registered with storage {}: an id is never used twice, give a new disk a new id",
-                node.id, known.storage
+                node.id, stored.storage
             );
             Err(Refusal::Conflict(why).into())
         }
         None if nodes.len() >= NODES_MAX => {
             Err(Refusal::Conflict(format!("{NODES_MAX} nodes were registered, which is the most")).into())
         }
-        _ => Ok(known),
+        _ => Ok(stored),
     }
 }
 
@@ -276,7 +277,7 @@ pub(crate) fn check_has_not_departed<S: State>(
     Ok(())
 }
 
-/// The members other than `survivor`, which must be one itself.
+/// The members other than `survivor`. Fails if `survivor` is not a member.
 fn members_without<S: State>(
     context: &ApplyContext<'_, S>,
     survivor: NodeId,
@@ -287,10 +288,10 @@ fn members_without<S: State>(
             members.push(node.id);
         }
     }
-    let Some(place) = members.iter().position(|member| *member == survivor) else {
+    let Some(index) = members.iter().position(|member| *member == survivor) else {
         return Err(Refusal::NotFound(format!("node {survivor} is no member")).into());
     };
-    members.remove(place);
+    members.remove(index);
     Ok(members)
 }
 

@@ -1,10 +1,10 @@
-//! Adds and removes offline recipients. A recipient opens every key in every later backup, so adding one takes two
-//! officers, as a purge does.
+//! Adds and removes offline recipients, the public keys of the disaster recovery keys. Such a key opens every escrowed
+//! key in every later backup, so adding a recipient takes two officers, as a purge does.
 //!
-//! A command first comes without a keyring. If it passes every check and needs one, the answer is
-//! [`Reply::Unfinished`], and the node sends it again with the next keyring. So no node runs the plugin of a recipient
-//! that only one person has asked for. Each change of the recipients in use replaces the keyring, so a keyring that
-//! follows the stored one was sealed to the current recipients.
+//! A command is first proposed without a keyring. If it passes every check and needs a keyring, the reply is
+//! [`Reply::Unfinished`], and the node proposes it again with the next keyring. So no node runs the age plugin of a
+//! recipient that only one person has asked for. Each change of the recipients in use replaces the keyring, so a
+//! keyring that follows the stored one was sealed to the current recipients.
 
 use super::nodes;
 use crate::access::control::Deed;
@@ -30,7 +30,7 @@ pub(crate) fn apply<S: State>(
     change: &RecipientChange,
     keyring: Option<&KeyringRecord>,
 ) -> Result<Reply, ApplyError> {
-    // A node repeats a removal that the cluster has lost.
+    // In a salvage, a node repeats a removal that a restore has lost.
     let is_salvaged = context.by().role == Role::Node && matches!(change, RecipientChange::Remove(_));
     if !is_salvaged || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
         context.check_role(Operation::ChangeRecipients, "does not change the offline recipients")?;
@@ -39,35 +39,37 @@ pub(crate) fn apply<S: State>(
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let OfflineRecipients(all) = OfflineRecipients::read(context.state, context.at)?;
+    let OfflineRecipients(stored) = OfflineRecipients::read(context.state, context.at)?;
     let reply = match change {
-        RecipientChange::Add(recipient) => add(context, all, recipient, keyring)?,
-        RecipientChange::Remove(recipients) => remove(context, all, recipients, keyring)?,
+        RecipientChange::Add(recipient) => add(context, stored, recipient, keyring)?,
+        RecipientChange::Remove(recipients) => remove(context, stored, recipients, keyring)?,
     };
     if reply == Reply::Unfinished { Ok(reply) } else { requests::remember(context, reply) }
 }
 
-/// Notes the request of the first officer, or adds the recipient for the second.
+/// Records the first officer's request, or adds the recipient once a second officer has approved.
 fn add<S: State>(
     context: &mut ApplyContext<'_, S>,
-    mut all: Vec<OfflineRecipient>,
+    mut stored: Vec<OfflineRecipient>,
     recipient: &str,
     keyring: Option<&KeyringRecord>,
 ) -> Result<Reply, ApplyError> {
-    check_form(recipient)?;
-    // Otherwise the removal of that node would not lock it out.
+    check_format(recipient)?;
+    // A node's own key must not be an offline recipient, or removing that node would not lock it out.
     let nodes = lookup::nodes(context.state)?;
     if let Some(node) = nodes.iter().find(|node| node.recipient.eq_ignore_ascii_case(recipient)) {
         let why = format!("this is the recipient of node {}: make a new identity off the nodes", node.id);
         return Err(Refusal::Conflict(why).into());
     }
-    let (recipient, by, is_full) = (recipient.to_owned(), context.by(), all.len() >= OFFLINE_RECIPIENTS_MAX);
+    let (recipient, by, is_full) =
+        (recipient.to_owned(), context.by(), stored.len() >= OFFLINE_RECIPIENTS_MAX);
     let wish = Wish::of(context, Deed::AddRecipient { recipient: recipient.clone() }, None)?;
-    match all.iter_mut().find(|known| known.recipient == recipient) {
-        Some(known) => {
-            let Some(asked_by) = known.asked_by.clone().filter(|_| known.waits_until().is_some()) else {
+    match stored.iter_mut().find(|entry| entry.recipient == recipient) {
+        Some(entry) => {
+            let Some(asked_by) = entry.asked_by.clone().filter(|_| entry.waits_until().is_some()) else {
                 return Ok(Reply::RecipientsChanged);
             };
+            // Up to level 12, a second officer approves by sending the same command.
             let is_second =
                 legacy::SIX_SECOND_PERSONS.holds(context.state)? && by.is_second_to(&asked_by.person());
             let consent = wish.consent(context)?;
@@ -75,10 +77,10 @@ fn add<S: State>(
             let Some(second) = second.or(is_second.then(|| by.clone())) else { return ask(context, wish) };
             let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
             nodes::check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
-            (known.since, known.agreed_by) = (context.at, Some(second));
+            (entry.since, entry.agreed_by) = (context.at, Some(second));
             context.state.put(keyring);
             context.audit(AuditEvent::RecipientAdded { recipient, asked_by });
-            context.state.put(&OfflineRecipients(all));
+            context.state.put(&OfflineRecipients(stored));
             consent.map(|consent| consent.use_up(context)).transpose()?;
             Ok(Reply::RecipientsChanged)
         }
@@ -89,18 +91,19 @@ fn add<S: State>(
         .into()),
         None => {
             context.audit(AuditEvent::RecipientRequested { recipient: recipient.clone() });
-            all.push(OfflineRecipient {
+            stored.push(OfflineRecipient {
                 recipient,
                 since: context.at,
                 asked_by: Some(by.clone()),
                 agreed_by: None,
             });
-            context.state.put(&OfflineRecipients(all));
+            context.state.put(&OfflineRecipients(stored));
             ask(context, wish)
         }
     }
 }
 
+/// Requests the approval of a second officer.
 fn ask<S: State>(context: &mut ApplyContext<'_, S>, wish: Wish) -> Result<Reply, ApplyError> {
     if !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
         consent::ask_as_released(context, wish)?;
@@ -110,14 +113,14 @@ fn ask<S: State>(context: &mut ApplyContext<'_, S>, wish: Wish) -> Result<Reply,
 
 fn remove<S: State>(
     context: &mut ApplyContext<'_, S>,
-    all: Vec<OfflineRecipient>,
+    stored: Vec<OfflineRecipient>,
     recipients: &[String],
     keyring: Option<&KeyringRecord>,
 ) -> Result<Reply, ApplyError> {
     check_count("recipients", recipients.len(), OFFLINE_RECIPIENTS_MAX)?;
     for recipient in recipients {
-        check_form(recipient)?;
-        if all.iter().all(|known| known.recipient != *recipient) {
+        check_format(recipient)?;
+        if stored.iter().all(|entry| entry.recipient != *recipient) {
             let why = format!("{recipient} is no offline recipient: see `strongroom keyring recipient list`");
             return Err(Refusal::NotFound(why).into());
         }
@@ -131,39 +134,39 @@ fn remove<S: State>(
             return Err(Refusal::Conflict(why).into());
         }
     }
-    let (removed, left): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|one| recipients.contains(&one.recipient));
-    let is_in_use = |one: &OfflineRecipient| one.waits_until().is_none();
-    if !left.iter().any(is_in_use) {
+    let (removed, remaining): (Vec<_>, Vec<_>) =
+        stored.into_iter().partition(|entry| recipients.contains(&entry.recipient));
+    let is_in_use = |entry: &OfflineRecipient| entry.waits_until().is_none();
+    if !remaining.iter().any(is_in_use) {
         let why =
             "the last offline recipient cannot be removed: run `strongroom keyring recipient add` first";
         return Err(Refusal::Conflict(why.to_owned()).into());
     }
-    let mut rotated = None;
+    let mut new_key_version = None;
     if removed.iter().any(is_in_use) {
-        let recipients = removed.iter().map(|one| one.recipient.clone()).collect();
+        let recipients = removed.iter().map(|entry| entry.recipient.clone()).collect();
         let consent = consent::demand(context, Deed::RemoveRecipients { recipients }, None)?;
         let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
         // The holder of a removed identity may have the data keys, from any earlier backup.
         nodes::check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
         context.state.put(keyring);
-        rotated = Some(keyring.current_key_version);
+        new_key_version = Some(keyring.current_key_version);
         consent.map(|consent| consent.use_up(context)).transpose()?;
     }
     endings::end_requests(
         context,
         |request| matches!(&request.deed, Deed::AddRecipient { recipient } if recipients.contains(recipient)),
     )?;
-    for one in removed {
-        let key_version = rotated.filter(|_| is_in_use(&one));
-        context.audit(AuditEvent::RecipientRemoved { recipient: one.recipient, key_version });
+    for entry in removed {
+        let key_version = new_key_version.filter(|_| is_in_use(&entry));
+        context.audit(AuditEvent::RecipientRemoved { recipient: entry.recipient, key_version });
     }
-    context.state.put(&OfflineRecipients(left));
+    context.state.put(&OfflineRecipients(remaining));
     Ok(Reply::RecipientsChanged)
 }
 
-/// The receiving node has parsed the recipient. This only bounds what is stored and printed.
-fn check_form(recipient: &str) -> Result<(), Invalid> {
+/// Only bounds what is stored and printed. The node that received the request has already parsed the recipient.
+fn check_format(recipient: &str) -> Result<(), Invalid> {
     let is_plain = recipient.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase());
     if is_plain && recipient.starts_with("age1") && recipient.len() <= OFFLINE_RECIPIENT_MAX_BYTES {
         return Ok(());
