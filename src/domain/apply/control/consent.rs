@@ -1,4 +1,4 @@
-//! Asking for a second person, their decision, and the use of their consent.
+//! Requesting an approval, granting or rejecting the request, and using the approval.
 
 use std::collections::BTreeSet;
 
@@ -19,68 +19,71 @@ use crate::values::ids::{Identity, Invalid, MachineId, RequestId, Role, Timestam
 use crate::values::refusal::Refusal;
 use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
-/// What a command wants to do.
+/// A controlled action: what a command is about to do, and on whose behalf. It is used to find the matching approval in
+/// the queue of requests, or to request one.
 pub(crate) struct Wish {
     deed: Deed,
-    /// One machine of the request's list.
+    /// The computer that the action affects, as an entry of a request's list.
     entry: Option<Listed>,
-    /// The first person, and whether only root is a second one.
-    first: (Identity, bool),
-    /// The caller is the first person, and so may be the second one of another's request.
-    is_own: bool,
+    /// The requester, and whether only root on a node may approve.
+    requester: (Identity, bool),
+    /// Whether the caller is the requester. Only then can the command count as approving someone else's request for the
+    /// same action.
+    is_by_caller: bool,
 }
 
-/// The word of two people.
+/// Proof that a requester and an approver have both agreed to an action.
 pub(crate) struct Consent {
     request: Request,
     machine: Option<MachineId>,
-    /// The second person.
+    /// The approver.
     pub second: Identity,
 }
 
 impl Wish {
-    /// A wish of the caller.
+    /// An action that the caller requests.
     pub fn of<S: State>(
         context: &ApplyContext<'_, S>,
         deed: Deed,
         machine: Option<&MachineId>,
     ) -> Result<Self, StateError> {
-        let first = (context.by().clone(), second::is_by_setup(context.state, &context.command.source)?);
+        let requester = (context.by().clone(), second::is_by_setup(context.state, &context.command.source)?);
         let entry = machine.map(|machine| Listed { machine: machine.clone(), users: UserChange::default() });
-        Ok(Self { deed, entry, first, is_own: true })
+        Ok(Self { deed, entry, requester, is_by_caller: true })
     }
 
-    /// The wish of an inviter, whose token the caller has.
+    /// An action on behalf of `inviter`, whose invitation token the caller has presented.
     pub fn of_inviter<S: State>(
         context: &ApplyContext<'_, S>,
         deed: Deed,
         inviter: &Identity,
     ) -> Result<Self, StateError> {
-        // An invitation does not say which profile has made it.
-        let of_setup = second::profiles_of_setup(context.state)?;
-        let needs_root = of_setup.iter().any(|profile| profile.name == inviter.name)
+        // An invitation does not record which profile created it, so compare the inviter's name.
+        let setup_profiles = second::profiles_of_setup(context.state)?;
+        let needs_root = setup_profiles.iter().any(|profile| profile.name == inviter.name)
             && !Mutation::CountSetupsProfile.is_active();
-        Ok(Self { deed, entry: None, first: (inviter.clone(), needs_root), is_own: false })
+        Ok(Self { deed, entry: None, requester: (inviter.clone(), needs_root), is_by_caller: false })
     }
 
-    /// The same, with this change of the users of its machine.
+    /// Adds the change that the action makes to the users of its computer.
     pub fn with_users(mut self, users: &UserChange) -> Self {
         self.entry.iter_mut().for_each(|entry| entry.users = users.clone());
         self
     }
 
-    /// The consent to it. That is the first person's granted request, or the request of another who wants the same as the caller.
+    /// Finds an approval for this action: either the requester's own request has been granted, or someone else has
+    /// requested the same action and the caller may approve that request.
     pub fn consent<S: State>(&self, context: &ApplyContext<'_, S>) -> Result<Option<Consent>, StateError> {
         for request in Request::open_for(context.state, &self.deed, context.at)? {
-            let second = if self.is_sender_of(&request) {
+            let second = if self.is_requester_of(&request) {
                 request.granted_by.clone()
             } else {
-                let may = self.is_own
+                let may_approve = self.is_by_caller
                     && request.check_second(context.state, context.by(), &context.command.source)?.is_ok();
-                may.then(|| context.by().clone())
+                may_approve.then(|| context.by().clone())
             };
             if let Some(second) = second
-                && self.is_in(context, &request)?
+                && self.is_covered_by(context, &request)?
             {
                 let machine = self.entry.as_ref().map(|entry| entry.machine.clone());
                 return Ok(Some(Consent { request, machine, second }));
@@ -89,23 +92,28 @@ impl Wish {
         Ok(None)
     }
 
-    /// Whether a second person has granted it to its first. For a deed of many commands, which uses no consent up.
+    /// Whether the requester's own request for this action has been granted. For actions that span many commands, such
+    /// as an import, and so do not consume their approval.
     pub fn granted<S: State>(&self, context: &ApplyContext<'_, S>) -> Result<bool, StateError> {
         for request in Request::open_for(context.state, &self.deed, context.at)? {
-            if self.is_sender_of(&request) && request.granted_by.is_some() && self.is_in(context, &request)? {
+            if self.is_requester_of(&request)
+                && request.granted_by.is_some()
+                && self.is_covered_by(context, &request)?
+            {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Puts it into the queue, and returns the answer that says so. Asking again changes nothing.
+    /// Queues a request for this action, and returns the denial that tells the caller to wait. Repeating the request
+    /// changes nothing.
     pub fn ask<S: State>(self, context: &mut ApplyContext<'_, S>) -> Result<Denial, ApplyError> {
         let mut waiting = Request::open_for(context.state, &self.deed, context.at)?;
-        waiting.retain(|request| self.is_sender_of(request) && request.granted_by.is_none());
+        waiting.retain(|request| self.is_requester_of(request) && request.granted_by.is_none());
         for request in &waiting {
-            if self.is_in(context, request)? {
-                return Ok(waits(request));
+            if self.is_covered_by(context, request)? {
+                return Ok(pending_denial(request));
             }
         }
         let (mut request, is_new) = match waiting.pop().filter(|request| request.machines < LISTED_MAX) {
@@ -126,14 +134,14 @@ impl Wish {
             entry.put(context.state, &key);
             if !is_new && !Mutation::KeepIdOfList.is_active() {
                 request.revise();
-                // The new machine has as long as the first one had.
+                // The added computer gets as much time for approval as the first one had.
                 request.expires_at = Timestamp(context.at.0.saturating_add(REQUEST_DAYS * DAY_MS));
             }
         }
-        Ok(waits(&store(context, request)))
+        Ok(pending_denial(&store(context, request)))
     }
 
-    /// As [`Wish::ask`], for one list that has all these `machines`. Once that is granted, it grows no more.
+    /// Like [`Wish::ask`], but adds all `machines` to a single request. A granted request is returned unchanged.
     pub fn ask_for_all<S: State>(
         self,
         context: &mut ApplyContext<'_, S>,
@@ -141,7 +149,7 @@ impl Wish {
         lifetime_ms: u64,
     ) -> Result<Request, ApplyError> {
         let open = Request::open_for(context.state, &self.deed, context.at)?;
-        let (mut request, is_new) = match open.into_iter().find(|request| self.is_sender_of(request)) {
+        let (mut request, is_new) = match open.into_iter().find(|request| self.is_requester_of(request)) {
             Some(request) if request.granted_by.is_some() => return Ok(request),
             Some(request) => (request, false),
             None => {
@@ -172,17 +180,21 @@ impl Wish {
 
     fn new_request<S: State>(&self, context: &mut ApplyContext<'_, S>) -> Result<Request, ApplyError> {
         denials::admit(context)?;
-        let mut own = Request::queue(context.state, context.at)?;
-        own.retain(|request| request.asked_by.person() == self.first.0.person());
-        if own.len() >= REQUESTS_OF_ONE_MAX {
-            let oldest = own.iter().find(|request| request.granted_by.is_none()).unwrap_or(&own[0]).id;
+        let mut open_requests = Request::queue(context.state, context.at)?;
+        open_requests.retain(|request| request.asked_by.person() == self.requester.0.person());
+        if open_requests.len() >= REQUESTS_OF_ONE_MAX {
+            let oldest = open_requests
+                .iter()
+                .find(|request| request.granted_by.is_none())
+                .unwrap_or(&open_requests[0])
+                .id;
             endings::end_requests(context, |request| request.id == oldest)?;
         }
         if endings::delete_ended(context)? >= REQUESTS_MAX {
             return Err(Denial::QueueFull.into());
         }
         let id = RequestId::derived(&[b"request", &context.heads.audit.hash]);
-        let request = Request::new(id, self.deed.clone(), self.first.clone(), context.at);
+        let request = Request::new(id, self.deed.clone(), self.requester.clone(), context.at);
         context.audit(Grown::Added(AddedEvent::RequestMade {
             request: id,
             kind: request.deed.kind().to_owned(),
@@ -193,11 +205,15 @@ impl Wish {
         Ok(request)
     }
 
-    fn is_sender_of(&self, request: &Request) -> bool {
-        request.asked_by.person() == self.first.0.person() && request.needs_root == self.first.1
+    fn is_requester_of(&self, request: &Request) -> bool {
+        request.asked_by.person() == self.requester.0.person() && request.needs_root == self.requester.1
     }
 
-    fn is_in<S: State>(&self, context: &ApplyContext<'_, S>, request: &Request) -> Result<bool, StateError> {
+    fn is_covered_by<S: State>(
+        &self,
+        context: &ApplyContext<'_, S>,
+        request: &Request,
+    ) -> Result<bool, StateError> {
         let Some(entry) = &self.entry else { return Ok(true) };
         Ok(request
             .entry_of(context.state, &entry.machine)?
@@ -206,18 +222,19 @@ impl Wish {
 }
 
 impl Consent {
-    /// The first person.
+    /// The requester.
     pub fn first(&self) -> &Identity {
         &self.request.asked_by
     }
 
-    /// Notes that the deed is done, so that nobody does it again.
+    /// Consumes the approval, so that the action cannot be performed a second time.
     pub fn use_up<S: State>(self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
         let Self { request, machine, second } = self;
-        // The record of a purge or a new recipient names the first person itself.
-        let is_on_record = request.granted_by.as_ref() == Some(&second)
+        // An explicit grant is already audited, and the audit record of a purge or a new recipient names the requester
+        // itself.
+        let is_audited = request.granted_by.as_ref() == Some(&second)
             || matches!(request.deed, Deed::Purge | Deed::AddRecipient { .. });
-        if !is_on_record {
+        if !is_audited {
             audit_decision(context, &request, true);
         }
         match machine {
@@ -228,7 +245,8 @@ impl Consent {
     }
 }
 
-/// With the control on, lets the caller go on only with a consent to `deed`, which this uses up. Root needs nobody.
+/// While two-person control is on, requires an approval for `deed` and consumes it. Without one, queues a request and
+/// fails. Root on a node needs no approval.
 pub(crate) fn guard<S: State>(
     context: &mut ApplyContext<'_, S>,
     deed: Deed,
@@ -237,7 +255,8 @@ pub(crate) fn guard<S: State>(
     demand(context, deed, machine)?.map_or(Ok(()), |consent| Ok(consent.use_up(context)?))
 }
 
-/// As [`guard`], for a command that may take several entries. It uses the consent up at its end.
+/// Like [`guard`], for a command that may span several log entries. The caller consumes the approval after the last
+/// step.
 pub(crate) fn demand<S: State>(
     context: &mut ApplyContext<'_, S>,
     deed: Deed,
@@ -249,7 +268,7 @@ pub(crate) fn demand<S: State>(
     obtain(context, Wish::of(context, deed, machine)?).map(Some)
 }
 
-/// The consent to `wish`. Without one, the wish is asked for and the command ends.
+/// Returns the approval for the action. If there is none, queues a request and fails the command.
 pub(crate) fn obtain<S: State>(context: &mut ApplyContext<'_, S>, wish: Wish) -> Result<Consent, ApplyError> {
     match wish.consent(context)? {
         Some(consent) => Ok(consent),
@@ -257,22 +276,24 @@ pub(crate) fn obtain<S: State>(context: &mut ApplyContext<'_, S>, wish: Wish) ->
     }
 }
 
-/// Asks for a deed that takes two people in any case. With the control off, its released command succeeds meanwhile.
+/// Requests approval for an action that always needs two people. While two-person control is off, the command reports
+/// success although the request is still pending, as it did in earlier releases.
 pub(crate) fn ask_as_released<S: State>(
     context: &mut ApplyContext<'_, S>,
     wish: Wish,
 ) -> Result<(), ApplyError> {
-    let waits = wish.ask(context)?;
-    if control::is_on(context.state)? { Err(waits.into()) } else { Ok(()) }
+    let pending = wish.ask(context)?;
+    if control::is_on(context.state)? { Err(pending.into()) } else { Ok(()) }
 }
 
-/// Grants or rejects `request`. The inner error is a refusal of the caller, who may approve some requests.
+/// Grants or rejects `request`. The caller has a role that can approve requests; the inner error says why this decision
+/// is refused.
 pub(crate) fn decide<S: State>(
     context: &mut ApplyContext<'_, S>,
     request: Request,
     decide: &DecideApproval,
 ) -> Result<Result<(), Refusal>, StateError> {
-    // Saying no takes one person, who may be the sender.
+    // Rejecting takes only one person, who may be the requester.
     let is_own_list = request.deed.is_many() && request.asked_by.person() == context.by().person();
     let may_reject = !decide.granted && (context.by().role == Role::Officer || is_own_list);
     if !may_reject
@@ -290,11 +311,11 @@ pub(crate) fn decide<S: State>(
         let why = format!("the list of that request has grown: look at request {id}, and grant that");
         return Ok(Err(Refusal::Conflict(why)));
     }
-    // The policy names those who grant many keys, and may have changed since.
+    // The policy lists who may approve requests for many keys, and may have changed since an earlier grant.
     let policy = lookup::policy(context.state)?;
-    let holds =
+    let is_valid_approver =
         |by: &Identity| !request.deed.is_many() || policy.may_approve(by, &request.asked_by.person()).is_ok();
-    if request.granted_by.as_ref().is_some_and(holds) {
+    if request.granted_by.as_ref().is_some_and(is_valid_approver) {
         return Ok(Err(Refusal::Conflict(format!("request {id} is granted already"))));
     }
     audit_decision(context, &request, true);
@@ -321,6 +342,6 @@ fn audit_decision<S: State>(context: &mut ApplyContext<'_, S>, request: &Request
     }));
 }
 
-fn waits(request: &Request) -> Denial {
+fn pending_denial(request: &Request) -> Denial {
     Denial::Waits { request: request.id, until: request.expires_at }
 }

@@ -1,5 +1,5 @@
-//! What ends a consent: its use, a rejection, its time, the revocation or release of one of its two people, a CA's
-//! revocation list, and a restore.
+//! Invalidates requests and approvals. That happens when one is used, is rejected or expires, when the requester or
+//! approver is revoked or their name is released, when a CA publishes a revocation list, and after a restore.
 
 use super::consent::store;
 use crate::access::approval::{APPROVALS_MAX, Approval};
@@ -15,39 +15,40 @@ use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, State, StateError};
 use crate::values::ids::{Identity, MachineId, Role, Timestamp};
 
-/// Most machines of ended requests that one command deletes. A later one goes on.
+/// The maximum number of listed computers that one command deletes from ended requests. A later command continues.
 const DELETED_PER_ENTRY_MAX: usize = 4_096;
-/// Exemptions that are read at once.
+/// The number of exemptions that are read at once.
 const PAGE_ROWS: usize = 1_024;
 
-/// Ends what `person` has asked for or granted. Returns whether there was anything.
+/// Cancels the requests of `person` and takes back their grants. Returns whether there were any.
 pub(crate) fn end_consents_of<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &str,
 ) -> Result<bool, StateError> {
-    let is_gone = |by: &Identity| by.role != Role::Node && by.person() == person;
+    let has_lost_access = |by: &Identity| by.role != Role::Node && by.person() == person;
     Ok(is_enforced(context)?
-        && (end_consents(context, &is_gone)? | end_exemption_requests(context, &is_gone)?))
+        && (end_consents(context, &has_lost_access)? | end_exemption_requests(context, &has_lost_access)?))
 }
 
 fn is_enforced<S: State>(context: &ApplyContext<'_, S>) -> Result<bool, StateError> {
     Ok(!legacy::SIX_SECOND_PERSONS.holds(context.state)? && !Mutation::KeepConsents.is_active())
 }
 
-/// Ends the requests of those whom `is_gone` selects, and takes back their grants. Returns whether there were any.
+/// Cancels the requests of everyone whom `has_lost_access` selects, and takes back their grants. Returns whether there
+/// were any.
 pub(crate) fn end_consents<S: State>(
     context: &mut ApplyContext<'_, S>,
-    is_gone: &dyn Fn(&Identity) -> bool,
+    has_lost_access: &dyn Fn(&Identity) -> bool,
 ) -> Result<bool, StateError> {
-    end(context, is_gone, is_gone)
+    end_requests_and_grants(context, has_lost_access, has_lost_access)
 }
 
-/// Takes back all grants. Their requests wait for a second person again.
+/// Takes back all grants, so that their requests await approval again.
 pub(crate) fn take_back_grants<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
-    end(context, &|_| false, &|_| true).map(drop)
+    end_requests_and_grants(context, &|_| false, &|_| true).map(drop)
 }
 
-fn end<S: State>(
+fn end_requests_and_grants<S: State>(
     context: &mut ApplyContext<'_, S>,
     loses_requests: &dyn Fn(&Identity) -> bool,
     loses_grants: &dyn Fn(&Identity) -> bool,
@@ -79,20 +80,21 @@ fn end<S: State>(
     Ok(has_ended)
 }
 
-/// An exemption guards no key, so a restore keeps its request.
+/// Cancels requests for exemptions. This is a separate step because a restore keeps them: an exemption gives access to
+/// no key.
 fn end_exemption_requests<S: State>(
     context: &mut ApplyContext<'_, S>,
-    is_gone: &dyn Fn(&Identity) -> bool,
+    has_lost_access: &dyn Fn(&Identity) -> bool,
 ) -> Result<bool, StateError> {
     let (mut after, mut has_ended) = (None, false);
     while let page = context.state.rows::<Exemption>(&[], after.as_deref(), PAGE_ROWS)?
         && let Some(last) = page.last()
     {
         after = Some(last.key());
-        for known in
-            page.into_iter().filter(|known| known.request.as_ref().is_some_and(|own| is_gone(&own.by)))
-        {
-            crate::apply::compliance::exemption::store(context, &Exemption { request: None, ..known });
+        for exemption in page.into_iter().filter(|exemption| {
+            exemption.request.as_ref().is_some_and(|request| has_lost_access(&request.by))
+        }) {
+            crate::apply::compliance::exemption::store(context, &Exemption { request: None, ..exemption });
             has_ended = true;
         }
     }
@@ -106,14 +108,14 @@ pub(crate) fn end_requests<S: State>(
 ) -> Result<(), StateError> {
     for request in Request::queue(context.state, context.at)?.into_iter().filter(is_ended) {
         if let Deed::AddRecipient { recipient } = &request.deed {
-            drop_waiting_recipients(context, |own| own == recipient)?;
+            drop_waiting_recipients(context, |waiting| waiting == recipient)?;
         }
         store(context, Request { expires_at: Timestamp(0), ..request });
     }
     delete_ended(context).map(drop)
 }
 
-/// Takes `machine` off the requests for `deed`. A request ends with its last machine.
+/// Removes `machine` from the requests for `deed`. A request is deleted with its last computer.
 pub(crate) fn strike<S: State>(
     context: &mut ApplyContext<'_, S>,
     deed: &Deed,
@@ -132,9 +134,9 @@ pub(crate) fn strike<S: State>(
     Ok(())
 }
 
-/// Deletes the requests that have ended, as far as one command may. Returns how many are left, open or not.
+/// Deletes ended requests, up to the limit for one command. Returns how many requests remain stored, open or not.
 pub(super) fn delete_ended<S: State>(context: &mut ApplyContext<'_, S>) -> Result<usize, StateError> {
-    let (mut left, mut budget) = (0, DELETED_PER_ENTRY_MAX);
+    let (mut remaining, mut budget) = (0, DELETED_PER_ENTRY_MAX);
     for request in Request::list(context.state, &[], None, REQUESTS_MAX)? {
         if !request.is_open(context.state, context.at)? {
             for entry in request.listed(context.state, None, budget)? {
@@ -146,21 +148,21 @@ pub(super) fn delete_ended<S: State>(context: &mut ApplyContext<'_, S>) -> Resul
                 continue;
             }
         }
-        left += 1;
+        remaining += 1;
     }
-    Ok(left)
+    Ok(remaining)
 }
 
-/// Takes the selected recipients off the released list, if they only wait there.
+/// Removes the selected recipients from [`OfflineRecipients`], if they are still awaiting approval.
 pub(crate) fn drop_waiting_recipients<S: State>(
     context: &mut ApplyContext<'_, S>,
     is_dropped: impl Fn(&str) -> bool,
 ) -> Result<(), StateError> {
-    let Some(OfflineRecipients(mut all)) = context.state.row(ONLY_ROW)? else { return Ok(()) };
-    let count = all.len();
-    all.retain(|one| one.waits_until().is_none() || !is_dropped(&one.recipient));
-    if all.len() < count {
-        context.state.put(&OfflineRecipients(all));
+    let Some(OfflineRecipients(mut recipients)) = context.state.row(ONLY_ROW)? else { return Ok(()) };
+    let count = recipients.len();
+    recipients.retain(|entry| entry.waits_until().is_none() || !is_dropped(&entry.recipient));
+    if recipients.len() < count {
+        context.state.put(&OfflineRecipients(recipients));
     }
     Ok(())
 }

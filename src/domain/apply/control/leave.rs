@@ -1,7 +1,9 @@
-//! With the control on, one person's imports may take only so much from users in a day: their machines, their keys, the links of
-//! their names, the group of their desk, or a reveal without an approval.
+//! The daily limit on imports. While two-person control is on, one person's imports may make only a limited number of
+//! changes a day that take something from users: their computers, their keys, the links between their names, the group
+//! that their help desk serves, or the right to a reveal without approval.
 //!
-//! A change beyond that is left out, and listed in a request. The rest of its row takes effect, so no key waits for anybody.
+//! A change over the limit is skipped and listed in a request for approval. The rest of its row still takes effect, so
+//! escrowing a key never waits for an approver.
 
 use super::consent::Wish;
 use crate::access::control::request::UserChange;
@@ -19,55 +21,58 @@ use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Role, Timestamp};
 use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
-/// The leave for one change.
+/// A permit to make one change. Consume it with [`Leave::use_up`] when the change is made.
 #[must_use]
 pub(crate) struct Leave {
-    /// The row that counts it, unless it is free.
-    tally: Option<Vec<u8>>,
+    /// The row key of the daily counter. `None` if the change is not counted.
+    counter: Option<Vec<u8>>,
 }
 
 impl Leave {
-    /// The leave for a change of the keys, the groups or the links of `machine`, which `what` describes.
+    /// Requests a permit to change the keys, groups or name links of `machine`. `what` describes the change to the
+    /// approver.
     pub fn for_other<S: State>(
         context: &mut ApplyContext<'_, S>,
         machine: &MachineId,
         what: String,
     ) -> Result<Option<Self>, StateError> {
-        Self::ask(context, machine, &other(what), 1)
+        Self::ask(context, machine, &other_change(what), 1)
     }
 
-    /// Whether a second person has granted that change.
+    /// Whether an approver has granted the change that `what` describes.
     pub fn is_granted<S: State>(
         context: &ApplyContext<'_, S>,
         machine: &MachineId,
         what: String,
     ) -> Result<bool, StateError> {
-        let change = other(what);
+        let change = other_change(what);
         Ok(control::is_on(context.state)?
             && Wish::of(context, Deed::ImportUsers, Some(machine))?.with_users(&change).granted(context)?)
     }
 
-    /// `None` if the change must wait, because fewer than `needed` are left for today. It is then listed in a request.
+    /// Requests a permit for `change`. If it is not approved and fewer than `needed` changes are left for today, lists
+    /// it in a request for approval and returns `None`.
     pub fn ask<S: State>(
         context: &mut ApplyContext<'_, S>,
         machine: &MachineId,
         change: &UserChange,
         needed: u64,
     ) -> Result<Option<Self>, StateError> {
-        let (free, deed) = (Some(Self { tally: None }), deed_of(context));
+        let (uncounted, deed) = (Some(Self { counter: None }), deed_of(context));
         if !control::is_on(context.state)? || Mutation::LetImportsChangeAll.is_active() {
-            return Ok(free);
+            return Ok(uncounted);
         }
-        // An undo is granted whole.
+        // An undo is approved as a whole, so its request lists no computers.
         let listed = (deed == Deed::ImportUsers).then_some(machine);
         let wish = Wish::of(context, deed, listed)?.with_users(change);
-        // A consent lasts until its request expires, because several rows may be about one machine.
+        // The approval is not consumed but lasts until its request expires, because several rows may affect one
+        // computer.
         if wish.granted(context)? {
-            return Ok(free);
+            return Ok(uncounted);
         }
-        let tally = tally_of(context, change.other.is_empty() || !change.ended.is_empty());
-        if room(context, &tally)? >= needed {
-            return Ok(Some(Self { tally: Some(tally) }));
+        let counter = counter_key(context, change.other.is_empty() || !change.ended.is_empty());
+        if remaining_today(context, &counter)? >= needed {
+            return Ok(Some(Self { counter: Some(counter) }));
         }
         context.imported.waits = Some(match wish.ask(context) {
             Ok(denial) | Err(ApplyError::Denied(denial)) => denial,
@@ -76,18 +81,19 @@ impl Leave {
         Ok(None)
     }
 
-    /// Counts the change. A command that must come again with a sealing has not made it yet.
+    /// Counts the change against the daily limit. Do not call this if the command first has to be resubmitted with a
+    /// resealed secret, because the change has not been made yet.
     pub fn use_up<S: State>(self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
-        if let Some(tally) = self.tally {
-            let mut changes = UserChanges::read(context.state, &tally)?.unwrap_or_default();
+        if let Some(counter) = self.counter {
+            let mut changes = UserChanges::read(context.state, &counter)?.unwrap_or_default();
             changes.slots.count(context.at);
-            changes.put(context.state, &tally);
+            changes.put(context.state, &counter);
         }
         Ok(())
     }
 }
 
-/// Whether the caller may make the change of [`Leave::for_other`] now. If so, it is counted.
+/// Requests a permit as [`Leave::for_other`] does, and consumes it at once. Returns whether the change is allowed.
 pub(crate) fn may_change<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
@@ -97,15 +103,16 @@ pub(crate) fn may_change<S: State>(
     leave.use_up(context).map(|()| true)
 }
 
-/// With the control on, an undo that would not get through needs a second person before it withdraws the first key.
+/// While two-person control is on, an undo that would exceed the daily limit requires approval before it withdraws its
+/// first key.
 pub(crate) fn guard_undo<S: State>(
     context: &mut ApplyContext<'_, S>,
     log: &ImportLog,
 ) -> Result<(), ApplyError> {
     let fits = match log.undone_at {
         None => {
-            log.keys <= room(context, &tally_of(context, false))?
-                && log.machines <= room(context, &tally_of(context, true))?
+            log.keys <= remaining_today(context, &counter_key(context, false))?
+                && log.machines <= remaining_today(context, &counter_key(context, true))?
         }
         Some(_) => log.keys.max(log.machines) <= USER_CHANGES_PER_DAY,
     };
@@ -116,18 +123,18 @@ pub(crate) fn guard_undo<S: State>(
     if wish.granted(context)? { Ok(()) } else { Err(wish.ask(context)?.into()) }
 }
 
-/// Whether the caller is an importer, and not a device with that role.
+/// Whether the caller has the importer role and is not an enrolled device.
 pub(crate) fn is_importer<S: State>(context: &ApplyContext<'_, S>) -> bool {
     context.by().role == Role::Importer && context.command.source.device().is_none()
 }
 
-/// When this import began, but at most a day ago: an importer may use the id of an old one again.
+/// When the current import began, but at most a day ago, because an importer can reuse the ID of an old import.
 pub(crate) fn began_at<S: State>(context: &ApplyContext<'_, S>) -> Result<Timestamp, StateError> {
     let began = imports::log(context)?.map_or(context.at, |log| log.began_at);
     Ok(began.max(Timestamp(context.at.0.saturating_sub(DAY_MS))))
 }
 
-/// From the start of this import until a request of now would expire.
+/// The period from the start of the current import until a request made now would expire.
 pub(super) fn waiting_time<S: State>(context: &ApplyContext<'_, S>) -> Result<WaitingTime, StateError> {
     Ok(WaitingTime {
         since: began_at(context)?,
@@ -135,8 +142,8 @@ pub(super) fn waiting_time<S: State>(context: &ApplyContext<'_, S>) -> Result<Wa
     })
 }
 
-/// A change that is none of the users, as `what` describes it.
-pub(super) fn other(what: String) -> UserChange {
+/// A change to something other than the users of a computer, described by `what`.
+pub(super) fn other_change(what: String) -> UserChange {
     UserChange { other: [what].into(), ..UserChange::default() }
 }
 
@@ -149,13 +156,13 @@ pub(super) fn deed_of<S: State>(context: &ApplyContext<'_, S>) -> Deed {
     }
 }
 
-/// The key of the row that counts the caller's changes of users, or their other changes.
-fn tally_of<S: State>(context: &ApplyContext<'_, S>, is_of_users: bool) -> Vec<u8> {
+/// The row key of the caller's daily counter. Changes of users and all other changes have separate counters.
+fn counter_key<S: State>(context: &ApplyContext<'_, S>, is_of_users: bool) -> Vec<u8> {
     [context.by().person().as_bytes(), if is_of_users { b"" } else { b"\0" }].concat()
 }
 
-/// How many more changes the row `tally` takes today.
-fn room<S: State>(context: &ApplyContext<'_, S>, tally: &[u8]) -> Result<u64, StateError> {
-    let changes = UserChanges::read(context.state, tally)?.unwrap_or_default();
+/// How many more changes `counter` allows today.
+fn remaining_today<S: State>(context: &ApplyContext<'_, S>, counter: &[u8]) -> Result<u64, StateError> {
+    let changes = UserChanges::read(context.state, counter)?.unwrap_or_default();
     Ok(USER_CHANGES_PER_DAY.saturating_sub(changes.slots.within(DAY_MS, context.at)))
 }

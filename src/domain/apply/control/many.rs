@@ -17,7 +17,7 @@ use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
 use crate::values::ids::{Identity, RequestId, Timestamp};
 
-/// Makes a request, or adds machines to it until it is granted. Asking again changes nothing.
+/// Creates a request, or adds computers to it until it is granted. Repeating the command changes nothing.
 pub(crate) fn ask<S: State>(context: &mut ApplyContext<'_, S>, asked: &AskMany) -> Result<Reply, ApplyError> {
     check_count("machines", asked.machines.len(), ASKED_PER_ENTRY_MAX)?;
     let policy = lookup::policy(context.state)?;
@@ -29,7 +29,8 @@ pub(crate) fn ask<S: State>(context: &mut ApplyContext<'_, S>, asked: &AskMany) 
 
 /// Audits each key of a page, and makes its rotation due. The reply names the first key.
 ///
-/// No key counts towards a limit, or as a recovery of its machine: an unusual recovery would halt the agents of its group.
+/// These keys count neither against a reveal limit nor as recoveries of their computers, because an unusual number of
+/// recoveries would halt the agents of a group.
 pub(crate) fn show<S: State>(
     context: &mut ApplyContext<'_, S>,
     page: &RevealMany,
@@ -38,23 +39,23 @@ pub(crate) fn show<S: State>(
     many::check_role(by)?;
     check_count("keys", page.keys.len(), PAGE_KEYS_MAX)?;
     let mut open = ManyRequest::stored(context.state, at)?.into_iter();
-    let granted = open.find(|own| own.request.has_had_id(page.request) && own.is_of(by));
+    let granted = open.find(|stored| stored.request.has_had_id(page.request) && stored.is_of(by));
     let granted = granted.ok_or_else(|| many::gone(page.request))?;
     let (policy, members) = (lookup::policy(context.state)?, context.command.source.members(context.state)?);
     let second = granted.second(&policy)?;
     let keys =
         granted.covered(context.state, (&policy, &members), &page.keys, at)?.ok_or_else(many::changed)?;
-    // Only now: a retry too needs a consent that still holds.
+    // Checked only after the approval, because a retry also needs an approval that is still valid.
     let policy_version = lookup::policy_version(context.state)?;
     if let Some(Reply::Repeatable(shown, limit)) = requests::answered(context)?
         && limit.covers(at, policy_version)
     {
         return Ok(Reply::Revealed(shown));
     }
-    // The record after that of the first approval.
+    // The sequence number of the first `Reveal` record, which follows the first `ApprovalUsed`.
     let audit_sequence = context.heads.audit.sequence + 2;
     for key in &keys {
-        // Readers of the trail find the second person of a reveal in the record before it.
+        // Readers of the audit trail expect the approver of a reveal in the preceding record.
         context.audit(AuditEvent::ApprovalUsed {
             approval: granted.request.id,
             key_id: key.id,
@@ -72,7 +73,7 @@ pub(crate) fn show<S: State>(
         });
         copies::disclose(context, key, at)?;
     }
-    count(context, keys.len(), at)?;
+    count_shown_keys(context, keys.len(), at)?;
     let shown = Revealed { key_id: page.keys[0], audit_sequence, at, position: context.position };
     let limit = RepeatLimit { shown_at: at, approved_until: None, policy_version };
     requests::remember(context, Reply::Repeatable(shown.clone(), limit))?;
@@ -92,7 +93,8 @@ pub(crate) fn note_grant<S: State>(
     Ok(())
 }
 
-/// Counts one of many keys that a node has shown without a quorum, and audits its second person. The caller audits the reveal next.
+/// Counts a key of such a request that a node revealed without a quorum, and audits its approver. The caller must audit
+/// the reveal next.
 pub(crate) fn note_journalled<S: State>(
     context: &mut ApplyContext<'_, S>,
     reveal: &DegradedReveal,
@@ -109,10 +111,10 @@ pub(crate) fn note_journalled<S: State>(
             granted_by,
         });
     }
-    count(context, 1, reveal.at.min(context.at))
+    count_shown_keys(context, 1, reveal.at.min(context.at))
 }
 
-fn count<S: State>(
+fn count_shown_keys<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: usize,
     shown_at: Timestamp,

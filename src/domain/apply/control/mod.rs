@@ -2,14 +2,14 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `consent` | asking for a second person, their decision, and the use of their consent |
-//! | `endings` | what ends a consent |
-//! | `leave` | how much one person's imports may change in a day |
+//! | `consent` | requesting an approval, granting or rejecting it, and using it |
+//! | `endings` | the events that invalidate a request or an approval |
+//! | `leave` | the daily limit on changes by one person's imports |
 //! | `many` | requests for many keys, and their pages |
-//! | `names` | the names, units and links in imports |
+//! | `names` | imported names, OUs and name links that count against that limit |
 //! | `need` | how a key keeps its need for approval |
-//! | `upgrade` | the requests of level 12 |
-//! | `users` | the users in imports |
+//! | `upgrade` | migration of the requests that were pending at feature level 12 |
+//! | `users` | imported changes to the users of a computer |
 
 pub(super) mod consent;
 pub(super) mod endings;
@@ -29,7 +29,7 @@ use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
 
-/// Switches the control on or off.
+/// Switches two-person control on or off. Switching it off requires approval.
 pub(super) fn switch<S: State>(context: &mut ApplyContext<'_, S>, is_on: bool) -> Result<Reply, ApplyError> {
     context.check_role_or_member(Operation::SetPolicy, "does not switch two-person control")?;
     if let Some(reply) = requests::answered(context)? {
@@ -47,7 +47,7 @@ pub(in crate::apply) fn set<S: State>(
     is_on: bool,
 ) -> Result<(), StateError> {
     if control::is_on(context.state)? != is_on {
-        // What was agreed under one set of rules is not carried out under the other.
+        // Requests and approvals from before the switch must not be used under the new rules.
         endings::end_requests(context, |_| true)?;
         Control { is_on, since: context.at, by: context.by().clone() }.put(context.state, ONLY_ROW);
         context.audit(Grown::Added(AddedEvent::ControlSwitched { is_on }));

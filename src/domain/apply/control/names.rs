@@ -1,9 +1,10 @@
-//! The names, units and links in an import that need a [`Leave`], because they change who must approve a reveal, or which desk has a
-//! machine. No import takes back a need for approval, so one could otherwise make the desk ask for every key.
+//! Imported names, OUs and name links that need a [permit](Leave), because they change whether a reveal requires
+//! approval, or which help desk serves a computer. No import can remove a need for approval, so without this limit one
+//! import could make the help desk request approval for every key.
 
 use std::collections::BTreeSet;
 
-use super::leave::{Leave, began_at, is_importer, may_change, other, waiting_time};
+use super::leave::{Leave, began_at, is_importer, may_change, other_change, waiting_time};
 use crate::access::MachineAccess;
 use crate::access::control::need::Demands;
 use crate::access::control::{self, USER_CHANGES_PER_DAY};
@@ -19,7 +20,7 @@ use crate::reports::lookup;
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, UserName};
 
-/// What a row calls a machine.
+/// A name, domain or OU that an imported row gives to a computer.
 #[derive(Clone, Copy)]
 pub(crate) enum Naming<'a> {
     /// A host name or a serial number.
@@ -45,8 +46,8 @@ impl Naming<'_> {
     }
 }
 
-/// Which of these `namings` the caller may give the machine now. The keys that the import brings need their approval even while one
-/// of them waits.
+/// For each of the `namings`, whether the caller may give it to the computer now. The keys of this import require
+/// approval under the matching patterns even while a naming itself awaits approval.
 pub(crate) fn may_name<S: State, const N: usize>(
     context: &mut ApplyContext<'_, S>,
     rights: &mut Rights,
@@ -55,40 +56,43 @@ pub(crate) fn may_name<S: State, const N: usize>(
     if !is_importer(context) || !control::is_on(context.state)? {
         return Ok([true; N]);
     }
-    let targets = namings.map(|own| own.targets(&rights.machine));
+    let targets = namings.map(|naming| naming.targets(&rights.machine));
     if targets.iter().all(Option::is_none) {
         return Ok([true; N]);
     }
     let policy = lookup::policy(context.state)?;
     let demands = Demands::of(&policy);
-    let each = targets.map(|own| own.map(|own| demands.matching(&own)).unwrap_or_default());
-    let found = BTreeSet::from_iter(each.iter().flatten().cloned());
+    let matches_per_naming =
+        targets.map(|target| target.map(|target| demands.matching(&target)).unwrap_or_default());
+    let found = BTreeSet::from_iter(matches_per_naming.iter().flatten().cloned());
     let what = new_needs(context, &rights.machine, &demands, &found)?;
     let may = what.map_or(Ok(true), |what| may_change(context, &rights.machine, what))?;
-    // Also a naming that may stand here can wait, because it takes the machine from a group.
+    // Remember the patterns even if the naming is allowed here: it may still have to wait because it removes the
+    // computer from a group.
     if !found.is_empty() && lookup::machine(context.state, &rights.machine)?.is_some() {
         let now = waiting_time(context)?;
         let (time, kept) = rights.usage.imported_needs.get_or_insert_with(|| (now, Vec::new()));
         *time = time.with(now);
         demands.keep(kept, found);
     }
-    Ok(each.map(|own| may || own.is_empty()))
+    Ok(matches_per_naming.map(|matched| may || matched.is_empty()))
 }
 
-/// As [`may_name`], for the first domain of a machine whose access is not open.
+/// Like [`may_name`], for the first domain of a computer for which the caller has no [`AccessEdit`] open.
 pub(crate) fn may_give_domain<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
     domain: &str,
 ) -> Result<bool, StateError> {
-    let is_guarded = is_importer(context) && control::is_on(context.state)?;
-    let Some(machine) = lookup::machine(context.state, id)?.filter(|_| is_guarded) else { return Ok(true) };
+    let is_limited = is_importer(context) && control::is_on(context.state)?;
+    let Some(machine) = lookup::machine(context.state, id)?.filter(|_| is_limited) else { return Ok(true) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
     let [may] = may_name(context, &mut edit.access, [Naming::Domain(domain)])?;
     edit.finish(context).map(|()| may)
 }
 
-/// Describes the need by the patterns `found`, if a key of the machine is older than this import and needs no approval yet.
+/// Describes for the approver that the patterns `found` make existing keys require approval. `None` unless the computer
+/// has a key that is older than this import and requires no approval yet.
 pub(super) fn new_needs<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
@@ -100,8 +104,8 @@ pub(super) fn new_needs<S: State>(
         && let Some(machine) = lookup::machine(rows, id)?
     {
         let began = began_at(context)?;
-        for known in keys_of(rows, &machine)?.iter().filter(|known| known.key.escrowed_at < began) {
-            if !demands.apply_to(rows, &known.key, context.at)? {
+        for stored in keys_of(rows, &machine)?.iter().filter(|stored| stored.key.escrowed_at < began) {
+            if !demands.apply_to(rows, &stored.key, context.at)? {
                 let patterns = Vec::from_iter(found.iter().map(String::as_str)).join(", ");
                 return Ok(Some(format!("its keys come to need an approval, by {patterns}")));
             }
@@ -110,7 +114,8 @@ pub(super) fn new_needs<S: State>(
     Ok(None)
 }
 
-/// Whether an import may give a machine this unit or description. A desk that is limited to a group which it leaves would lose it.
+/// Whether an import may give a computer this OU or inventory record. If the computer leaves a group as a result, a
+/// help desk that is limited to that group loses access to it.
 pub(crate) fn may_regroup<S: State>(
     context: &mut ApplyContext<'_, S>,
     access: &MachineAccess,
@@ -124,8 +129,8 @@ pub(crate) fn may_regroup<S: State>(
     let before = PatternTargets::without_reports(id, stored.as_ref(), Some(access));
     let after = PatternTargets::without_reports(id, described.or(stored.as_ref()), None);
     let after = PatternTargets { units: patterns::units(unit), ..after };
-    let keeps = |old: &[String], new: &[String]| old.iter().all(|own| new.contains(own));
-    if keeps(&before.machine_names, &after.machine_names) && keeps(&before.units, &after.units) {
+    let keeps_all = |old: &[String], new: &[String]| old.iter().all(|name| new.contains(name));
+    if keeps_all(&before.machine_names, &after.machine_names) && keeps_all(&before.units, &after.units) {
         return Ok(true);
     }
     let left = policy.machine_groups().filter(|(_, patterns)| {
@@ -136,10 +141,12 @@ pub(crate) fn may_regroup<S: State>(
     Ok(left.is_empty() || may_change(context, id, format!("it leaves the group {left}"))?)
 }
 
-/// Whether an import may turn the person `before` into `after`. That matters for each name that has a machine: the desk finds its
-/// user by the links, and a new link can end the guess that a name is the same in two domains.
+/// Whether an import may change a person's linked names from `before` to `after`. This matters for every name that has
+/// a computer: the help desk finds users through the links, and a new link can disprove the assumption that the same
+/// name in two domains is one person.
 ///
-/// The links of a `leaver` count as the end of a user, so that other links do not keep that end waiting.
+/// The links of a `leaver` are counted as a change of users, so that other links, which have their own counter, cannot
+/// delay the leaver's removal.
 pub(crate) fn may_link<S: State>(
     context: &mut ApplyContext<'_, S>,
     before: Option<&Person>,
@@ -149,26 +156,26 @@ pub(crate) fn may_link<S: State>(
     if !control::is_on(context.state)? {
         return Ok(true);
     }
-    let (policy, mut is_guarded) = (lookup::policy(context.state)?, false);
+    let (policy, mut needs_approval) = (lookup::policy(context.state)?, false);
     let (domains, demands) = (&policy.domains, Demands::of(&policy));
-    for own in after.names.iter().filter(|_| demands.names_people()) {
-        is_guarded |= !demands.on_user(context.state, &own.name)?.is_empty();
+    for entry in after.names.iter().filter(|_| demands.names_people()) {
+        needs_approval |= !demands.on_user(context.state, &entry.name)?.is_empty();
     }
     let names = before.into_iter().chain([after]).flat_map(|person| &person.names);
-    let linked = Vec::from_iter(after.names.iter().map(|own| own.name.to_string())).join(", ");
+    let linked = Vec::from_iter(after.names.iter().map(|entry| entry.name.to_string())).join(", ");
     let mut rows = Vec::new();
-    for name in BTreeSet::from_iter(names.flat_map(|own| domains.names_of(&own.name))) {
-        // A link to a guarded name makes the keys of all its machines need an approval.
-        let adds_need = is_guarded && demands.on_user(context.state, &name)?.is_empty();
-        let most = if adds_need { USER_CHANGES_PER_DAY as usize + 1 } else { 1 };
-        rows.extend(context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, most)?);
+    for name in BTreeSet::from_iter(names.flat_map(|entry| domains.names_of(&entry.name))) {
+        // Linking a name to one that requires approval extends that need to the keys of all its computers.
+        let adds_need = needs_approval && demands.on_user(context.state, &name)?.is_empty();
+        let limit = if adds_need { USER_CHANGES_PER_DAY as usize + 1 } else { 1 };
+        rows.extend(context.state.rows::<UserMachine>(&UserMachine::prefix(&name), None, limit)?);
     }
-    // All of them are counted, or all are listed.
-    let mut change = other(format!("only these names are linked: {linked}"));
+    // Either all computers fit into the daily limit, or all are listed in the request.
+    let mut change = other_change(format!("only these names are linked: {linked}"));
     change.ended.extend(leaver.cloned());
-    let leaves = rows.iter().map(|row| Leave::ask(context, &row.machine, &change, rows.len() as u64));
-    let leaves = leaves.collect::<Result<Vec<_>, _>>()?;
-    let may = leaves.iter().all(Option::is_some);
-    leaves.into_iter().flatten().try_for_each(|leave| leave.use_up(context))?;
+    let permits = rows.iter().map(|row| Leave::ask(context, &row.machine, &change, rows.len() as u64));
+    let permits = permits.collect::<Result<Vec<_>, _>>()?;
+    let may = permits.iter().all(Option::is_some);
+    permits.into_iter().flatten().try_for_each(|permit| permit.use_up(context))?;
     Ok(may)
 }

@@ -1,4 +1,5 @@
-//! Leaves a pattern behind wherever a change would hide it from a key. [`need`](crate::access::control::need) has the rules.
+//! Preserves a key's need for approval: when a change would stop an approval pattern from matching the key, the pattern
+//! is stored with the key, computer or name. [`need`](crate::access::control::need) has the rules.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
 use crate::values::ids::{Role, Timestamp, UserName};
 
-/// Call this before `key` is taken out of use, or before it leaves its machine if `is_leaving`.
+/// Stores with `key` why it requires approval now. Call this before the key is taken out of use or, with `is_leaving`,
+/// before it moves to another computer.
 pub(crate) fn keep_with_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -41,8 +43,9 @@ pub(crate) fn keep_with_key<S: State>(
     Ok(())
 }
 
-/// Call this before a merge or a rename takes `key` to another machine. Under the control, an officer's word does not prove that
-/// both are one computer, so a grant for many keys of the other does not cover it.
+/// Call this before a merge or rename moves `key` to another computer. Under two-person control, one officer's claim
+/// does not prove that both are the same computer, so an approval for many keys that lists the other computer must not
+/// cover this key.
 pub(crate) fn note_former_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -62,7 +65,8 @@ fn add_machine(past: &mut KeyPast, key: &KeyRecord) {
     }
 }
 
-/// Call this before `rights` are stored in the place of a row that had the assignments `before`.
+/// Stores with the computer the approval patterns of users whose assignments are being dropped. Call this before
+/// `rights` replaces a row that had the assignments `before`.
 pub(crate) fn keep_with_machine<S: State>(
     context: &ApplyContext<'_, S>,
     rights: &mut Rights,
@@ -88,7 +92,7 @@ pub(crate) fn keep_with_machine<S: State>(
     Ok(())
 }
 
-/// Lets the machine remember the patterns that name `user`, whose assignment has this `end`.
+/// Stores with the computer the approval patterns that match `user`, whose assignment has this `end`.
 pub(crate) fn keep_user<S: State>(
     context: &ApplyContext<'_, S>,
     rights: &mut Rights,
@@ -97,15 +101,17 @@ pub(crate) fn keep_user<S: State>(
 ) -> Result<(), StateError> {
     let former = &mut rights.usage.former_users;
     for pattern in demands.on_user(context.state, user)? {
-        former.retain(|own| demands.has(&own.pattern) && (own.pattern != pattern || own.end.0 > end.0));
-        if former.len() < KEPT_PATTERNS_MAX && former.iter().all(|own| own.pattern != pattern) {
+        former
+            .retain(|entry| demands.has(&entry.pattern) && (entry.pattern != pattern || entry.end.0 > end.0));
+        if former.len() < KEPT_PATTERNS_MAX && former.iter().all(|entry| entry.pattern != pattern) {
             former.push(FormerUser { pattern, end });
         }
     }
     Ok(())
 }
 
-/// Runs `change`, which may link or unlink these `names`.
+/// Runs `change`, which may link or unlink `names`, and stores with each name the approval patterns that no longer
+/// match it.
 pub(crate) fn keep_with_names<'a, S: State>(
     context: &mut ApplyContext<'a, S>,
     names: &[UserName],
@@ -115,7 +121,7 @@ pub(crate) fn keep_with_names<'a, S: State>(
     let demands = Demands::of(&policy);
     let mut before = Vec::new();
     if demands.names_people() && !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
-        // A new link can also refute the guess that a name is the same in two domains.
+        // A new link can also disprove the assumption that the same name in two domains is one person.
         for name in BTreeSet::from_iter(names.iter().flat_map(|name| policy.domains.names_of(name))) {
             before.push((demands.on_user(context.state, &name)?, name));
         }
@@ -134,7 +140,8 @@ pub(crate) fn keep_with_names<'a, S: State>(
     Ok(())
 }
 
-/// Ends what `names` have kept of former links, as after a wrong import. Returns whether they had kept anything.
+/// Deletes the approval patterns that `names` retain from former links, for example after a wrong import. Returns
+/// whether there were any.
 pub(crate) fn forget_links<S: State>(
     context: &mut ApplyContext<'_, S>,
     names: &[UserName],

@@ -1,5 +1,6 @@
-//! Puts the requests of level 12 into the queue, once. That level kept a purge only in the row of its machine, and let it
-//! outlast the revocation of its officer. The audit trail finds both.
+//! Moves the requests that were pending at feature level 12 into the queue, once. That level stored a purge request
+//! only in the computer's row, and kept it after the requesting officer was revoked. The audit trail shows both the
+//! requests and the revocations.
 
 use super::consent::store;
 use super::endings;
@@ -17,10 +18,10 @@ use crate::state::{State, StateError};
 use crate::values::ids::{Identity, MachineId, RequestId, Timestamp};
 use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
-/// Most audit records that the upgrade reads. An officer must repeat a request from before those.
+/// The maximum number of audit records that the upgrade reads. An officer must repeat any older request.
 const READ_RECORDS_MAX: u64 = 50_000;
 
-struct Asked {
+struct EarlierRequest {
     deed: Deed,
     machine: Option<MachineId>,
     by: Identity,
@@ -33,18 +34,18 @@ pub(in crate::apply) fn queue_earlier_requests<S: State>(
 ) -> Result<(), StateError> {
     let mut requests: Vec<Request> = Vec::new();
     for asked in read_trail(context)? {
-        let is_same = |own: &Request| own.deed == asked.deed && own.asked_by == asked.by;
-        let known = requests.iter().position(is_same);
-        if !still_waits(context, &asked)? || (known.is_none() && requests.len() == REQUESTS_MAX) {
+        let is_same = |request: &Request| request.deed == asked.deed && request.asked_by == asked.by;
+        let existing = requests.iter().position(is_same);
+        if !still_waits(context, &asked)? || (existing.is_none() && requests.len() == REQUESTS_MAX) {
             continue;
         }
-        let place = known.unwrap_or_else(|| {
+        let index = existing.unwrap_or_else(|| {
             let number = (requests.len() as u64).to_be_bytes();
             let id = RequestId::derived(&[b"request", &context.heads.audit.hash, &number]);
             requests.push(Request::new(id, asked.deed, (asked.by, false), asked.at));
             requests.len() - 1
         });
-        let request = &mut requests[place];
+        let request = &mut requests[index];
         request.expires_at = Timestamp(asked.at.0.saturating_add(REQUEST_DAYS * DAY_MS));
         if let Some(machine) = asked.machine
             && request.entry_of(context.state, &machine)?.is_none()
@@ -55,16 +56,17 @@ pub(in crate::apply) fn queue_earlier_requests<S: State>(
         }
     }
     let is_queued = |recipient: &str| {
-        requests.iter().any(|own| own.deed == Deed::AddRecipient { recipient: recipient.to_owned() })
+        requests.iter().any(|request| request.deed == Deed::AddRecipient { recipient: recipient.to_owned() })
     };
     endings::drop_waiting_recipients(context, |recipient| !is_queued(recipient))?;
     requests.into_iter().for_each(|request| drop(store(context, request)));
     Ok(())
 }
 
-/// The requests in the newest records that no later record ends.
-fn read_trail<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<Asked>, StateError> {
-    let (mut after, mut all) = (context.heads.audit.sequence.saturating_sub(READ_RECORDS_MAX), Vec::new());
+/// The requests in the newest audit records, except those cancelled by a later revocation, name release or restore.
+fn read_trail<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<EarlierRequest>, StateError> {
+    let (mut after, mut pending) =
+        (context.heads.audit.sequence.saturating_sub(READ_RECORDS_MAX), Vec::new());
     while let page = AuditRecord::after(context.state, after, AUDIT_PAGE_MAX)?
         && let Some(last) = page.last()
     {
@@ -72,35 +74,42 @@ fn read_trail<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<Asked>, Sta
         for AuditRecord { by, at, event, .. } in page {
             match event.into_released() {
                 Some(AuditEvent::PurgeRequested { machine }) => {
-                    all.push(Asked { deed: Deed::Purge, machine: Some(machine), by, at });
+                    pending.push(EarlierRequest { deed: Deed::Purge, machine: Some(machine), by, at });
                 }
                 Some(AuditEvent::RecipientRequested { recipient }) => {
-                    all.push(Asked { deed: Deed::AddRecipient { recipient }, machine: None, by, at });
+                    pending.push(EarlierRequest {
+                        deed: Deed::AddRecipient { recipient },
+                        machine: None,
+                        by,
+                        at,
+                    });
                 }
                 Some(AuditEvent::AccessRevoked { name, .. }) => {
-                    all.retain(|own| !is_meant(&own.by.name, &name))
+                    pending.retain(|asked| !is_meant(&asked.by.name, &name))
                 }
                 Some(AuditEvent::PersonReleased { name, .. }) => {
-                    all.retain(|own| own.by.person() != name.name().to_lowercase());
+                    pending.retain(|asked| asked.by.person() != name.name().to_lowercase());
                 }
-                Some(AuditEvent::ClusterRestored { .. } | AuditEvent::ClusterRecovered { .. }) => all.clear(),
+                Some(AuditEvent::ClusterRestored { .. } | AuditEvent::ClusterRecovered { .. }) => {
+                    pending.clear()
+                }
                 _ => {}
             }
         }
     }
-    Ok(all)
+    Ok(pending)
 }
 
-fn still_waits<S: State>(context: &ApplyContext<'_, S>, asked: &Asked) -> Result<bool, StateError> {
+fn still_waits<S: State>(context: &ApplyContext<'_, S>, asked: &EarlierRequest) -> Result<bool, StateError> {
     if let Deed::AddRecipient { recipient } = &asked.deed {
-        let OfflineRecipients(all) = OfflineRecipients::read(context.state, context.at)?;
-        return Ok(all
-            .iter()
-            .any(|one| one.recipient == *recipient && one.since == asked.at && one.waits_until().is_some()));
+        let OfflineRecipients(recipients) = OfflineRecipients::read(context.state, context.at)?;
+        return Ok(recipients.iter().any(|entry| {
+            entry.recipient == *recipient && entry.since == asked.at && entry.waits_until().is_some()
+        }));
     }
     let access = asked.machine.as_ref().map(|id| lookup::access(context.state, id)).transpose()?.flatten();
-    Ok(access.is_some_and(|own| {
-        own.life.purge_asked_by(context.at).is_some()
-            && own.life.purge_request == Some((asked.by.clone(), asked.at))
+    Ok(access.is_some_and(|access| {
+        access.life.purge_asked_by(context.at).is_some()
+            && access.life.purge_request == Some((asked.by.clone(), asked.at))
     }))
 }

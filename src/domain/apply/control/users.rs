@@ -1,4 +1,4 @@
-//! The changes that imports make to the users of machines. All are audited, and some need a [`Leave`].
+//! The changes that imports make to the users of computers. All are audited, and some need a [permit](Leave).
 
 use std::collections::BTreeSet;
 
@@ -22,41 +22,47 @@ use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp, UserName};
 use crate::values::tally::DAY_MS;
 
-/// What the rows of one command have done to users and their machines.
+/// The changes that the imported rows of one command have made to users and their computers.
 #[derive(Default)]
 pub(crate) struct ImportedUsers {
     pub machines: ChangedMachines,
     pub changed: Vec<Listed>,
-    /// The answer about the changes that were left out.
+    /// The denial that tells the importer which request lists the skipped changes.
     pub waits: Option<Denial>,
 }
 
-/// The users of a machine before an importer speaks of it.
+/// The users of a computer before an imported row is applied.
 pub(crate) struct UsersBefore {
     users: BTreeSet<UserName>,
-    /// Whether every change of them counts. Otherwise only a user whom the policy guards does.
-    is_guarded: bool,
-    /// What to go back to, if a change may need a second person.
+    /// Whether every change of users counts against the daily limit. If not, a change counts only if a new user makes
+    /// existing keys require approval.
+    counts_all_changes: bool,
+    /// The rows to roll back to if the change has to wait for approval. `None` while two-person control is off.
     rows: Option<Box<(MachineAccess, Usage)>>,
 }
 
 impl UsersBefore {
-    /// `None` at a level that knows nothing of this.
+    /// `None` up to feature level 12, which neither limits nor audits imported users.
     pub fn of<S: State>(context: &ApplyContext<'_, S>, rights: &Rights) -> Result<Option<Self>, StateError> {
         if rights.is_by_name {
             return Ok(None);
         }
-        // The rows of one import may name the users of a machine one by one.
-        let is_own = |own: &Assignment| {
-            matches!(own.source, AssignedBy::Import { run, .. } if Some(run) == context.import)
-                && context.at.0 < own.rights_from.0.saturating_add(DAY_MS)
+        // One import may add the users of a computer row by row. That does not count as changing existing users.
+        let is_from_this_import = |assignment: &Assignment| {
+            matches!(assignment.source, AssignedBy::Import { run, .. } if Some(run) == context.import)
+                && context.at.0 < assignment.rights_from.0.saturating_add(DAY_MS)
         };
         let is_on = control::is_on(context.state)?;
         let rows = is_on.then(|| Box::new((rights.released.clone(), rights.usage.clone())));
-        Ok(Some(Self { users: users_of(rights), is_guarded: is_on && !rights.current().all(is_own), rows }))
+        Ok(Some(Self {
+            users: users_of(rights),
+            counts_all_changes: is_on && !rights.current().all(is_from_this_import),
+            rows,
+        }))
     }
 
-    /// Lets the change of users in `rights` stand, or takes it back. Returns whether it stands.
+    /// Accepts the change of users in `rights`, or rolls it back if it has to wait for approval. Returns whether it was
+    /// accepted.
     pub fn settle<S: State>(
         self,
         context: &mut ApplyContext<'_, S>,
@@ -67,17 +73,18 @@ impl UsersBefore {
         let mut change =
             UserChange { added: &after - &self.users, ended: &self.users - &after, ..UserChange::default() };
         let before =
-            self.rows.as_ref().filter(|_| self.is_guarded && change.count() == 0).map(|rows| &rows.0);
+            self.rows.as_ref().filter(|_| self.counts_all_changes && change.count() == 0).map(|rows| &rows.0);
         let closed = before.map(|before| newly_closed(context, rights, before)).transpose()?;
-        let (new, old): (Vec<_>, _) =
+        let (new_keys, old_keys): (Vec<_>, _) =
             closed.into_iter().flatten().partition(|key| key.position == context.position);
-        change.other.extend(old.iter().map(|key| format!("key {} goes to an earlier owner", key.id)));
-        // A user who ends at once, as an earlier owner does, still guards the keys that were there.
+        change.other.extend(old_keys.iter().map(|key| format!("key {} goes to an earlier owner", key.id)));
+        // Even a user whose assignment ends at once, such as an earlier owner, can make the existing keys require
+        // approval.
         let needs = self.needs_by_new_users(context, rights)?;
         change.other.extend(needs.clone().filter(|_| change.count() == 0));
         let ended = change.ended.clone();
-        let stands = self.allow(context, &rights.machine, change, needs.is_some())?;
-        if let Some((access, usage)) = self.rows.filter(|_| !stands).map(|rows| *rows) {
+        let is_allowed = self.allow(context, &rights.machine, change, needs.is_some())?;
+        if let Some((access, usage)) = self.rows.filter(|_| !is_allowed).map(|rows| *rows) {
             let MachineAccess { assignments, imports, closed_keys, new_volume_at, system_volume, .. } =
                 access;
             rights.released = MachineAccess {
@@ -89,8 +96,8 @@ impl UsersBefore {
                 ..rights.released.clone()
             };
             rights.usage = Usage { imported_needs: rights.usage.imported_needs.take(), ..usage };
-            // The row's own key is that owner's, whether or not anybody believes it.
-            rights.closed_keys.extend(new.iter().map(|key| ClosedKey {
+            // The key in this row belongs to that earlier owner, even though the change of users was rolled back.
+            rights.closed_keys.extend(new_keys.iter().map(|key| ClosedKey {
                 key_id: key.id,
                 at: Timestamp(0),
                 by_import: true,
@@ -98,26 +105,30 @@ impl UsersBefore {
         }
         for user in ended {
             let earlier = rights.usage.waiting_ends.remove(&user);
-            if !stands {
+            if !is_allowed {
                 let time = waiting_time(context)?;
                 rights.usage.waiting_ends.insert(user, earlier.map_or(time, |earlier| earlier.with(time)));
             }
         }
-        Ok(stands)
+        Ok(is_allowed)
     }
 
-    /// As [`new_needs`], for those who have got an assignment in `rights`.
+    /// Like [`new_needs`], for the approval patterns that match the newly assigned users in `rights`.
     fn needs_by_new_users<S: State>(
         &self,
         context: &ApplyContext<'_, S>,
         rights: &Rights,
     ) -> Result<Option<String>, StateError> {
         let Some((before, _)) = self.rows.as_deref() else { return Ok(None) };
-        let is_new = |own: &&Assignment| {
-            own.end.is_none_or(|(at, _)| at >= context.at)
-                && !before.assignments.iter().any(|old| (&old.user, old.end) == (&own.user, own.end))
+        let is_new = |assignment: &&Assignment| {
+            assignment.end.is_none_or(|(at, _)| at >= context.at)
+                && !before
+                    .assignments
+                    .iter()
+                    .any(|old| (&old.user, old.end) == (&assignment.user, assignment.end))
         };
-        let users = Vec::from_iter(rights.assignments.iter().filter(is_new).map(|own| &own.user));
+        let users =
+            Vec::from_iter(rights.assignments.iter().filter(is_new).map(|assignment| &assignment.user));
         if users.is_empty() {
             return Ok(None);
         }
@@ -129,7 +140,7 @@ impl UsersBefore {
         new_needs(context, &rights.machine, &demands, &found)
     }
 
-    /// Whether the caller may end all assignments, by retiring the machine.
+    /// Whether the caller may end all assignments by retiring the computer.
     pub fn may_end<S: State>(
         &self,
         context: &mut ApplyContext<'_, S>,
@@ -148,11 +159,11 @@ impl UsersBefore {
         if users.count() == 0 {
             return Ok(true);
         }
-        if self.is_guarded || adds_need {
+        if self.counts_all_changes || adds_need {
             let Some(leave) = Leave::ask(context, machine, &users, 1)? else { return Ok(false) };
             leave.use_up(context)?;
         }
-        // An undo has records of its own.
+        // An undo writes its own audit records.
         if deed_of(context) == Deed::ImportUsers && users.other.is_empty() {
             context.imported.changed.push(Listed { machine: machine.clone(), users });
         }
@@ -160,15 +171,15 @@ impl UsersBefore {
     }
 }
 
-/// Notes whether the `user` in an importer's row of `key` `stands`. While that user waits, a new key goes to nobody who has the
-/// machine now, and needs the approval that it would need as theirs.
+/// Records whether the `user` in the imported row of `key` was accepted. While that user awaits approval, the
+/// computer's current users do not get a new key, and the key requires approval as if the user had been assigned.
 pub(crate) fn note_user_of_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     (key, is_new): (&KeyRecord, bool),
     user: &UserName,
-    stands: bool,
+    is_allowed: bool,
 ) -> Result<(), StateError> {
-    if stands == is_new || !is_importer(context) {
+    if is_allowed == is_new || !is_importer(context) {
         return Ok(());
     }
     let mut past = KeyPast::of(context.state, key.id)?;
@@ -183,13 +194,14 @@ pub(crate) fn note_user_of_key<S: State>(
     Ok(())
 }
 
-/// Audits the changes of this command, in one record unless its line would be too long for an export.
+/// Audits the user changes of this command. They are split over several records if one line would be too long for an
+/// audit export.
 pub(crate) fn audit<S: State>(context: &mut ApplyContext<'_, S>) {
     let mut rest = std::mem::take(&mut context.imported.changed);
     while !rest.is_empty() {
         let mut bytes = 0;
-        let fitting = rest.iter().take_while(|own| {
-            bytes += serde_json::to_vec(own).map_or(0, |json| json.len());
+        let fitting = rest.iter().take_while(|entry| {
+            bytes += serde_json::to_vec(entry).map_or(0, |json| json.len());
             bytes <= crate::audit::line::LINE_MAX_BYTES / 2
         });
         let count = fitting.count().max(1);
@@ -198,7 +210,8 @@ pub(crate) fn audit<S: State>(context: &mut ApplyContext<'_, S>) {
     }
 }
 
-/// The keys that an earlier owner in `access` takes from the present users, who got them `before`.
+/// The keys that the current users got in `before` but no longer get in `access`, because they now belong to an earlier
+/// owner.
 fn newly_closed<S: State>(
     context: &ApplyContext<'_, S>,
     access: &MachineAccess,
@@ -211,8 +224,8 @@ fn newly_closed<S: State>(
     let mut trial = access.clone();
     trial.close_keys_at(context.state, &changes)?;
     let is_closed_in = |access: &MachineAccess, id: KeyId| {
-        let mut own = access.closed_keys.iter().filter(|closed| closed.key_id == id);
-        own.any(|closed| access.current().any(|user| closed.at <= user.held_since()))
+        let mut entries = access.closed_keys.iter().filter(|closed| closed.key_id == id);
+        entries.any(|closed| access.current().any(|user| closed.at <= user.held_since()))
     };
     let ids = trial.closed_keys.iter().map(|closed| closed.key_id);
     let ids = ids.filter(|id| is_closed_in(&trial, *id) && !is_closed_in(before, *id));
@@ -220,5 +233,5 @@ fn newly_closed<S: State>(
 }
 
 fn users_of(rights: &Rights) -> BTreeSet<UserName> {
-    rights.current().map(|own| own.user.clone()).collect()
+    rights.current().map(|assignment| assignment.user.clone()).collect()
 }
