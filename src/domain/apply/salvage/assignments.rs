@@ -1,6 +1,7 @@
-//! Lost ends of assignments. Since the loss, sources may have replaced an assignment, or made it again.
+//! Salvages the ends of assignments. Since the change was lost, imports or devices may have replaced an assignment, or
+//! created it again.
 
-use super::machines::known;
+use super::machines::find_machine;
 use crate::access::MachineAccess;
 use crate::access::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::control::need::Demands;
@@ -13,8 +14,8 @@ use crate::reports::lookup;
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 
-/// The edit that takes a leaver from the machine again, if it has come back to her while her release was lost. `ended` is her
-/// assignment in the lost history. Releases are salvaged first.
+/// The edit that unassigns a leaver again, if the computer was reassigned to them while the release of their name was
+/// lost. `ended` is the leaver's assignment in the source of the salvage. Releases are salvaged before assignments.
 pub(super) fn without_leaver<S: State>(
     context: &ApplyContext<'_, S>,
     name: &MachineId,
@@ -23,131 +24,157 @@ pub(super) fn without_leaver<S: State>(
     if let Some((end, cause)) = ended.end
         && let Some(salvage) = found_at(context.state, FoundBy::Salvage, &ended.user)?
         && let Some(release) = released_at(context.state, &ended.user)?.filter(|at| *at <= salvage)
-        && let Some(machine) = known(context, name)?
+        && let Some(machine) = find_machine(context, name)?
     {
         let mut edit = AccessEdit::without_caller(context, &machine)?;
-        // Only a successor, who has a SID of her own, outlasts a release. A leaver's import seems to if a replay has moved its end.
+        // Only the name's next holder, who has a different SID, stays assigned after a release. A leaver's imported
+        // assignment can look the same if a replay has moved its end.
         let has_own_sid = edit.access.successors_sid(context.state, ended, release)?.is_some();
-        // On a retired machine, the release takes effect only with the reactivation.
+        // On a retired computer, the release takes effect only at reactivation.
         if end > release && cause != EndCause::Released && (has_own_sid || !ended.source.is_import()) {
             return Ok(None);
         }
-        let is_meant = |rights: &Rights, own: &Assignment, at| {
-            // A late release spares a successor with another SID.
-            let is_spared = own.rights_from < at
-                && rights.sid_of(own).is_some_and(|sid| rights.sid_of(ended) != Some(sid));
-            at == release && own.rights_from <= salvage && !is_spared
+        let is_of_leaver = |rights: &Rights, assignment: &Assignment, at| {
+            // A late release spares the name's next holder if their SID differs.
+            let is_spared = assignment.rights_from < at
+                && rights.sid_of(assignment).is_some_and(|sid| rights.sid_of(ended) != Some(sid));
+            at == release && assignment.rights_from <= salvage && !is_spared
         };
-        let has_ended = edit.access.end_overlooked_leavers(context.state, is_meant, context.at)?;
+        let has_ended = edit.access.end_overlooked_leavers(context.state, is_of_leaver, context.at)?;
         return Ok(has_ended.then_some(edit));
     }
     Ok(None)
 }
 
-/// Ends the assignment that has `ended` in the lost history. Returns whether anything has changed.
+/// Ends the cluster's counterpart of `ended`, an assignment in the source of the salvage. Returns whether anything
+/// changed.
 pub(super) fn end_assignment<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
     ended: &Assignment,
 ) -> Result<bool, StateError> {
-    // An officer's end goes first, to keep its time. Another end would hide the leaver from her release.
+    // An end by an officer is applied first, so that it keeps its time. Any other end comes second, because it would
+    // hide the leaver's assignment from the release.
     let is_by_officer = ended.ended_by_officer().is_some();
-    let has_ended = is_by_officer && repeat_end(context, name, ended)?;
+    let has_ended = is_by_officer && reapply_end(context, name, ended)?;
     match without_leaver(context, name, ended)? {
         Some(edit) => edit.finish(context).map(|()| true),
         None if is_by_officer => Ok(has_ended),
-        None => repeat_end(context, name, ended),
+        None => reapply_end(context, name, ended),
     }
 }
 
-/// When the release of `user` at the time `at` has reached this machine. A salvage may pause after it has stored the release.
+/// When the release of `user`, made at the time `at`, took effect on this computer. A salvage may be interrupted
+/// between storing the release and applying it here.
 fn release_arrived_at<S: State>(
     context: &ApplyContext<'_, S>,
     access: &MachineAccess,
     user: &UserName,
     at: Timestamp,
 ) -> Result<Timestamp, StateError> {
-    let theirs = access.assignments.iter().filter(|own| own.user == *user);
-    let end = theirs.filter_map(Assignment::ended_by_officer).filter(|end| *end >= at).min();
+    let of_user = access.assignments.iter().filter(|assignment| assignment.user == *user);
+    let end = of_user.filter_map(Assignment::ended_by_officer).filter(|end| *end >= at).min();
     let salvage = found_at(context.state, FoundBy::Salvage, user)?.filter(|salvage| *salvage >= at);
     Ok(salvage.map_or(at, |salvage| salvage.max(end.unwrap_or(context.at))))
 }
 
-fn repeat_end<S: State>(
+fn reapply_end<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
     ended: &Assignment,
 ) -> Result<bool, StateError> {
-    let (Some(machine), Some((at, cause))) = (known(context, name)?, ended.end) else { return Ok(false) };
+    let (Some(machine), Some((at, cause))) = (find_machine(context, name)?, ended.end) else {
+        return Ok(false);
+    };
     let (mut edit, at) = (AccessEdit::without_caller(context, &machine)?, at.min(context.at));
     let access = &mut edit.access;
-    let is_same = |own: &Assignment| {
-        (&own.user, own.rights_from, own.source.kind())
+    let is_same = |stored: &Assignment| {
+        (&stored.user, stored.rights_from, stored.source.kind())
             == (&ended.user, ended.rights_from, ended.source.kind())
     };
-    let is_added_since = |own: &Assignment| {
-        own.user == ended.user && matches!(own.source, AssignedBy::Officer(_)) && own.rights_from > at
+    let is_added_since = |stored: &Assignment| {
+        stored.user == ended.user
+            && matches!(stored.source, AssignedBy::Officer(_))
+            && stored.rights_from > at
     };
-    // Once a release has taken effect here, only what came while it was lost is suspect. The rest is a successor's.
+    // Once a release has taken effect here, only assignments made while it was lost are suspect. Later ones belong to
+    // the name's next holder.
     let is_release = cause == EndCause::Released && released_at(context.state, &ended.user)? == Some(at);
     let suspect_until = match is_release && !access.current().any(is_same) {
         true => release_arrived_at(context, access, &ended.user, at)?,
         false => context.at,
     };
-    let is_lost = !access.assignments.iter().any(is_same);
-    let of_others =
-        |own: &&Assignment| own.source.is_import() && own.user != ended.user && own.rights_from > at;
-    let replaced =
-        Vec::from_iter(access.assignments.iter().filter(of_others).filter_map(Assignment::reversible_end));
-    let says_nothing_new = |own: &Assignment| match own.is_dated() {
-        true => own.last <= ended.last,
-        false => !ended.is_dated() && own.last == own.rights_from && !replaced.contains(&own.rights_from),
+    let is_missing = !access.assignments.iter().any(is_same);
+    let is_later_import_of_other_user = |stored: &&Assignment| {
+        stored.source.is_import() && stored.user != ended.user && stored.rights_from > at
     };
-    let is_barred = |own: &Assignment| {
-        let is_repeated =
-            is_lost && bars(ended, &own.source) && own.rights_from > at && says_nothing_new(own);
-        own.user == ended.user
-            && (ended.blocks_reassignment(&own.source) || is_repeated)
-            && own.rights_from <= suspect_until
+    let replaced = Vec::from_iter(
+        access
+            .assignments
+            .iter()
+            .filter(is_later_import_of_other_user)
+            .filter_map(Assignment::reversible_end),
+    );
+    let says_nothing_new = |stored: &Assignment| match stored.is_dated() {
+        true => stored.last <= ended.last,
+        false => {
+            !ended.is_dated() && stored.last == stored.rights_from && !replaced.contains(&stored.rights_from)
+        }
     };
-    // Another import, an undo or a retirement may have ended it first. Unlike the word of an officer, those can be reversed.
-    let may_return = |own: &Assignment| {
-        own.reversible_end().is_some_and(|end| {
+    let is_blocked = |stored: &Assignment| {
+        let is_repeated = is_missing
+            && blocks_stale_import(ended, &stored.source)
+            && stored.rights_from > at
+            && says_nothing_new(stored);
+        stored.user == ended.user
+            && (ended.blocks_reassignment(&stored.source) || is_repeated)
+            && stored.rights_from <= suspect_until
+    };
+    // Another import, an undo or a retirement may have ended the assignment first. Unlike an officer's decision, those
+    // can be reversed.
+    let may_return = |stored: &Assignment| {
+        stored.reversible_end().is_some_and(|end| {
             // The end of an earlier retirement may be lost too.
-            let was_current = end > at || own.end == Some((end, EndCause::Retired));
-            (is_same(own) && ended.ended_by_officer().is_some()) || (was_current && is_barred(own))
+            let was_current = end > at || stored.end == Some((end, EndCause::Retired));
+            (is_same(stored) && ended.ended_by_officer().is_some()) || (was_current && is_blocked(stored))
         })
     };
-    // The change about another of her names may have ended it, but not what stale sources have added since.
-    let is_ended_late = |own: &Assignment| is_release && own.ended_by_officer() > Some(at);
-    let has_ended =
-        |own: &Assignment| is_same(own) && own.end.is_some() && !may_return(own) && !is_ended_late(own);
-    if access.assignments.iter().any(|own| is_added_since(own) || has_ended(own)) {
+    // The change for another of the user's names may have ended this assignment, but not those that stale imports or
+    // devices have added since.
+    let is_ended_late = |stored: &Assignment| is_release && stored.ended_by_officer() > Some(at);
+    let has_ended = |stored: &Assignment| {
+        is_same(stored) && stored.end.is_some() && !may_return(stored) && !is_ended_late(stored)
+    };
+    if access.assignments.iter().any(|stored| is_added_since(stored) || has_ended(stored)) {
         return Ok(false);
     }
-    // A source that repeats itself does not undo the word of an officer. It does undo a lapse.
-    let ends = |own: &Assignment| {
-        (is_same(own) && (ended.ended_by_officer().is_some() || own.last <= at)) || is_barred(own)
+    // An import or device that names the user again does not override an officer's decision, but does override an
+    // expiry.
+    let must_end = |stored: &Assignment| {
+        (is_same(stored) && (ended.ended_by_officer().is_some() || stored.last <= at)) || is_blocked(stored)
     };
-    let ends_any = access.current().any(ends) || access.assignments.iter().any(may_return);
+    let ends_any = access.current().any(must_end) || access.assignments.iter().any(may_return);
     if ends_any {
-        for own in access.assignments.iter_mut().filter(|own| may_return(own)) {
-            (own.end, own.is_still_named) = (None, ended.is_still_named);
+        for stored in access.assignments.iter_mut().filter(|stored| may_return(stored)) {
+            (stored.end, stored.is_still_named) = (None, ended.is_still_named);
         }
-        access.end(at, cause, ends);
-        // The source chooses the time, and must not choose which keys need an approval.
+        access.end(at, cause, must_end);
+        // Use the current time: the untrusted source chooses `at`, and must not control which keys require approval.
         let policy = lookup::policy(context.state)?;
         need::keep_user(context, access, &Demands::of(&policy), (&ended.user, (context.at, cause)))?;
     }
-    // The cluster may have lost the assignment too, and a source would make it again.
+    // The cluster may have lost the assignment itself. Store it as ended, or an import or device would create it again.
     let sources =
         [AssignedBy::Device(None), AssignedBy::Import { run: context.command.request, is_dated: false }];
-    let theirs = || access.assignments.iter().filter(|own| own.user == ended.user);
-    let lacks_bar = |source| match ended.blocks_reassignment(source) {
-        true => !theirs().any(|own| own.blocks_reassignment(source)),
-        false => bars(ended, source) && !theirs().any(|own| own.source.is_import() && own.is_still_named),
+    let of_user = || access.assignments.iter().filter(|stored| stored.user == ended.user);
+    let lacks_block = |source| match ended.blocks_reassignment(source) {
+        true => !of_user().any(|stored| stored.blocks_reassignment(source)),
+        false => {
+            blocks_stale_import(ended, source)
+                && !of_user().any(|stored| stored.source.is_import() && stored.is_still_named)
+        }
     };
-    if is_lost && sources.iter().any(lacks_bar) {
+    if is_missing && sources.iter().any(lacks_block) {
         let (first, last, rights_from) = (ended.first.min(at), ended.last.min(at), ended.rights_from.min(at));
         access.assignments.push(Assignment {
             first,
@@ -162,8 +189,8 @@ fn repeat_end<S: State>(
     edit.finish(context).map(|()| true)
 }
 
-/// Whether `source` is an import that would only repeat `ended`, which a device has contradicted.
-fn bars(ended: &Assignment, source: &AssignedBy) -> bool {
+/// Whether `source` is an import that would only repeat `ended`, an imported assignment that a device has contradicted.
+fn blocks_stale_import(ended: &Assignment, source: &AssignedBy) -> bool {
     let is_contradicted = matches!(ended.end, Some((_, EndCause::Lapsed | EndCause::NewVolume)));
     is_contradicted && ended.is_still_named && ended.source.is_import() && source.is_import()
 }

@@ -1,6 +1,6 @@
-//! Applies [lost changes](crate::salvage), each by the code of the command that first made it.
+//! Applies [lost changes](crate::salvage), each through the code of the command that originally made it.
 
-use super::accounts::{LostMark, end_certificates};
+use super::accounts::{DisabledAccount, end_certificates};
 use super::{assignments, devices, machines, misfiled, past, people, policy, renames};
 use crate::access::assignments::EndCause;
 use crate::access::control::Control;
@@ -29,7 +29,7 @@ use crate::state::{Rows, State, StateError};
 use crate::values::ids::{Invalid, is_plain};
 use crate::values::refusal::Refusal;
 
-/// Answers [`SalvageOutcome::Differs`] for a change that a person must still repeat.
+/// Applies `changes`. The outcome is [`SalvageOutcome::Differs`] for a change that a person must still repeat.
 pub(in crate::apply) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     changes: &[LostChange],
@@ -40,15 +40,15 @@ pub(in crate::apply) fn apply<S: State>(
     let mut outcomes = Vec::with_capacity(changes.len());
     for lost in changes {
         let mut renamed = machines::under_new_id(context, lost)?;
-        // What was decided before the rename is stored under the old id.
+        // Decisions from before the rename are stored under the old ID.
         if let Some(old) = lost.change.machine()
             && renamed.is_some()
-            && machines::known(context, old)?.is_none()
+            && machines::find_machine(context, old)?.is_none()
             && is_overruled(context, lost)?
         {
             renamed = None;
         }
-        let outcome = take(context, renamed.as_ref().unwrap_or(lost), is_handed_over);
+        let outcome = apply_one(context, renamed.as_ref().unwrap_or(lost), is_handed_over);
         outcomes.push(outcome.or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?);
     }
     Ok(Reply::Salvaged(outcomes))
@@ -58,7 +58,7 @@ pub(super) fn beyond_quota() -> Refusal {
     Refusal::Denied("an old node may not hand this over: stop it, and run `strongroom salvage`".to_owned())
 }
 
-fn take<S: State>(
+fn apply_one<S: State>(
     context: &mut ApplyContext<'_, S>,
     lost: &LostChange,
     is_handed_over: bool,
@@ -68,7 +68,7 @@ fn take<S: State>(
         return Ok(SalvageOutcome::KnownBefore);
     }
     let is_stored = match change {
-        Change::ImportUndone { .. } => !is_open(context, lost)?,
+        Change::ImportUndone { .. } => !needs_follow_up(context, lost)?,
         Change::KeyGuarded { key_id, fingerprint, .. } => {
             super::missing(context.state, *key_id, fingerprint, None)?.is_none()
         }
@@ -88,11 +88,11 @@ fn take<S: State>(
     if lost.to_bytes().len() > max || !is_plain(&change.to_string()) {
         return Err(Invalid::new("change", format!("at most {max} bytes, with plain names")).into());
     }
-    if is_handed_over && is_too_much_for_old_node(context, lost)? {
+    if is_handed_over && is_forbidden_for_old_node(context, lost)? {
         return Err(beyond_quota().into());
     }
     if Subject::Change(lost).decided_at(context.state)?.is_some() {
-        return Ok(if is_open(context, lost)? {
+        return Ok(if needs_follow_up(context, lost)? {
             SalvageOutcome::Differs
         } else {
             SalvageOutcome::KnownBefore
@@ -105,16 +105,16 @@ fn take<S: State>(
         false => None,
     };
     let records = context.heads.audit.sequence;
-    let has_changed = repeat(context, lost)? || context.heads.audit.sequence > records;
-    let is_open = is_open(context, lost)?;
-    if !has_changed && !is_open {
+    let has_changed = reapply(context, lost)? || context.heads.audit.sequence > records;
+    let is_unfinished = needs_follow_up(context, lost)?;
+    if !has_changed && !is_unfinished {
         return Ok(SalvageOutcome::KnownBefore);
     }
     quota.into_iter().for_each(|quota| quota.put(context.state, ONLY_ROW));
-    // The record of a reveal says all this, and its journal entry is remembered.
+    // A reveal has its own audit record with all of this, and its journal entry already prevents duplicates.
     if !matches!(change, Change::Reveal(_)) {
         Subject::Change(lost).decide(context.state, context.at);
-        // Several changes can tell of one rename. The one that has brought the doubt is audited.
+        // Several changes can describe one rename. Only the one that put the record in doubt is audited.
         if !has_changed && matches!(change, Change::MachineRenamed { .. }) {
             return Ok(SalvageOutcome::Differs);
         }
@@ -124,53 +124,59 @@ fn take<S: State>(
             machine: change.machine().cloned(),
             made_at: lost.at.min(context.at),
             made_by: lost.by.clone(),
-            to_do: is_open.then(|| change.advice()),
+            to_do: is_unfinished.then(|| change.advice()),
         }));
     }
-    Ok(if is_open { SalvageOutcome::Differs } else { SalvageOutcome::Kept })
+    Ok(if is_unfinished { SalvageOutcome::Differs } else { SalvageOutcome::Kept })
 }
 
-/// A stolen node must not decide which identities open the backups, close the help desk, stop agents, or make sessions last.
-fn is_too_much_for_old_node<S: State>(
+/// Whether an old node must not hand over this change. The node may be stolen, so it must not decide which identities
+/// open the backups, lock out the help desk, stop agents, or make sessions impossible to end.
+fn is_forbidden_for_old_node<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &LostChange,
 ) -> Result<bool, ApplyError> {
     let is_half_used =
-        || HandedOver::current(context.state).map(|own| own.used.people >= HANDED_OVER_MAX.people / 2);
+        || HandedOver::current(context.state).map(|quota| quota.used.people >= HANDED_OVER_MAX.people / 2);
     Ok(match &lost.change {
-        Change::RecipientRemoved { .. } | Change::CompliancePolicySet { .. } => is_open(context, lost)?,
+        Change::RecipientRemoved { .. } | Change::CompliancePolicySet { .. } => {
+            needs_follow_up(context, lost)?
+        }
         Change::PolicySet { policy } => policy::is_lost(context, policy, lost.at)?,
-        // A directory has many disabled accounts that have nothing here. They must leave room for those that do.
+        // A directory has many disabled accounts that are unknown here. They must leave quota for the accounts that
+        // matter.
         Change::AccountDisabled { name, mark, other_names } => {
             is_half_used()?
-                && LostMark::of(context.state, (name, other_names), mark)?.is_of_stranger(context.state)?
+                && DisabledAccount::of(context.state, (name, other_names), mark)?.is_unknown(context.state)?
         }
         Change::CertificatesEnded { digest } => FormerHolder::is_of_staff(*digest) && is_half_used()?,
-        // One import can concern many keys. They must leave room for revocations.
+        // One import can affect many keys. These changes must leave quota for revocations.
         Change::KeyOverruled { .. } | Change::ImportUndone { .. }
             if Subject::Change(lost).decided_at(context.state)?.is_none() =>
         {
             HandedOver::current(context.state)?
                 .with(cost(context, &lost.change)?)
-                .is_none_or(|own| own.used.endings > HANDED_OVER_MAX.endings / 2)
+                .is_none_or(|quota| quota.used.endings > HANDED_OVER_MAX.endings / 2)
         }
         Change::SignedOut { cluster, .. } => people::is_own_cluster(context, *cluster)?,
         _ => false,
     })
 }
 
-/// Whether the change is part of the cluster's own history. Where its records have expired, hashes cannot be compared, and
-/// the time decides. Otherwise an old disk would bring erased records back.
+/// Whether the change is in the cluster's own audit trail. Where audit records have expired, hashes cannot be compared,
+/// so the time decides. Otherwise an old disk would bring erased records back.
 fn is_in_trail<R: Rows>(rows: &R, lost: &LostChange) -> Result<bool, StateError> {
     let (Some(origin), expiry) = (lost.origin, lookup::audit_expiry(rows)?) else { return Ok(false) };
     let has_expired = origin.sequence <= expiry.last.sequence && lost.at <= expiry.last_at;
     Ok(has_expired || lookup::audit_head_at(rows, origin.sequence)? == Some(origin))
 }
 
-/// Whether the cluster has decided about the same thing since. Other rights say themselves when they began.
+/// Whether the cluster has made a later decision about the same subject. The kinds not listed here need no stored
+/// decision, because the rights that they end record when they began.
 fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, StateError> {
-    let known = lost.change.machine().map(|name| machines::known(context, name)).transpose()?.flatten();
-    let id = known.as_ref().map(|machine| &machine.id).or(lost.change.machine());
+    let existing =
+        lost.change.machine().map(|name| machines::find_machine(context, name)).transpose()?.flatten();
+    let id = existing.as_ref().map(|machine| &machine.id).or(lost.change.machine());
     let subjects = match (&lost.change, id) {
         (Change::Device { device, .. }, _) if !device.is_revoked => vec![Subject::Enrolment(&device.machine)],
         (Change::DeviceRejected { device, .. }, _) => vec![Subject::Device(*device)],
@@ -186,22 +192,22 @@ fn is_overruled<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> R
             vec![Subject::Retirement(id)]
         }
         (Change::AssignmentEnded { assignment, .. }, Some(id)) => {
-            // Whoever has given the machine back did not know that its user had left.
+            // Whoever assigned the computer again did not know that the user had left.
             if assignments::without_leaver(context, id, assignment)?.is_some() {
                 return Ok(false);
             }
             let user = &assignment.user;
-            // An officer who brings a retired machine back gives its users back too.
+            // An officer who reactivates a retired computer also reinstates its users.
             let is_retired = matches!(assignment.end, Some((_, EndCause::Retired)));
             let mut subjects = vec![Subject::Assignment(id, user), Subject::Person(user)];
             subjects.extend(is_retired.then_some(Subject::Loss(id)));
-            // No undo brings back a user who has lapsed, or whom an officer has ended.
+            // No undo reinstates an assignment that has expired, or that an officer has ended.
             subjects.extend(assignment.reversible_end().map(|_| Subject::Users(id)));
             subjects
         }
         (Change::PersonForgotten { name }, _) => vec![Subject::Person(name)],
         (Change::AccountDisabled { name, mark, .. }, _) => {
-            // An account that was enabled after the name became free is a successor's.
+            // An account that was enabled after the name became free belongs to the name's next holder.
             let freed = NameDigest::of(name).freed_after(context.state, mark.since)?;
             let enabled = Subject::Account(name).decided_at(context.state)?;
             return Ok(enabled > Some(lost.at) && freed.is_none_or(|at| enabled < Some(at)));
@@ -225,13 +231,13 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
             Cost::People(1)
         }
         Change::AccountDisabled { name, mark, other_names } => {
-            LostMark::of(context.state, (name, other_names), mark)?.cost()
+            DisabledAccount::of(context.state, (name, other_names), mark)?.cost()
         }
         Change::CertificatesEnded { digest } if FormerHolder::is_of_staff(*digest) => Cost::People(1),
-        Change::ProfileReplaced(new) if people::reduced(context, new)?.is_some() => Cost::People(1),
+        Change::ProfileReplaced(new) if people::reduced_profile(context, new)?.is_some() => Cost::People(1),
         Change::PersonForgotten { name } => people::cost_of_erasure(context, name)?,
         Change::RotationDue { keys, .. } | Change::KeysInUse { keys, .. } => Cost::Records(keys.len() as u64),
-        // It can take keys from the users of all its machines.
+        // An undo can take keys from the users of every computer in the import.
         Change::ImportUndone { import } => Cost::Endings(
             context.state.row::<ImportLog>(&import.row_key())?.map_or(1, |log| log.machines.max(1)),
         ),
@@ -240,8 +246,8 @@ fn cost<S: State>(context: &ApplyContext<'_, S>, change: &Change) -> Result<Cost
     })
 }
 
-/// Does as much of the change as is safe. Returns whether that has changed anything that leaves no audit record of its own.
-fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, ApplyError> {
+/// Applies as much of the change as is safe. Returns whether that changed anything that has no audit record of its own.
+fn reapply<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, ApplyError> {
     let at = lost.at.min(context.at);
     match &lost.change {
         Change::Reveal(entry) => drop(reconcile::record_once(context, entry, false)?),
@@ -256,24 +262,24 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
         Change::DeviceRejected { machine, device } => devices::reject(context, machine, *device)?,
         Change::EnrolmentKeyRevoked { id, with_devices } => devices::revoke_key(context, *id, *with_devices)?,
         Change::PersonRevoked { name, spared } => people::revoke(context, name, spared, at)?,
-        Change::ProfileReplaced(new) => return people::reduce(context, new),
-        Change::InvitationWithdrawn { id } => people::withdraw(context, *id)?,
+        Change::ProfileReplaced(new) => return people::reduce_profile(context, new),
+        Change::InvitationWithdrawn { id } => people::withdraw_invitation(context, *id)?,
         Change::NodeRevoked { id } => people::revoke_node(context, *id, at)?,
         Change::AssignmentEnded { machine, assignment } => {
             return Ok(assignments::end_assignment(context, machine, assignment)?);
         }
-        Change::MachinePast(lost) => return past::note(context, lost),
+        Change::MachinePast(lost) => return past::apply(context, lost),
         Change::PersonReleased { name, names, keeps_machines } => {
             people::release(context, (name, names), *keeps_machines, at)?;
         }
         Change::PersonForgotten { name } => people::forget(context, name, at)?,
         Change::AccountDisabled { name, mark, other_names } => {
-            return LostMark::of(context.state, (name, other_names), mark)?.apply(context);
+            return DisabledAccount::of(context.state, (name, other_names), mark)?.apply(context);
         }
         Change::CertificatesEnded { digest } => {
             return Ok(end_certificates(context, *digest, at)?);
         }
-        Change::MachineLost { machine, loss } => machines::lose(context, machine, loss)?,
+        Change::MachineLost { machine, loss } => machines::mark_lost(context, machine, loss)?,
         Change::MachineRetired { machine, cause, reason } => {
             return machines::retire(context, machine, (*cause, reason), at, None);
         }
@@ -297,19 +303,19 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
                 return Ok(true);
             }
         }
-        Change::KeyMisfiled(key) => return Ok(misfiled::note(context, key, at)?),
+        Change::KeyMisfiled(key) => return Ok(misfiled::apply(context, key, at)?),
         Change::KeyOverruled { key_id, fingerprint } => {
             return Ok(machines::overrule_key(context, *key_id, *fingerprint)?);
         }
         Change::KeyGuarded { fingerprint, past, .. } => {
-            return Ok(machines::await_key(context, *fingerprint, past)?);
+            return Ok(machines::store_awaited_past(context, *fingerprint, past)?);
         }
         Change::KeyUnimported { key_id, import } => undo::withdraw_only(context, *import, *key_id)?,
         Change::PolicySet { policy } => policy::restrict(context, policy, lost.at)?,
         Change::CompliancePolicySet { policy } => policy::restrict_agents(context, policy, lost.at)?,
-        // Unless somebody has switched it since.
+        // A later switch in the cluster takes precedence.
         Change::ControlSwitchedOn
-            if Control::read(context.state, ONLY_ROW)?.is_some_and(|own| own.since > lost.at) => {}
+            if Control::read(context.state, ONLY_ROW)?.is_some_and(|control| control.since > lost.at) => {}
         Change::ControlSwitchedOn => control::set(context, true)?,
         Change::SignedOut { cluster, person, generation } => {
             return Ok(people::sign_out(context, *cluster, person, *generation)?);
@@ -322,8 +328,8 @@ fn repeat<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Res
     Ok(false)
 }
 
-/// Whether something is left that needs the word of a person, or a node.
-fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, StateError> {
+/// Whether part of the change is still left for a person or a node to carry out.
+fn needs_follow_up<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result<bool, StateError> {
     let (rows, at) = (&*context.state, lost.at);
     Ok(match &lost.change {
         Change::NodeRemoved { id } => people::is_member_since(context, *id, at)?,
@@ -332,10 +338,10 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
             stored.is_none_or(|stored| heading.version.is_newer_than(&stored.version))
         }
         Change::RecipientRemoved { recipient } => {
-            let OfflineRecipients(all) = OfflineRecipients::read(rows, context.at)?;
-            all.iter().any(|one| one.recipient == *recipient && one.since <= at)
+            let OfflineRecipients(recipients) = OfflineRecipients::read(rows, context.at)?;
+            recipients.iter().any(|entry| entry.recipient == *recipient && entry.since <= at)
         }
-        // Ended assignments have the name too, and only a scan of all machines finds those.
+        // Ended assignments contain the name too, and only a scan of all computers finds those.
         Change::PersonForgotten { .. } => true,
         Change::MachinePurged { machine, keys } => {
             machines::awaits_purge(context, machine, keys, at)?
@@ -352,7 +358,7 @@ fn is_open<S: State>(context: &ApplyContext<'_, S>, lost: &LostChange) -> Result
                 .is_some_and(|log| last_step.max(log.undone_at) < Some(at))
         }
         Change::PolicySet { policy } => policy::is_lost(context, policy, at)?,
-        Change::CompliancePolicySet { policy } => policy::is_may_change_lost(context, policy, at)?,
+        Change::CompliancePolicySet { policy } => policy::are_agent_limits_lost(context, policy, at)?,
         _ => false,
     })
 }

@@ -1,7 +1,7 @@
 //! Lost enrolments and revocations of devices.
 //!
-//! A device that comes back can store keys, and no more. Like any device that chose its own name, it must prove its disk before
-//! its users get a key, even if an officer had named it.
+//! A salvaged device can escrow keys, and nothing more. Like any device that chose its own name, it must be verified
+//! before its users get a key, even if an officer had named it.
 
 use data_encoding::HEXLOWER;
 
@@ -17,7 +17,7 @@ use crate::salvage::Cost;
 use crate::state::{Row as _, State, StateError};
 use crate::values::ids::{DeviceId, EnrolmentKeyId, MachineId, Timestamp};
 
-/// Stores `device`, which the lost history had at the time `at`, beside the others of its name.
+/// Stores `device`, which the source had at the time `at`, alongside any other devices with the same name.
 pub(super) fn enrol<S: State>(
     context: &mut ApplyContext<'_, S>,
     device: &DeviceRecord,
@@ -26,27 +26,29 @@ pub(super) fn enrol<S: State>(
 ) -> Result<(), ApplyError> {
     let others = namesakes(context, &device.machine)?;
     if let Some(same) = others.iter().find(|other| other.public_key == device.public_key) {
-        let is_named_since =
-            same.enrolled_at > at && same.enrolled_with(context.state)?.as_ref().is_some_and(is_named);
+        let is_named_since = same.enrolled_at > at
+            && same.enrolled_with(context.state)?.as_ref().is_some_and(is_for_one_machine);
         if device.is_revoked && !same.is_revoked && !is_named_since {
             revoke_device(context, same.clone())?;
         }
         return Ok(());
     }
     let enrolled_at = device.enrolled_at.min(at);
-    let machine = machines::known(context, &device.machine)?;
+    let machine = machines::find_machine(context, &device.machine)?;
     let access = machine.map(|machine| lookup::access(context.state, &machine.id)).transpose()?.flatten();
-    // A device that has called before was released since, and would get its standing back.
+    // A device that has checked in before but has no enrolment was released since. Storing it would restore its trust
+    // level.
     if access.is_some_and(|access| access.device(device.id()).is_some()) {
         return Ok(());
     }
     let lost_key = lost_key.filter(|key| key.id == device.enrolment_key && key.id != EnrolmentKeyId::NONE);
     let key = lost_key.map(|key| count_use(context, key)).transpose()?;
     let is_revoked =
-        device.is_revoked || key.as_ref().is_some_and(|key| key.revokes_devices && is_named(key));
+        device.is_revoked || key.as_ref().is_some_and(|key| key.revokes_devices && is_for_one_machine(key));
     let key_created_by = key.as_ref().map_or(context.by(), |key| &key.created_by).clone();
-    let enrolment_key = key.filter(|key| !is_named(key)).map_or(EnrolmentKeyId::NONE, |key| key.id);
-    // An older device would count as the sender of the keys that its name stored before proofs were recorded.
+    let enrolment_key = key.filter(|key| !is_for_one_machine(key)).map_or(EnrolmentKeyId::NONE, |key| key.id);
+    // With an earlier time, the device would count as the sender of the keys that were escrowed under its name before
+    // senders were recorded.
     let enrolled_at = enrolled_at.max(proofs_since(context.state)?);
     let machine = device.machine.clone();
     enrolment::store(
@@ -63,8 +65,8 @@ pub(super) fn enrol<S: State>(
     Ok(())
 }
 
-/// Counts an enrolment by `lost`. A key that the cluster lacks is stored as revoked: it enrols nobody, and an officer can
-/// still end its devices.
+/// Counts an enrolment with the enrolment key `lost`. If the cluster lacks that key, it is stored as revoked: it enrols
+/// nobody, but an officer can still revoke its devices.
 fn count_use<S: State>(
     context: &mut ApplyContext<'_, S>,
     lost: &EnrolmentKeyRecord,
@@ -76,8 +78,8 @@ fn count_use<S: State>(
     Ok(key)
 }
 
-/// Whether an officer made the key for one machine, so that its device is trusted at once.
-fn is_named(key: &EnrolmentKeyRecord) -> bool {
+/// Whether an officer created the key for one computer, so that its device is trusted at once.
+fn is_for_one_machine(key: &EnrolmentKeyRecord) -> bool {
     matches!(key.scope, EnrolmentScope::Machine(_))
 }
 
@@ -97,7 +99,7 @@ pub(super) fn reject<S: State>(
     name: &MachineId,
     device: DeviceId,
 ) -> Result<(), ApplyError> {
-    let Some(machine) = machines::known(context, name)? else { return Ok(()) };
+    let Some(machine) = machines::find_machine(context, name)? else { return Ok(()) };
     if lookup::access(context.state, &machine.id)?.is_some_and(|access| access.device(device).is_some()) {
         machine_change::set_trust_level(context, &machine, device, TrustLevel::Rejected)?;
     }
@@ -115,12 +117,12 @@ pub(super) fn revoke_key<S: State>(
     Ok(())
 }
 
-/// An enrolment displaces no device, so only a revocation is an ending.
+/// An enrolment displaces no other device, so only a revocation counts as removing access.
 pub(super) fn cost_of_device(device: &DeviceRecord) -> Cost {
     if device.is_revoked { Cost::Endings(1) } else { Cost::Records(1) }
 }
 
-/// The revocation of a key with its devices ends the right of each.
+/// Revoking an enrolment key together with its devices counts once for the key and once for each device.
 pub(super) fn cost_of_key<S: State>(
     context: &ApplyContext<'_, S>,
     id: EnrolmentKeyId,

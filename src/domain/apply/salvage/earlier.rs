@@ -1,4 +1,4 @@
-//! Salvage at feature levels 5 to 11. A key is not withheld, and its users go into the machine's list.
+//! Salvage at feature levels 5 to 11. A key is not withheld, and its users are added to the computer's list.
 
 use super::{put_key, users_until};
 use crate::apply::ApplyContext;
@@ -11,8 +11,8 @@ pub(super) fn store<S: State>(
     context: &mut ApplyContext<'_, S>,
     salvaged: &SalvagedKey,
 ) -> Result<(), StateError> {
-    let known = lookup::machine(context.state, &salvaged.key.machine)?;
-    let mut machine = put_key(context, salvaged, known)?;
+    let existing = lookup::machine(context.state, &salvaged.key.machine)?;
+    let mut machine = put_key(context, salvaged, existing)?;
     note_users(context, &mut machine, users_until(salvaged, context.at).collect());
     context.state.put(&machine);
     Ok(())

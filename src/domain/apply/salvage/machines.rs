@@ -1,4 +1,5 @@
-//! Lost changes of machines and their keys. They skip an unknown machine, and come again after [its past](super::past).
+//! Salvages changes of computers and their keys. A change of an unknown computer is skipped, and is sent again after
+//! [the computer has been stored](super::past).
 
 use std::collections::BTreeSet;
 
@@ -24,16 +25,17 @@ use crate::state::{State, StateError};
 use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp};
 use crate::values::sealed::Fingerprint;
 
-/// The machine that `name` means.
-pub(super) fn known<S: State>(
+/// The computer that `name` resolves to.
+pub(super) fn find_machine<S: State>(
     context: &ApplyContext<'_, S>,
     name: &MachineId,
 ) -> Result<Option<MachineRecord>, StateError> {
     lookup::machine(context.state, &resolve(context.state, name, "")?.id())
 }
 
-/// The machines that may have had the id `name`. A search with its domain would stop at the present holder.
-pub(super) fn once_called<S: State>(
+/// The computers that may have had the ID `name`. The bare host name is searched too, because a search with the domain
+/// stops at the current holder.
+pub(super) fn machines_once_called<S: State>(
     context: &ApplyContext<'_, S>,
     name: &MachineId,
 ) -> Result<BTreeSet<MachineId>, StateError> {
@@ -46,26 +48,28 @@ pub(super) fn once_called<S: State>(
     Ok(found)
 }
 
-/// `lost` under the present id of its machine, if the cluster has renamed that. Another computer may have the old id by now.
+/// Rewrites `lost` to the current ID of its computer, if the cluster has renamed that computer. Another computer may
+/// have the old ID by now.
 pub(super) fn under_new_id<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &LostChange,
 ) -> Result<Option<LostChange>, StateError> {
     let Some((old, first_seen)) = lost.change.machine().zip(lost.first_seen) else { return Ok(None) };
-    let holder = known(context, old)?.map(|machine| machine.first_seen);
+    let holder = find_machine(context, old)?.map(|machine| machine.first_seen);
     if holder == Some(first_seen) {
         return Ok(None);
     }
-    // If the backup lacked the machine, the cluster has heard of it only after the change.
-    let is_meant =
-        |own: &MachineRecord| own.first_seen == first_seen || (holder.is_none() && own.first_seen > lost.at);
+    // If the backup lacked the computer, the cluster first saw it only after the change.
+    let is_same_machine = |record: &MachineRecord| {
+        record.first_seen == first_seen || (holder.is_none() && record.first_seen > lost.at)
+    };
     let mut found = Vec::new();
-    for new in once_called(context, old)? {
+    for new in machines_once_called(context, old)? {
         if new != *old && has_had_id(context, &new, old)? {
-            found.extend(lookup::machine(context.state, &new)?.filter(is_meant));
+            found.extend(lookup::machine(context.state, &new)?.filter(is_same_machine));
         }
     }
-    let Some(new) = found.into_iter().min_by_key(|own| own.first_seen) else { return Ok(None) };
+    let Some(new) = found.into_iter().min_by_key(|record| record.first_seen) else { return Ok(None) };
     let mut renamed = lost.clone();
     match &mut renamed.change {
         Change::MachinePast(past) => past.machine = new.id,
@@ -84,38 +88,39 @@ fn has_had_id<S: State>(
     id: &MachineId,
 ) -> Result<bool, StateError> {
     Ok(machine == id
-        || lookup::access(context.state, machine)?.is_some_and(|own| own.former_ids.contains(id)))
+        || lookup::access(context.state, machine)?.is_some_and(|access| access.former_ids.contains(id)))
 }
 
-/// Notes that `keys` count as seen from the time `at`. Returns whether that is news.
+/// Marks the active ones of `keys` as disclosed at the time `at`. Returns whether there were any.
 pub(super) fn disclose<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &[KeyId],
     at: Timestamp,
 ) -> Result<bool, StateError> {
-    let mut is_news = false;
+    let mut has_changed = false;
     for id in keys {
         if let Some(key) = lookup::key(context.state, *id)?.filter(|key| key.state == KeyState::Active) {
             copies::disclose(context, &key, at)?;
-            is_news = true;
+            has_changed = true;
         }
     }
-    Ok(is_news)
+    Ok(has_changed)
 }
 
-/// Keeps the lost evidence: the last report before the loss may be lost too.
-pub(super) fn lose<S: State>(
+/// Marks the computer as lost. The source's evidence of encryption is used, because the cluster may also lack the last
+/// report before the loss.
+pub(super) fn mark_lost<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
     loss: &Loss,
 ) -> Result<(), ApplyError> {
-    check(&loss.reason)?;
-    let Some(machine) = known(context, name)? else { return Ok(()) };
+    check_optional_reason(&loss.reason)?;
+    let Some(machine) = find_machine(context, name)? else { return Ok(()) };
     let lost_at = loss.at.min(context.at);
     let last_report = loss.last_report.map(|(at, was_encrypted)| (at.min(lost_at), was_encrypted));
-    let kept = Loss { at: lost_at, reason: loss.reason.clone(), last_report };
+    let clamped = Loss { at: lost_at, reason: loss.reason.clone(), last_report };
     if MachineAccess::read(context.state, &machine, context.at)?.life.loss.is_none() {
-        edit(context, &machine, |access| access.life.loss = Some(kept))?;
+        edit(context, &machine, |access| access.life.loss = Some(clamped))?;
         let (reason, was_encrypted) =
             (loss.reason.clone(), last_report.map(|(_, was_encrypted)| was_encrypted));
         context.audit(AuditEvent::MachineLost { machine: machine.id, lost_at, reason, was_encrypted });
@@ -123,19 +128,20 @@ pub(super) fn lose<S: State>(
     Ok(())
 }
 
-/// The machine, unless its device has called since the time `at`. That would have ended its retirement.
+/// The computer, unless its device has checked in since the time `at`, which would have ended its retirement.
 fn unused_since<S: State>(
     context: &ApplyContext<'_, S>,
     name: &MachineId,
     at: Timestamp,
 ) -> Result<Option<MachineRecord>, StateError> {
-    let Some(machine) = known(context, name)? else { return Ok(None) };
+    let Some(machine) = find_machine(context, name)? else { return Ok(None) };
     let contact = lookup::last_contact(context.state, &machine.id)?;
     Ok(contact.is_none_or(|contact| contact.at <= at).then_some(machine))
 }
 
-/// The retirement begins now, so that a forged one does not shorten the wait for a purge. It does not say which keys the machine
-/// had, so it [holds] them, except those that were `purged` with it. Returns whether that is news.
+/// Retires the computer as of now, so that a forged retirement cannot shorten the wait for a purge. The change does not
+/// say which keys the computer had, so they are [protected from a purge](holds), except those that were `purged` with
+/// it. Returns whether any such protection changed.
 pub(super) fn retire<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
@@ -143,27 +149,27 @@ pub(super) fn retire<S: State>(
     at: Timestamp,
     purged: Option<&[KeyId]>,
 ) -> Result<bool, ApplyError> {
-    check(reason)?;
+    check_optional_reason(reason)?;
     let Some(machine) = unused_since(context, name, at)? else { return Ok(false) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
     let holds_all = purged.is_some()
         || edit.access.life.retirement().is_none()
         || edit.access.usage.renames.joined_at > Some(at);
-    let mut is_news = false;
+    let mut has_changed = false;
     life::retire(context, &mut edit, cause, reason)?;
     edit.finish(context)?;
     for key in first_keys_of(context.state, &machine.id, KEYS_PER_MACHINE_MAX)? {
         if purged.is_some_and(|keys| keys.contains(&key.id)) {
-            is_news |= holds::lift(context, key.id)?.is_some();
+            has_changed |= holds::lift(context, key.id)?.is_some();
         } else if holds_all || key.escrowed_at > at {
-            is_news |= holds::hold(context, &key)?;
+            has_changed |= holds::hold(context, &key)?;
         }
     }
-    Ok(is_news)
+    Ok(has_changed)
 }
 
-/// No disk proves that two officers agreed, so the keys stay. Its device was revoked by a change of its own.
-/// The purge has freed its name, as a rename does. Returns whether that is news.
+/// Salvages a purge as a retirement. The keys stay, because no disk can prove that two officers agreed. A separate
+/// change revokes the device. The purge freed the computer's name, as a rename does. Returns whether anything changed.
 pub(super) fn retire_purged<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
@@ -171,36 +177,40 @@ pub(super) fn retire_purged<S: State>(
     at: Timestamp,
 ) -> Result<bool, ApplyError> {
     let why = (RetiredBy::Officer, "it was purged in a history that the cluster has lost");
-    let is_news = awaits_purge(context, name, keys, at)? && retire(context, name, why, at, Some(keys))?;
+    let has_changed = awaits_purge(context, name, keys, at)? && retire(context, name, why, at, Some(keys))?;
     let freed = FreedName::new((name, name), false, at);
-    Ok(super::renames::note(context, &freed, (Some(UNKNOWN_AGE), keys))? || is_news)
+    Ok(super::renames::note(context, &freed, (Some(UNKNOWN_AGE), keys))? || has_changed)
 }
 
-/// [Holds](holds) those of the `keys` of `home` that the cluster has elsewhere, has retired before the time `at`, or will retire
-/// with the next import. Returns whether that is news.
+/// [Protects from a purge](holds) those `keys` of `home` that the cluster has on another computer, or on one that it
+/// retired before the time `at` or will retire with the next import. Returns whether anything changed.
 pub(super) fn hold_in_use<S: State>(
     context: &mut ApplyContext<'_, S>,
     (home, is_lasting): (&MachineId, bool),
     keys: &[KeyId],
     at: Timestamp,
 ) -> Result<bool, StateError> {
-    let mut is_news = false;
+    let mut has_changed = false;
     for id in keys {
         let Some(key) = lookup::key(context.state, *id)? else { continue };
         if Subject::Filing(*id).decided_at(context.state)? > Some(at) {
             continue;
         }
         if is_lasting || resolve(context.state, home, "")?.id() != key.machine {
-            is_news |= holds::hold_for(context, *id, Some(home).filter(|_| !is_lasting))?;
-        } else if access_of(context, &key.machine)?.life.retirement().is_some_and(|own| own.since <= at) {
-            is_news |= holds::hold(context, &key)?;
+            has_changed |= holds::hold_for(context, *id, Some(home).filter(|_| !is_lasting))?;
+        } else if access_of(context, &key.machine)?
+            .life
+            .retirement()
+            .is_some_and(|retirement| retirement.since <= at)
+        {
+            has_changed |= holds::hold(context, &key)?;
         }
     }
-    Ok(is_news)
+    Ok(has_changed)
 }
 
-/// Whether the machine that was purged at the time `at` is still there, and has not come back into use.
-/// A younger record is that machine only if it has one of the purged `keys`.
+/// Whether the computer that was purged at the time `at` still exists, and has not come back into use. A record created
+/// after `at` counts as that computer only if it has one of the purged `keys`.
 pub(super) fn awaits_purge<S: State>(
     context: &ApplyContext<'_, S>,
     name: &MachineId,
@@ -208,11 +218,11 @@ pub(super) fn awaits_purge<S: State>(
     at: Timestamp,
 ) -> Result<bool, StateError> {
     let Some(machine) = unused_since(context, name, at)? else { return Ok(false) };
-    let mut is_meant = machine.first_seen <= at;
+    let mut is_same_machine = machine.first_seen <= at;
     for id in keys {
-        is_meant |= lookup::key(context.state, *id)?.is_some_and(|key| key.machine == machine.id);
+        is_same_machine |= lookup::key(context.state, *id)?.is_some_and(|key| key.machine == machine.id);
     }
-    Ok(is_meant && Subject::Retirement(&machine.id).decided_at(context.state)? <= Some(at))
+    Ok(is_same_machine && Subject::Retirement(&machine.id).decided_at(context.state)? <= Some(at))
 }
 
 pub(super) fn withdraw_key<S: State>(
@@ -221,8 +231,8 @@ pub(super) fn withdraw_key<S: State>(
     fingerprint: Fingerprint,
     reason: &str,
 ) -> Result<(), ApplyError> {
-    check(reason)?;
-    // A second withdrawal would end the hold that a later change has brought.
+    check_optional_reason(reason)?;
+    // A second withdrawal would lift the protection from a purge that a later change has added.
     if lookup::key(context.state, id)?.is_some_and(|key| key.fingerprint == fingerprint)
         && KeySources::read(context.state, id)?.withdrawal != Some(Withdrawal::ByOfficer)
     {
@@ -231,8 +241,8 @@ pub(super) fn withdraw_key<S: State>(
     Ok(())
 }
 
-/// Takes a key out of use, unless a device or an officer speaks for it. Returns whether it did.
-/// The key is only disputed, because the lost import may be the wrong one, and nobody can undo that.
+/// Takes a key out of use, unless a device has sent it or an officer has decided about it. Returns whether it did. The
+/// key is only marked as disputed, because the lost import may be the wrong one, and nobody can undo a lost import.
 pub(super) fn overrule_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
@@ -246,7 +256,7 @@ pub(super) fn overrule_key<S: State>(
         return Ok(false);
     }
     match sources.withdrawal {
-        // With this cause, any import would bring it back.
+        // While the key is withdrawn because of an undo, any import would reactivate it.
         Some(Withdrawal::Undone(_)) => context.state.put(&KeySources { withdrawal: None, ..sources }),
         _ if key.state.is_disputed_or_withdrawn() => return Ok(false),
         _ => refile::change_state(
@@ -260,8 +270,8 @@ pub(super) fn overrule_key<S: State>(
     Ok(true)
 }
 
-/// Keeps the past of a lost secret until it comes back. Returns whether that is news.
-pub(super) fn await_key<S: State>(
+/// Stores the [`KeyPast`] of a lost secret until the key itself is salvaged. Returns whether anything changed.
+pub(super) fn store_awaited_past<S: State>(
     context: &mut ApplyContext<'_, S>,
     secret: Fingerprint,
     lost: &KeyPast,
@@ -269,15 +279,16 @@ pub(super) fn await_key<S: State>(
     let before = AwaitedPast::of(context.state, secret)?.unwrap_or_default();
     let mut past = before.clone();
     past.join(lost);
-    let is_news = past != before;
-    if is_news {
+    let has_changed = past != before;
+    if has_changed {
         AwaitedPast { past }.put(context.state, &secret.0);
     }
-    Ok(is_news)
+    Ok(has_changed)
 }
 
-/// A move would give the key to the users of another machine. So it is only taken from those of its present one, unless that is
-/// `to`. An import may have taken it from `from` to a third machine.
+/// Salvages the move of a key by withholding it from the users of its current computer, unless that is already `to`.
+/// Repeating the move would give the key to another computer's users. An import may have moved the key from `from` to a
+/// third computer in the meantime.
 pub(super) fn withhold<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: KeyId,
@@ -285,16 +296,18 @@ pub(super) fn withhold<S: State>(
     shares_name: bool,
 ) -> Result<(), StateError> {
     let Some(key) = lookup::key(context.state, id)? else { return Ok(()) };
-    let means_it = |name| resolve(context.state, name, "").map(|own| own.id() == key.machine);
-    let (has_had_name, has_name) = (has_had_id(context, &key.machine, to)?, means_it(to)?);
-    let has_arrived = if means_it(from)? { has_had_name && has_name } else { has_had_name || has_name };
+    let resolves_to_holder = |name| resolve(context.state, name, "").map(|named| named.id() == key.machine);
+    let (has_had_name, has_name) = (has_had_id(context, &key.machine, to)?, resolves_to_holder(to)?);
+    let has_arrived =
+        if resolves_to_holder(from)? { has_had_name && has_name } else { has_had_name || has_name };
     if has_arrived && !shares_name {
         return Ok(());
     }
     await_move(context, &key, Some(to).filter(|_| !shares_name))
 }
 
-/// Keeps `key` from the users of its machine and from a purge, until an officer decides about it, or it reaches `home`.
+/// Withholds `key` from the users of its computer and protects it from a purge, until an officer decides about it or it
+/// reaches `home`.
 pub(super) fn await_move<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
@@ -309,6 +322,6 @@ pub(super) fn await_move<S: State>(
     })
 }
 
-fn check(reason: &str) -> Result<(), Invalid> {
+fn check_optional_reason(reason: &str) -> Result<(), Invalid> {
     if reason.is_empty() { Ok(()) } else { check_reason(reason).map(drop) }
 }

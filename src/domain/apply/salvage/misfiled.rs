@@ -1,9 +1,10 @@
 //! Finds the renames that a lost correction of a key would have prevented.
 //!
-//! A source that has a misfiled key under its right name makes the wrong computer look renamed. That record then holds two computers,
-//! as if the rename back had been [lost](crate::access::freed_name).
+//! Suppose that the cluster has a key of PC-2 under PC-1, because the move was lost. An import that lists the key under
+//! PC-2 then makes PC-1 look renamed. That record now holds two computers, as if a rename back had been
+//! [lost](crate::access::freed_name).
 
-use super::machines::{await_move, once_called};
+use super::machines::{await_move, machines_once_called};
 use crate::access::freed_name::{FreedName, is_same_id};
 use crate::access::guesses::{Evidence, Guess};
 use crate::access::rights::Rights;
@@ -16,16 +17,16 @@ use crate::salvage::Misfiled;
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Timestamp};
 
-/// Puts the records in doubt that were wrongly renamed after the time `at`. Returns whether there are any.
-pub(super) fn note<S: State>(
+/// Marks the records that were wrongly renamed after the time `at` as in doubt. Returns whether there are any.
+pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     lost: &Misfiled,
     at: Timestamp,
 ) -> Result<bool, StateError> {
     let found = wrongly_renamed(context, lost, at)?;
-    for (rights, way_back) in &found {
+    for (rights, reversal) in &found {
         edit_id(context, &rights.machine, |access| {
-            access.usage.renames.note(way_back.clone());
+            access.usage.renames.note(reversal.clone());
         })?;
         if let Some(key) =
             lookup::key(context.state, lost.key_id)?.filter(|key| key.machine == rights.machine)
@@ -38,7 +39,7 @@ pub(super) fn note<S: State>(
     Ok(!found.is_empty())
 }
 
-/// Whether one of those is still in doubt.
+/// Whether a wrongly renamed record is still in doubt.
 pub(super) fn is_open<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &Misfiled,
@@ -46,16 +47,16 @@ pub(super) fn is_open<S: State>(
 ) -> Result<bool, StateError> {
     Ok(wrongly_renamed(context, lost, at)?
         .iter()
-        .any(|(rights, way_back)| rights.usage.renames.open().any(|own| own.from == way_back.from)))
+        .any(|(rights, reversal)| rights.usage.renames.open().any(|open| open.from == reversal.from)))
 }
 
-/// Each such record, with the rename that would reverse the mistake.
+/// Each record that was wrongly renamed after the time `at`, with the rename that would reverse the mistake.
 pub(super) fn wrongly_renamed<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &Misfiled,
     at: Timestamp,
 ) -> Result<Vec<(Rights, FreedName)>, StateError> {
-    let (mut ids, mut found) = (once_called(context, &lost.from)?, Vec::new());
+    let (mut ids, mut found) = (machines_once_called(context, &lost.from)?, Vec::new());
     ids.extend(lookup::key(context.state, lost.key_id)?.map(|key| key.machine));
     for id in ids {
         let rights = access_of(context, &id)?;
@@ -65,17 +66,18 @@ pub(super) fn wrongly_renamed<S: State>(
         let domains = lookup::policy(context.state)?.domains;
         let Some((from, to)) = wrong_rename(&domains, &rights, lost, at) else { continue };
         let renames = &rights.usage.renames;
-        let is_used_since = renames.uses.get(from).is_some_and(|own| own.last_arrival > at)
-            || renames.guesses.iter().any(|own| own.from == *from && own.named_at > at);
+        let is_used_since = renames.uses.get(from).is_some_and(|name_use| name_use.last_arrival > at)
+            || renames.guesses.iter().any(|guess| guess.from == *from && guess.named_at > at);
         if !lost.leaves_nothing || is_used_since {
-            let way_back = FreedName::new((to, from), false, at);
-            found.push((rights, way_back));
+            let reversal = FreedName::new((to, from), false, at);
+            found.push((rights, reversal));
         }
     }
     Ok(found)
 }
 
-/// The old and the new id of a rename that rests on the key, or that has joined both ends of its move.
+/// The old and new ID of a rename that was inferred from the misfiled key, or that merged the computers which the key
+/// moved between.
 fn wrong_rename<'r>(
     domains: &Domains,
     rights: &'r Rights,
@@ -84,21 +86,23 @@ fn wrong_rename<'r>(
 ) -> Option<(&'r MachineId, &'r MachineId)> {
     let renames = &rights.usage.renames;
     let since = at.max(renames.sorted_at.unwrap_or_default());
-    // The lost history has made the same rename, the key was in its place already, or only the domain has come.
-    let is_right = |own: &Guess| {
-        own.to == lost.from
-            || lost.to.as_ref().map_or(is_same_id(domains, &own.from, &own.to), |to| own.from == *to)
+    // The rename is right if the source made it too, if the key was already on the right computer, or if it only added
+    // the domain.
+    let is_right = |guess: &Guess| {
+        guess.to == lost.from
+            || lost.to.as_ref().map_or(is_same_id(domains, &guess.from, &guess.to), |to| guess.from == *to)
     };
     let guess = renames
         .guesses
         .iter()
-        .find(|own| own.evidence == Evidence::Key(lost.key_id) && own.at > since && !is_right(own));
-    guess.map(|own| (&own.from, &own.to)).or_else(|| {
+        .find(|guess| guess.evidence == Evidence::Key(lost.key_id) && guess.at > since && !is_right(guess));
+    guess.map(|guess| (&guess.from, &guess.to)).or_else(|| {
         let ids = || [&rights.machine].into_iter().chain(&rights.absorbing).chain(&rights.former_ids);
-        let had = |name| ids().find(|id| !id.is_source_id() && is_same_id(domains, id, name));
-        let (from, to) = (had(&lost.from)?, had(lost.to.as_ref()?)?);
-        // Level 12 has not stored when it renamed a machine.
-        let last = [from, to].into_iter().filter_map(|id| renames.uses.get(id)).map(|own| own.at).max();
-        (from != to && last.map_or(since == at, |own| own > since)).then_some((from, to))
+        let matching_id = |name| ids().find(|id| !id.is_source_id() && is_same_id(domains, id, name));
+        let (from, to) = (matching_id(&lost.from)?, matching_id(lost.to.as_ref()?)?);
+        // Feature level 12 did not store the time of a rename.
+        let last =
+            [from, to].into_iter().filter_map(|id| renames.uses.get(id)).map(|name_use| name_use.at).max();
+        (from != to && last.map_or(since == at, |renamed_at| renamed_at > since)).then_some((from, to))
     })
 }

@@ -1,17 +1,17 @@
-//! Storing keys again that the cluster had lost.
+//! Salvage of keys that the cluster has lost.
 //!
 //! If a disk lost data, or was replaced by an old copy, the cluster may go on without keys that it had
 //! acknowledged. A node that finds such keys on some other disk offers them again.
 //!
-//! The cluster has lost what came with such a key too: the machine may have got another user or disk, or its name may
-//! mean another computer. So every key comes back [withheld](MachineAccess::withheld). Only the advanced help desk gets
-//! it, until its device shows that it has the key, or an officer restores it.
+//! The changes that came with such a key are lost too: the computer may have a new user or disk, or its name may now
+//! belong to another computer. So every salvaged key is [withheld](MachineAccess::withheld). Only the advanced help
+//! desk gets it, until its device shows that it has the key, or an officer accepts it.
 //!
-//! A key comes back with its original time and log position. So its receipts stay valid, and a key that the
-//! device confirmed since still counts as newer. Each leaves an audit record. Stored keys are skipped, so
-//! several nodes may offer the same ones, and repeat it.
+//! A salvaged key keeps its original time and log position. So its receipts stay valid, and a key that the device has
+//! confirmed since still counts as newer. Each salvaged key is audited. Keys that are already stored are skipped, so
+//! several nodes may offer the same keys, and may do so repeatedly.
 //!
-//! `changes` applies [everything else](crate::salvage) that comes back.
+//! `changes` applies [all other lost changes](crate::salvage).
 
 mod accounts;
 mod assignments;
@@ -53,16 +53,16 @@ use crate::values::digest::Canonical;
 use crate::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
 use crate::values::sealed::{self, Fingerprint};
 
-/// Most keys of one command.
+/// The maximum number of keys in one command.
 pub const SALVAGED_PER_ENTRY_MAX: usize = 64;
-/// Most sealed bytes of one command, as for [many escrows](super::ESCROWS_PER_ENTRY_MAX_BYTES).
+/// The maximum number of sealed bytes in one command, as for [many escrows](super::ESCROWS_PER_ENTRY_MAX_BYTES).
 pub const SALVAGED_PER_ENTRY_MAX_BYTES: usize = super::ESCROWS_PER_ENTRY_MAX_BYTES;
 
-/// Names what is hashed. Every node that offers a key again must get the same id.
+/// The domain separation label for [`KeyId::beside`]. Every node that offers the same key must derive the same ID.
 const BESIDE_LABEL: &str = "strongroom salvaged key id v1";
 
 impl KeyId {
-    /// The id for a secret if another secret is stored under its own.
+    /// The alternative ID for a salvaged secret whose own ID is taken by another secret.
     #[must_use]
     pub fn beside(self, fingerprint: &Fingerprint) -> Self {
         Self::derived(&Canonical::new(BESIDE_LABEL).bytes(self.0.as_bytes()).bytes(&fingerprint.0).sha256())
@@ -85,15 +85,15 @@ impl SalvagedKey {
 
 /// Whether the cluster has a key that was found on some disk.
 enum Presence {
-    Kept,
+    Stored,
     Missing,
     /// Another secret is stored under the id.
     Differs,
 }
 
-/// The id under which `rows` lack a secret that was found under `id`: that one, or the one
-/// [beside](KeyId::beside) it if another secret is there. `None` if they have the secret. `package_bytes` is
-/// the length of its sealed package.
+/// The ID under which to salvage a secret that was found under `id`: `id` itself, or the [alternative
+/// ID](KeyId::beside) if another secret has `id`. `None` if `rows` already have the secret, or if both IDs are taken.
+/// `package_bytes` is the length of its sealed package.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -105,7 +105,7 @@ pub fn missing<R: Rows>(
 ) -> Result<Option<KeyId>, StateError> {
     for id in [id, id.beside(fingerprint)] {
         match presence(rows, id, fingerprint, package_bytes)? {
-            Presence::Kept => return Ok(None),
+            Presence::Stored => return Ok(None),
             Presence::Missing => return Ok(Some(id)),
             Presence::Differs => {}
         }
@@ -119,9 +119,9 @@ fn presence<R: Rows>(
     fingerprint: &Fingerprint,
     package_bytes: Option<usize>,
 ) -> Result<Presence, StateError> {
-    // A purged secret stays away, and one that has another id now is there.
+    // A purged secret must not come back, and a secret that now has another ID is already stored.
     if SecretRecord::read(rows, *fingerprint)?.former_ids.contains(&id) {
-        return Ok(Presence::Kept);
+        return Ok(Presence::Stored);
     }
     let stored: Option<KeyRecord> = rows.row(&id.row_key())?;
     Ok(match stored {
@@ -130,27 +130,32 @@ fn presence<R: Rows>(
             if stored.fingerprint == *fingerprint
                 && escrow::covers(sealed::package_bytes(&stored.sealed_package), package_bytes) =>
         {
-            Presence::Kept
+            Presence::Stored
         }
         Some(_) => Presence::Differs,
     })
 }
 
-/// `key` as it is offered again, with its history and users from `rows`, where it was found.
+/// Prepares `key` for a salvage, with its history and users from `rows`, where it was found.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateError> {
     let mut seen = Vec::new();
-    // No undo would find the users whom a guess has brought there.
-    let is_guessed = renames_of(rows, &key.machine)?.guesses.iter().any(|own| own.is_open() && own.is_used());
+    // Leave out the users if an import's guess has linked this computer to another name: undoing that import would not
+    // find them after the salvage.
+    let is_guessed =
+        renames_of(rows, &key.machine)?.guesses.iter().any(|guess| guess.is_open() && guess.is_used());
     if let Some(machine) = lookup::machine(rows, &key.machine)?.filter(|_| !is_guessed) {
-        // They come back as users of all its keys, so those who had only the keys of their device must sign in again.
+        // Salvaged users get all keys of the computer, so users who had only the keys of their own device are left out,
+        // and must sign in again.
         let mut access = MachineAccess::read(rows, &machine, lookup::heads(rows)?.last_stamp)?;
         let is_by_name = legacy::RIGHTS_BY_NAME.holds(rows)?;
-        let is_trusted =
-            |own: &Assignment| own.source.device().is_none_or(|id| is_by_name && access.is_trusted(Some(id)));
-        access.assignments = access.assignments.iter().filter(|own| is_trusted(own)).cloned().collect();
+        let is_trusted = |assignment: &Assignment| {
+            assignment.source.device().is_none_or(|id| is_by_name && access.is_trusted(Some(id)))
+        };
+        access.assignments =
+            access.assignments.iter().filter(|assignment| is_trusted(assignment)).cloned().collect();
         seen = access.users();
         seen.drain(..seen.len().saturating_sub(USERS_PER_MACHINE_MAX));
     }
@@ -178,17 +183,18 @@ pub(crate) fn apply<S: State>(
     for salvaged in keys {
         let machine = &salvaged.key.machine;
         if machine::addressed(context, machine, "")? != *machine {
-            // Keys before this one are stored, and skipped when the rest is offered again.
+            // The keys before this one are already stored, and are skipped when the batch is offered again.
             return Ok(Reply::OldDataKey { current });
         }
         outcomes.push(
-            keep(context, salvaged).or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?,
+            salvage_key(context, salvaged)
+                .or_else(|error| error.into_refusal().map(SalvageOutcome::Refused))?,
         );
     }
     Ok(Reply::Salvaged(outcomes))
 }
 
-/// As [`apply`], unless the keys are beyond the quota of old nodes.
+/// Like [`apply`], for keys that an old node hands over. All are refused if they exceed the quota of old nodes.
 pub(crate) fn apply_handed_over<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &[SalvagedKey],
@@ -205,10 +211,10 @@ pub(crate) fn apply_handed_over<S: State>(
     Ok(reply)
 }
 
-/// What the audit records of a command mean for a later salvage.
+/// The decisions in the audit records of one command that matter to a later salvage.
 #[derive(Default)]
 pub(crate) struct Decided {
-    /// The row keys of their subjects.
+    /// The row keys of the [`Subject`]s that were decided.
     subjects: Vec<[u8; 32]>,
     has_ending: bool,
     has_erasure: bool,
@@ -226,7 +232,8 @@ impl Decided {
     }
 }
 
-/// Stores what the command has decided. A change that comes back is no new decision, so it overrules no other.
+/// Stores the decisions of this command. A salvaged change is not a new decision, so it does not override other lost
+/// changes.
 pub(crate) fn note_decisions<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
     let Decided { subjects, has_ending, has_erasure } = std::mem::take(&mut context.decided);
     if (subjects.is_empty() && !has_ending) || legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
@@ -244,13 +251,13 @@ pub(crate) fn note_decisions<S: State>(context: &mut ApplyContext<'_, S>) -> Res
     Ok(())
 }
 
-fn keep<S: State>(
+fn salvage_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     salvaged: &SalvagedKey,
 ) -> Result<SalvageOutcome, ApplyError> {
     let SalvagedKey { key, seen, instead_of, .. } = salvaged;
     match presence(context.state, key.id, &key.fingerprint, sealed::package_bytes(&key.sealed_package))? {
-        Presence::Kept => return Ok(SalvageOutcome::KnownBefore),
+        Presence::Stored => return Ok(SalvageOutcome::KnownBefore),
         Presence::Differs => return Ok(SalvageOutcome::Differs),
         Presence::Missing => {}
     }
@@ -282,12 +289,12 @@ fn keep<S: State>(
     Ok(SalvageOutcome::Kept)
 }
 
-/// Stores a salvaged key with its machine and its users. The key is withheld, because it may be of another disk.
+/// Stores a salvaged key with its computer and users. The key is withheld, because it may belong to another disk.
 fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) -> Result<(), StateError> {
     let SalvagedKey { key, history, instead_of, .. } = salvaged;
-    let (known, now) = (lookup::machine(context.state, &key.machine)?, context.at);
-    let (mut edit, is_new) = (AccessEdit::of(context, &key.machine, known.as_ref())?, known.is_none());
-    let machine = put_key(context, salvaged, known)?;
+    let (existing, now) = (lookup::machine(context.state, &key.machine)?, context.at);
+    let (mut edit, is_new) = (AccessEdit::of(context, &key.machine, existing.as_ref())?, existing.is_none());
+    let machine = put_key(context, salvaged, existing)?;
     context.state.put(&machine);
     if let Some(past) = AwaitedPast::of(context.state, key.fingerprint)? {
         past.put(context.state, &key.id.row_key());
@@ -297,11 +304,11 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
         note_domain(context, key)?;
     }
     if !is_new && !edit.access.is_by_name {
-        // Its time does not show whether a lost rename has brought it under this id.
+        // The key's time does not show whether a lost rename moved it to this ID.
         edit.access.usage.renames.joined_at = Some(now);
     }
     edit.access.withhold(&[key.id]);
-    // On a known machine they would get its other keys too.
+    // On an existing computer, the salvaged users would get its other keys too.
     let takes_users = is_new || edit.access.is_by_name;
     for (user, at) in users_until(salvaged, now).filter(|_| takes_users) {
         let users = &[user];
@@ -315,7 +322,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
     copies::note(context, key.id, key.fingerprint)?;
     if let Some(id) = *instead_of {
         copies::replace(context, &KeyRecord { id, ..key.clone() }, None)?;
-        // The locked screen shows the id that it had.
+        // The recovery screen still shows the original ID, so a search for that ID must find this key.
         if key.id == id.beside(&key.fingerprint) && !legacy::ONLY_KEYS_COME_BACK.holds(context.state)? {
             refile::list_rival(context, id, key.id)?;
         }
@@ -324,12 +331,12 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
     seen_at.map_or(Ok(()), |seen_at| copies::disclose(context, key, seen_at))
 }
 
-/// Writes the rows of a salvaged key, and returns the record of its machine, which the caller writes. This does not
+/// Writes the rows of a salvaged key, and returns the record of its computer for the caller to write. This does not
 /// update the last contact.
 fn put_key<S: State>(
     context: &mut ApplyContext<'_, S>,
     SalvagedKey { key, history, .. }: &SalvagedKey,
-    known: Option<MachineRecord>,
+    existing: Option<MachineRecord>,
 ) -> Result<MachineRecord, StateError> {
     // Clocks differ, and no stored key may be from the future.
     let (key_id, escrowed_at) = (key.id, key.escrowed_at.min(context.at));
@@ -338,7 +345,7 @@ fn put_key<S: State>(
     if let Some(history) = history {
         context.state.put(&KeyHistory { key_id, ..history.clone() });
     }
-    let mut machine = machine::known_or_new(context, known, &key.machine, escrowed_at)?;
+    let mut machine = machine::known_or_new(context, existing, &key.machine, escrowed_at)?;
     let owed = [machine.rotation_owed_since, rotation::rotation_due_since(context, &machine)?];
     machine.rotation_owed_since = owed.into_iter().flatten().min();
     Ok(machine)
@@ -349,11 +356,12 @@ fn users_until(salvaged: &SalvagedKey, now: Timestamp) -> impl Iterator<Item = (
     salvaged.seen.iter().map(move |(user, at)| (user.clone(), (*at).min(now)))
 }
 
-/// Stores the domain in the certificate of the agent that escrowed `key`. Otherwise a namesake in another domain could
-/// take the machine over. A correction may have moved the key, and then the certificate is that of another machine.
+/// Stores the domain from the certificate of the agent that escrowed `key`. Otherwise a computer with the same name in
+/// another domain could take over the record. If a correction has moved the key, the certificate belongs to another
+/// computer, and is ignored.
 fn note_domain<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<(), StateError> {
     let KeyRecord { machine, escrowed_by, .. } = key;
-    if MachineId::try_from(escrowed_by.name.clone()).is_ok_and(|own| own.has_host_of(machine)) {
+    if MachineId::try_from(escrowed_by.name.clone()).is_ok_and(|agent_id| agent_id.has_host_of(machine)) {
         machine::note_domain(context, machine, domain_by(escrowed_by, ""))?;
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! Stores the [users](crate::access::lost_users) that a machine had only in a lost history. A machine that the cluster lacks is
-//! stored too, so that its endings hold when an import or a device brings it back.
+//! Stores the [users](crate::access::lost_users) that a computer had only in the source of a salvage. A computer that
+//! the cluster lacks is stored too, so that its lost revocations still apply when an import or a device brings it back.
 
-use super::machines::known;
+use super::machines::find_machine;
 use super::people::machines_of;
 use crate::access::assignments::Assignment;
 use crate::access::lost_users::LostUser;
@@ -18,28 +18,28 @@ use crate::salvage::{Cost, MachinePast, Subject};
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 
-/// So many users take about a KiB.
+/// This many users take about 1 KiB, and count as one record of the quota.
 const USERS_PER_RECORD: usize = 10;
-/// Most machines that are read at a release.
+/// The maximum number of computers that are read for one release.
 const MACHINES_READ_MAX: usize = 256;
 
-/// Returns whether anything in `past` is news.
-pub(super) fn note<S: State>(
+/// Stores `past`, and returns whether any of it was new.
+pub(super) fn apply<S: State>(
     context: &mut ApplyContext<'_, S>,
     past: &MachinePast,
 ) -> Result<bool, ApplyError> {
     let mut is_news = false;
-    if machines(context, past)?.is_empty() {
+    if records_of(context, past)?.is_empty() {
         check_text("domain", &past.domain, TEXT_MAX_BYTES)?;
         is_news = store_machine(context, past)?;
     }
-    for machine in machines(context, past)? {
+    for machine in records_of(context, past)? {
         let mut edit = AccessEdit::without_caller(context, &machine)?;
-        let (lacking, mut releases) = (lacking(context, &edit.access, past)?, Vec::new());
-        if lacking.is_empty() {
+        let (missing, mut releases) = (missing_users(context, &edit.access, past)?, Vec::new());
+        if missing.is_empty() {
             continue;
         }
-        for user in lacking {
+        for user in missing {
             edit.access.usage.note_lost_user(user);
             user.name.note_former_user(context.state, user.since)?;
             releases.extend(user.name.released_at(context.state)?.filter(|at| user.since < *at));
@@ -51,8 +51,8 @@ pub(super) fn note<S: State>(
     Ok(is_news)
 }
 
-/// Applies a salvaged release of `names` at the time `at` to the machines that have her from an earlier salvage. Its source may
-/// know nothing of those.
+/// Applies a salvaged release of `names` at the time `at` to the computers on which an earlier salvage recorded that
+/// person. The source of the release may not know those computers.
 pub(super) fn end_leaver<S: State>(
     context: &mut ApplyContext<'_, S>,
     names: &[UserName],
@@ -67,7 +67,8 @@ pub(super) fn end_leaver<S: State>(
     Ok(())
 }
 
-/// Ends what stale sources have added since these `releases`. Returns whether there was any.
+/// Ends the assignments that stale imports or devices have added since these `releases`. Returns whether there were
+/// any.
 fn end_leavers<S: State>(
     context: &ApplyContext<'_, S>,
     rights: &mut Rights,
@@ -75,19 +76,21 @@ fn end_leavers<S: State>(
 ) -> Result<bool, StateError> {
     rights.end_overlooked_leavers(
         context.state,
-        |_, own, at| own.rights_from > at && releases.contains(&at),
+        |_, assignment, at| assignment.rights_from > at && releases.contains(&at),
         context.at,
     )
 }
 
-/// It counts as an ending if it can take a key from a present user.
+/// The quota cost of `past`. It counts as removing access if it can take a key from a current user.
 pub(super) fn cost<S: State>(context: &ApplyContext<'_, S>, past: &MachinePast) -> Result<Cost, StateError> {
-    for machine in machines(context, past)? {
+    for machine in records_of(context, past)? {
         let rights = Rights::read(context.state, &machine, context.at)?;
-        let is_reinstalled = rights.usage.installations.iter().any(|own| own.began_at.is_some())
-            || past.users.iter().any(|own| own.later_device.is_some());
-        for own in rights.current() {
-            if (is_reinstalled && own.source.is_import()) || released_at(context.state, &own.user)?.is_some()
+        let is_reinstalled =
+            rights.usage.installations.iter().any(|installation| installation.began_at.is_some())
+                || past.users.iter().any(|user| user.later_device.is_some());
+        for assignment in rights.current() {
+            if (is_reinstalled && assignment.source.is_import())
+                || released_at(context.state, &assignment.user)?.is_some()
             {
                 return Ok(Cost::Endings(1));
             }
@@ -96,27 +99,28 @@ pub(super) fn cost<S: State>(context: &ApplyContext<'_, S>, past: &MachinePast) 
     Ok(Cost::Records(1 + (past.users.len() / USERS_PER_RECORD) as u64))
 }
 
-/// The records of the machine. It has several if a merge is lost.
-fn machines<S: State>(
+/// The cluster's records of the computer. There are several if a merge was lost.
+fn records_of<S: State>(
     context: &ApplyContext<'_, S>,
     past: &MachinePast,
 ) -> Result<Vec<MachineRecord>, StateError> {
-    let (mut all, mut given_up) = (Vec::new(), Vec::new());
+    let (mut records, mut given_up) = (Vec::new(), Vec::new());
     for id in past.ids().take(1 + FORMER_IDS_MAX) {
-        if let Some(machine) = known(context, id)?.filter(|own| !all.contains(own) && !given_up.contains(id))
-            && !has_left(context, id, &machine, past)?
+        if let Some(machine) =
+            find_machine(context, id)?.filter(|record| !records.contains(record) && !given_up.contains(id))
+            && !has_lost_external_id(context, id, &machine, past)?
         {
             given_up.extend(
-                lookup::access(context.state, &machine.id)?.into_iter().flat_map(|own| own.former_ids),
+                lookup::access(context.state, &machine.id)?.into_iter().flat_map(|access| access.former_ids),
             );
-            all.push(machine);
+            records.push(machine);
         }
     }
-    Ok(all)
+    Ok(records)
 }
 
-/// Whether `id` is a source's, and the lost history has taken it from `holder` to the machine of `past`.
-fn has_left<S: State>(
+/// Whether `id` is an external system's ID that a lost change moved from `holder` to the computer of `past`.
+fn has_lost_external_id<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
     holder: &MachineRecord,
@@ -129,19 +133,19 @@ fn has_left<S: State>(
             || witnesses_of_id(&access_of(context, &holder.id)?.usage, id).await_undo(context.state)?))
 }
 
-/// The users of `past` of whom the machine knows less, unless they were erased since.
-fn lacking<S: State>(
+/// The users about whom `past` knows more than the computer's record does, except those who have been erased since.
+fn missing_users<S: State>(
     context: &ApplyContext<'_, S>,
     rights: &Rights,
     past: &MachinePast,
 ) -> Result<Vec<LostUser>, StateError> {
-    let (known, mut lacking) = (rights.all_users_ever(context.state, context.at)?, Vec::new());
+    let (known_users, mut missing) = (rights.all_users_ever(context.state, context.at)?, Vec::new());
     for new in &past.users {
         let (since, current_at) = (new.since.min(context.at), new.current_at.map(|at| at.min(context.at)));
-        let has_ended_later = |own: &Assignment| {
-            own.end.map(|(end, _)| end) >= current_at
-                && Some(own.rights_from) <= current_at
-                && NameDigest::of(&own.user) == new.name
+        let has_ended_later = |assignment: &Assignment| {
+            assignment.end.map(|(end, _)| end) >= current_at
+                && Some(assignment.rights_from) <= current_at
+                && NameDigest::of(&assignment.user) == new.name
         };
         let is_known = |old: &LostUser| {
             old.name == new.name
@@ -149,14 +153,15 @@ fn lacking<S: State>(
                 && (old.later_device.is_some() || new.later_device.is_none())
                 && (old.current_at >= current_at || rights.assignments.iter().any(has_ended_later))
         };
-        if !known.iter().any(is_known) && new.name.erased_at(context.state)? < Some(since) {
-            lacking.push(LostUser { since, current_at, salvaged_at: context.at, ..*new });
+        if !known_users.iter().any(is_known) && new.name.erased_at(context.state)? < Some(since) {
+            missing.push(LostUser { since, current_at, salvaged_at: context.at, ..*new });
         }
     }
-    Ok(lacking)
+    Ok(missing)
 }
 
-/// Stores the machine unless it was purged, and returns whether it did.
+/// Stores the computer, unless it was purged, released or had its device revoked after the source first saw it. Returns
+/// whether it was stored.
 fn store_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     past: &MachinePast,

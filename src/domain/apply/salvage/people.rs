@@ -1,4 +1,4 @@
-//! Lost endings of the access of people and nodes. Each spares the rights that began after it.
+//! Salvages revocations of people and nodes. Each spares access that was granted after it.
 
 use crate::access::MachineAccess;
 use crate::access::control::second;
@@ -24,7 +24,7 @@ use crate::state::{Row as _, State, StateError};
 use crate::values::ids::person_of;
 use crate::values::ids::{ClusterId, DeviceId, Identity, NodeId, RequestId, Timestamp, UserName};
 
-/// Ends the access that `name` had at the time `at`, and the access that they have got from it since.
+/// Revokes the access that `name` had at the time `at`, and any access that they have obtained with it since.
 pub(super) fn revoke<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &str,
@@ -32,24 +32,26 @@ pub(super) fn revoke<S: State>(
     at: Timestamp,
 ) -> Result<(), ApplyError> {
     let profiles: Vec<ProfileRecord> = context.state.rows(&[], None, PROFILES_MAX)?;
-    let had_access = profiles.iter().any(|own| is_meant(&own.name, name) && own.since <= at);
-    // Until now the person may have acted with a right that had ended.
-    let is_own_work = |by: &Identity| had_access && by.node_id().is_none() && is_meant(&by.name, name);
-    let is_withdrawn = |own: &InvitationRecord| {
-        (own.created_at <= at && is_token_of(own, name)) || is_own_work(&own.created_by)
+    let had_access = profiles.iter().any(|profile| is_meant(&profile.name, name) && profile.since <= at);
+    // While the revocation was lost, the person may have used access that they should no longer have had.
+    let is_revoked_person = |by: &Identity| had_access && by.node_id().is_none() && is_meant(&by.name, name);
+    let is_withdrawn = |invitation: &InvitationRecord| {
+        (invitation.created_at <= at && is_token_of(invitation, name))
+            || is_revoked_person(&invitation.created_by)
     };
     let invitations: Vec<InvitationRecord> = context.state.rows(&[], None, INVITATIONS_MAX)?;
-    let is_old = |id| invitations.iter().any(|own| own.id == id && own.created_at <= at);
-    let is_ended = |own: &ProfileRecord| {
-        is_meant(&own.name, name)
-            && !spared.contains(&own.id())
-            && (own.since <= at || is_old(own.invitation) || is_own_work(&own.invited_by))
+    let is_old = |id| invitations.iter().any(|invitation| invitation.id == id && invitation.created_at <= at);
+    let is_ended = |profile: &ProfileRecord| {
+        is_meant(&profile.name, name)
+            && !spared.contains(&profile.id())
+            && (profile.since <= at || is_old(profile.invitation) || is_revoked_person(&profile.invited_by))
     };
     end_access(context, name, &is_ended, &is_withdrawn).map(drop)
 }
 
-/// The profile with the key of `new`, without the roles and groups that `new` lacks; `None` if it has no more than those.
-pub(super) fn reduced<S: State>(
+/// The stored profile that has the same key as `new`, without the roles and groups that `new` lacks. `None` if there is
+/// nothing to remove.
+pub(super) fn reduced_profile<S: State>(
     context: &ApplyContext<'_, S>,
     new: &ProfileRecord,
 ) -> Result<Option<ProfileRecord>, StateError> {
@@ -59,10 +61,10 @@ pub(super) fn reduced<S: State>(
     let mut reduced = old.clone();
     reduced.roles.retain(|role| new.roles.contains(role));
     if new.groups.is_limited() {
-        let both: Vec<&str> = new.groups.groups().filter(|group| old.groups.covers(group)).collect();
-        // No groups would mean all machines.
-        match Scope::new(&both) {
-            Ok(groups) if !both.is_empty() => reduced.groups = groups,
+        let common: Vec<&str> = new.groups.groups().filter(|group| old.groups.covers(group)).collect();
+        // An empty list of groups would mean all computers.
+        match Scope::new(&common) {
+            Ok(groups) if !common.is_empty() => reduced.groups = groups,
             _ => reduced.roles.clear(),
         }
     }
@@ -70,17 +72,17 @@ pub(super) fn reduced<S: State>(
 }
 
 /// Returns whether the profile has changed.
-pub(super) fn reduce<S: State>(
+pub(super) fn reduce_profile<S: State>(
     context: &mut ApplyContext<'_, S>,
     new: &ProfileRecord,
 ) -> Result<bool, ApplyError> {
-    let Some(reduced) = reduced(context, new)? else { return Ok(false) };
+    let Some(reduced) = reduced_profile(context, new)? else { return Ok(false) };
     endings::end_consents_of(context, &person_of(&reduced.name))?;
-    // The profile of `setup` ends only together with its invitations, by a revocation.
+    // The profile that `setup` left must be revoked rather than deleted, so that its invitations end with it.
     if reduced.roles.is_empty()
-        && second::profiles_of_setup(context.state)?.iter().any(|own| own.id() == reduced.id())
+        && second::profiles_of_setup(context.state)?.iter().any(|profile| profile.id() == reduced.id())
     {
-        end_access(context, &reduced.name, &|own| own.id() == reduced.id(), &|_| false)?;
+        end_access(context, &reduced.name, &|profile| profile.id() == reduced.id(), &|_| false)?;
     } else if reduced.roles.is_empty() {
         context.state.delete::<ProfileRecord>(&reduced.key());
         context.state.delete::<KnownAuthority>(&reduced.key());
@@ -90,7 +92,10 @@ pub(super) fn reduce<S: State>(
     Ok(true)
 }
 
-pub(super) fn withdraw<S: State>(context: &mut ApplyContext<'_, S>, id: RequestId) -> Result<(), ApplyError> {
+pub(super) fn withdraw_invitation<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    id: RequestId,
+) -> Result<(), ApplyError> {
     if let Some(invitation) = context.state.row(&id.row_key())? {
         invitations::withdraw(context, invitation)?;
     }
@@ -101,17 +106,18 @@ pub(super) fn is_own_cluster<S: State>(
     context: &ApplyContext<'_, S>,
     cluster: ClusterId,
 ) -> Result<bool, StateError> {
-    Ok(lookup::cluster(context.state)?.is_some_and(|own| own.id == cluster))
+    Ok(lookup::cluster(context.state)?.is_some_and(|record| record.id == cluster))
 }
 
-/// Ends the sessions of `person` below `generation`, if they are of this `cluster`. Returns whether any was left.
+/// Ends the sessions of `person` below `generation`, if `cluster` is this cluster. Returns whether that raised the
+/// generation.
 pub(super) fn sign_out<S: State>(
     context: &mut ApplyContext<'_, S>,
     cluster: ClusterId,
     person: &str,
     generation: u64,
 ) -> Result<bool, StateError> {
-    // Nobody could sign out of the highest generation.
+    // Cap the generation: at the maximum, the person could never sign out again.
     let current = generation.min(u64::MAX / 2);
     let is_lost =
         is_own_cluster(context, cluster)? && lookup::session_generation(context.state, person)? < current;
@@ -138,7 +144,12 @@ pub(super) fn revoke_node<S: State>(
     at: Timestamp,
 ) -> Result<(), ApplyError> {
     let name = format!("node {id}");
-    end_access(context, &name, &|own| own.invited_by.node_id() == Some(id) && own.since <= at, &|_| false)?;
+    end_access(
+        context,
+        &name,
+        &|profile| profile.invited_by.node_id() == Some(id) && profile.since <= at,
+        &|_| false,
+    )?;
     let is_gone = match lookup::node(context.state, id)? {
         Some(node) => node.admitted_at <= at && lookup::has_departed(context.state, id)?,
         None => true,
@@ -151,14 +162,14 @@ pub(super) fn revoke_node<S: State>(
     Ok(())
 }
 
-/// Takes `names` from the account that had them at the time `at`. Its assignments and profiles end by changes of their own.
+/// Releases `names` from the account that had them at the time `at`. Separate changes end its assignments and profiles.
 pub(super) fn release<S: State>(
     context: &mut ApplyContext<'_, S>,
     (name, names): (&UserName, &[UserName]),
     keeps_machines: bool,
     at: Timestamp,
 ) -> Result<(), StateError> {
-    let is_news = !keeps_machines
+    let is_new_release = !keeps_machines
         && releases::note_late(context.state, names, at, (releases::FoundBy::Salvage, context.at))?;
     let is_bound = |person: &Person| person.binding.as_ref().is_some_and(|binding| binding.at < at);
     if let Some(person) = Person::named(context.state, name)?.filter(is_bound) {
@@ -166,30 +177,34 @@ pub(super) fn release<S: State>(
         leavers::end_stopped_certificates(context, &person, names)?;
         releases::note_freed(context.state, names, at);
         people::remove_names(context, person, names, remaining)?;
-    } else if !is_news {
+    } else if !is_new_release {
         return Ok(());
     }
-    if is_news {
+    if is_new_release {
         super::past::end_leaver(context, names, at)?;
     }
-    // Only this record has the names, if this salvage is lost in turn.
+    // If this salvage is itself lost later, only this audit record has the names.
     context.audit(AuditEvent::PersonReleased { name: name.clone(), names: names.to_vec(), machines: 0 });
     Ok(())
 }
 
-/// Erases `name` from the machines that it had at the time `at`, and the person unless the name is in use again.
+/// Erases `name` from the computers that it had at the time `at`. Also erases the person, unless the name is in use
+/// again.
 pub(super) fn forget<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &UserName,
     at: Timestamp,
 ) -> Result<(), StateError> {
     let names = names_of(context, name)?;
-    // The officer who finishes the erasure finds the other machines.
+    // The officer who completes the erasure finds any further computers.
     let (rows, mut machines) = (machines_of(context, &names, REFILED_PER_ENTRY_MAX)?, Vec::new());
     for row in &rows {
         let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
         let access = MachineAccess::read(context.state, &machine, context.at)?;
-        if access.current().all(|own| !names.contains(&own.user) || own.rights_from <= at) {
+        if access
+            .current()
+            .all(|assignment| !names.contains(&assignment.user) || assignment.rights_from <= at)
+        {
             machines.push(machine.id);
         }
     }
@@ -219,7 +234,7 @@ fn names_of<S: State>(context: &ApplyContext<'_, S>, name: &UserName) -> Result<
     Ok(UserNames::in_force(context.state, name)?.iter().cloned().collect())
 }
 
-/// The first `max` machines under `names`.
+/// The first `max` computers that are assigned to any of `names`.
 pub(super) fn machines_of<S: State>(
     context: &ApplyContext<'_, S>,
     names: &[UserName],

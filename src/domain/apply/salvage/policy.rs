@@ -1,4 +1,5 @@
-//! A lost policy. Its restrictions come back; the rest would give rights, so an officer sets it.
+//! Salvages a lost policy. Only its restrictions are applied. The rest would give access, so an officer must set it
+//! again.
 
 use crate::access::control;
 use crate::apply::access::policy;
@@ -19,7 +20,8 @@ pub(super) fn is_lost<S: State>(
     Ok(is_later(lost, at, lookup::policy_record(context.state)?.as_ref()))
 }
 
-/// The record keeps its time, so that a policy from a later disk counts too, and this one stays named until an officer acts.
+/// Adds the restrictions of `lost` to the current policy. The record keeps its time, so that a policy from a later disk
+/// still applies, and the salvage keeps listing this one until an officer sets the policy.
 pub(super) fn restrict<S: State>(
     context: &mut ApplyContext<'_, S>,
     lost: &str,
@@ -29,33 +31,34 @@ pub(super) fn restrict<S: State>(
     if !is_later(lost, at, record.as_ref()) {
         return Ok(());
     }
-    let (own, version, set_at) = match record {
+    let (current, version, set_at) = match record {
         Some(record) => (Policy::stored(&record.policy)?, record.version, record.set_at),
         None => (Policy::default(), 0, Timestamp(0)),
     };
     let compliance = lookup::compliance_policy(context.state)?;
     let has_requirements = |name: &str| compliance.groups.iter().any(|settings| settings.group == name);
-    let both = own.restricted_by(&Policy::from_json(lost)?, has_requirements);
-    if both == own {
+    let restricted = current.restricted_by(&Policy::from_json(lost)?, has_requirements);
+    if restricted == current {
         return Ok(());
     }
-    // An officer can make a lost policy up. Any daily limit replaces that of the control, and fewer domains match fewer people.
+    // An officer could forge a lost policy, and even restrictions can weaken two-person control: any daily limit
+    // replaces the control's default, and with fewer domains, patterns match fewer people.
     if control::is_on(context.state)? && context.by().role != Role::Node {
         let why = "with two-person control on, only root on a node brings a policy back: give --as-node";
         return Err(Refusal::Denied(why.to_owned()).into());
     }
-    policy::replace(context, &both, version + 1, set_at)
+    policy::replace(context, &restricted, version + 1, set_at)
 }
 
-/// Whether the compliance policy `lost` is later than the one in force, and lets agents change something else.
-pub(super) fn is_may_change_lost<S: State>(
+/// Whether the compliance policy `lost` is later than the one in force, and differs in what agents may change.
+pub(super) fn are_agent_limits_lost<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &str,
     at: Timestamp,
 ) -> Result<bool, StateError> {
-    let is_later = lookup::compliance_policy_record(context.state)?.is_none_or(|own| own.set_at < at);
-    let own = CompliancePolicy::in_force(context.state)?;
-    Ok(is_later && !CompliancePolicy::from_json(lost).is_ok_and(|lost| lost.has_may_change_of(&own)))
+    let is_later = lookup::compliance_policy_record(context.state)?.is_none_or(|record| record.set_at < at);
+    let current = CompliancePolicy::in_force(context.state)?;
+    Ok(is_later && !CompliancePolicy::from_json(lost).is_ok_and(|lost| lost.has_may_change_of(&current)))
 }
 
 /// Stops the agents that the compliance policy `lost` had stopped. The record keeps its time, as in [`restrict`].
@@ -64,20 +67,20 @@ pub(super) fn restrict_agents<S: State>(
     lost: &str,
     at: Timestamp,
 ) -> Result<(), ApplyError> {
-    if !is_may_change_lost(context, lost, at)? {
+    if !are_agent_limits_lost(context, lost, at)? {
         return Ok(());
     }
-    let (own, version, set_at) = match lookup::compliance_policy_record(context.state)? {
+    let (current, version, set_at) = match lookup::compliance_policy_record(context.state)? {
         Some(record) => (CompliancePolicy::stored(&record.policy)?, record.version, record.set_at),
         None => (CompliancePolicy::default(), 0, Timestamp(0)),
     };
-    let both = own.restricted_by(&CompliancePolicy::from_json(lost)?);
-    if both != own {
-        policy::replace_compliance(context, both.to_json(), version + 1, set_at);
+    let restricted = current.restricted_by(&CompliancePolicy::from_json(lost)?);
+    if restricted != current {
+        policy::replace_compliance(context, restricted.to_json(), version + 1, set_at);
     }
     Ok(())
 }
 
-fn is_later(lost: &str, at: Timestamp, own: Option<&PolicyRecord>) -> bool {
-    own.is_none_or(|own| own.set_at < at && own.policy != lost)
+fn is_later(lost: &str, at: Timestamp, current: Option<&PolicyRecord>) -> bool {
+    current.is_none_or(|current| current.set_at < at && current.policy != lost)
 }

@@ -1,6 +1,7 @@
-//! Notes a [lost rename](crate::access::freed_name) on the record that had the old id then, whatever the cluster calls it by now.
+//! Stores a [lost rename](crate::access::freed_name) on the record that had the old ID at the time, whatever that
+//! record is called now. The record is then *in doubt*: it may hold two computers.
 
-use super::machines::{known, once_called};
+use super::machines::{find_machine, machines_once_called};
 use crate::access::freed_name::{FREED_NAMES_MAX, FreedName, NameUse, is_same_id};
 use crate::access::guesses::Guess;
 use crate::access::releases::recorded_since;
@@ -15,68 +16,73 @@ use crate::reports::lookup;
 use crate::state::{State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 
-/// Notes `lost`, which is of the machine that was `first_seen` then, or has one of `keys`. Returns whether it is news.
+/// Stores `lost` on the computer that matches `first_seen` or has one of the `keys`. Returns whether anything changed.
 pub(super) fn note<S: State>(
     context: &mut ApplyContext<'_, S>,
     lost: &FreedName,
     (first_seen, keys): (Option<Timestamp>, &[KeyId]),
 ) -> Result<bool, StateError> {
-    let (holder, mut places, mut is_news) =
-        (known(context, &lost.from)?.map(|own| own.id), Vec::new(), false);
+    let (holder, mut key_holders, mut has_changed) =
+        (find_machine(context, &lost.from)?.map(|machine| machine.id), Vec::new(), false);
     for key in keys {
-        places.extend(lookup::key(context.state, *key)?.map(|key| key.machine));
+        key_holders.extend(lookup::key(context.state, *key)?.map(|key| key.machine));
     }
     let (domains, mut is_guess) = (&lookup::policy(context.state)?.domains, false);
-    for id in once_called(context, &lost.from)? {
+    for id in machines_once_called(context, &lost.from)? {
         let Some(machine) = lookup::machine(context.state, &id)? else { continue };
         let mut edit = AccessEdit::without_caller(context, &machine)?;
         let rights = &mut edit.access;
-        // It is the doubt about a guess that the record has too. Refuting that brings one that an import can end.
-        let is_meant = |own: &&Guess| {
-            own.is_used()
-                && !(lost.is_taken && own.said_by.is_none())
-                && FreedName { is_of_guess: false, is_taken: lost.is_taken, ..own.doubt() } == *lost
+        // The lost rename may be the doubt from a refuted guess that this record also has. Refute that guess instead,
+        // because an import can resolve the resulting doubt.
+        let is_same_guess = |guess: &&Guess| {
+            guess.is_used()
+                && !(lost.is_taken && guess.said_by.is_none())
+                && FreedName { is_of_guess: false, is_taken: lost.is_taken, ..guess.doubt() } == *lost
         };
-        if let Some(guess) = rights.usage.renames.guesses.iter().find(is_meant) {
+        if let Some(guess) = rights.usage.renames.guesses.iter().find(is_same_guess) {
             if lost.is_taken && !guess.was_reversed {
                 guesses::note_moved(context, (&id, &lost.to), &guess.evidence)?;
-                is_news = true;
+                has_changed = true;
             }
             is_guess = true;
             continue;
         }
         if (holder.as_ref() == Some(&id)
-            || rights.former_ids.iter().any(|own| is_same_id(domains, own, &lost.from)))
-            && (places.contains(&id)
-                || first_seen.is_some_and(|at| has_age(domains, (&machine, rights), lost, at)))
-            && doubt(context, domains, rights, lost)?.is_some_and(|new| rights.usage.renames.note(new))
+            || rights.former_ids.iter().any(|former| is_same_id(domains, former, &lost.from)))
+            && (key_holders.contains(&id)
+                || first_seen.is_some_and(|at| matches_first_seen(domains, (&machine, rights), lost, at)))
+            && remaining_doubt(context, domains, rights, lost)?
+                .is_some_and(|new| rights.usage.renames.note(new))
         {
             edit.finish(context)?;
-            is_news = true;
+            has_changed = true;
             // A merge may have stopped halfway.
-            if lookup::access(context.state, &lost.to)?.is_some_and(|own| own.absorbing.as_ref() == Some(&id))
+            if lookup::access(context.state, &lost.to)?
+                .is_some_and(|access| access.absorbing.as_ref() == Some(&id))
             {
                 freed_names::share_doubt(context, (&id, &lost.to))?;
             }
         }
     }
-    Ok(is_news
+    Ok(has_changed
         || (!is_guess && !is_open(context, &lost.from, &lost.to)? && note_under_new_id(context, lost)?))
 }
 
-/// A record that has come back only under its new id is not in doubt, until a stale source renames it back.
+/// Stores `lost` on a record that was recreated only under its new ID. That record is not in doubt unless a stale
+/// import or device renames it back.
 fn note_under_new_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     lost: &FreedName,
 ) -> Result<bool, StateError> {
-    let Some(machine) = known(context, &lost.to)? else { return Ok(false) };
+    let Some(machine) = find_machine(context, &lost.to)? else { return Ok(false) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    let is_news = !edit.access.former_ids.iter().chain([&machine.id]).any(|id| id.has_host_of(&lost.from))
-        && edit.access.usage.renames.note(FreedName { is_sorted: true, ..lost.clone() });
-    if is_news {
+    let has_changed =
+        !edit.access.former_ids.iter().chain([&machine.id]).any(|id| id.has_host_of(&lost.from))
+            && edit.access.usage.renames.note(FreedName { is_sorted: true, ..lost.clone() });
+    if has_changed {
         edit.finish(context)?;
     }
-    Ok(is_news)
+    Ok(has_changed)
 }
 
 /// Whether this rename keeps a record in doubt.
@@ -85,10 +91,10 @@ pub(super) fn is_open<S: State>(
     from: &MachineId,
     to: &MachineId,
 ) -> Result<bool, StateError> {
-    for id in once_called(context, from)? {
+    for id in machines_once_called(context, from)? {
         let renames = renames_of(context.state, &id)?;
         if renames.open().count() == FREED_NAMES_MAX
-            || renames.open().any(|own| (&own.from, &own.to) == (from, to))
+            || renames.open().any(|open| (&open.from, &open.to) == (from, to))
         {
             return Ok(true);
         }
@@ -96,31 +102,32 @@ pub(super) fn is_open<S: State>(
     Ok(false)
 }
 
-/// Whether the record may be that of the machine of `lost`, which was `first_seen` then.
-fn has_age(
+/// Whether the record may be the computer of `lost`, which the source first saw at `first_seen`.
+fn matches_first_seen(
     domains: &Domains,
     (machine, rights): (&MachineRecord, &Rights),
     lost: &FreedName,
     first_seen: Timestamp,
 ) -> bool {
-    let used = use_of(domains, rights, &lost.from);
-    let own = used.map_or(machine.first_seen, |own| own.first_seen);
-    let is_same = [own, machine.first_seen].contains(&first_seen)
-        // After a merge, a source of level 12 has only the time of the older record.
-        || (!lost.is_taken && first_seen < own)
-        // The cluster may have merged it with an earlier holder of the id.
-        || (own < first_seen && used.is_some_and(|own| own.at > lost.at));
-    is_same && own <= lost.at
+    let used = last_use_of(domains, rights, &lost.from);
+    let id_first_seen = used.map_or(machine.first_seen, |name_use| name_use.first_seen);
+    let is_same = [id_first_seen, machine.first_seen].contains(&first_seen)
+        // After a merge, a source at feature level 12 has only the time of the older record.
+        || (!lost.is_taken && first_seen < id_first_seen)
+        // The cluster may have merged the computer with an earlier one that had the ID.
+        || (id_first_seen < first_seen && used.is_some_and(|name_use| name_use.at > lost.at));
+    is_same && id_first_seen <= lost.at
 }
 
 /// The last use of the id `name`, in any spelling.
-fn use_of<'r>(domains: &Domains, rights: &'r Rights, name: &MachineId) -> Option<&'r NameUse> {
+fn last_use_of<'r>(domains: &Domains, rights: &'r Rights, name: &MachineId) -> Option<&'r NameUse> {
     let uses = rights.usage.renames.uses.iter().filter(|(id, _)| is_same_id(domains, id, name));
-    uses.map(|(_, own)| own).max_by_key(|own| own.at)
+    uses.map(|(_, name_use)| name_use).max_by_key(|name_use| name_use.at)
 }
 
-/// What is in doubt on this record; `None` if the cluster has repeated the rename in time, or has sorted the record.
-fn doubt<S: State>(
+/// The doubt to store on this record. `None` if the cluster repeated the rename in time, or an officer has reviewed the
+/// record.
+fn remaining_doubt<S: State>(
     context: &ApplyContext<'_, S>,
     domains: &Domains,
     rights: &Rights,
@@ -128,24 +135,24 @@ fn doubt<S: State>(
 ) -> Result<Option<FreedName>, StateError> {
     let renames = &rights.usage.renames;
     if renames.sorted_at >= Some(lost.at)
-        && renames.lost.iter().any(|own| own.is_sorted && own.from == lost.from)
+        && renames.lost.iter().any(|rename| rename.is_sorted && rename.from == lost.from)
     {
         return Ok(None);
     }
-    let (at, is_late) = match use_of(domains, rights, &lost.from) {
-        Some(own) => {
+    let (at, is_late) = match last_use_of(domains, rights, &lost.from) {
+        Some(name_use) => {
             let mut others =
                 renames.uses.iter().filter(|(id, _)| **id == lost.from || !is_same_id(domains, id, &lost.to));
-            (own.at.max(lost.at), others.any(|(_, own)| own.last_arrival > lost.at))
+            (name_use.at.max(lost.at), others.any(|(_, name_use)| name_use.last_arrival > lost.at))
         }
-        // Level 12 has not stored when it renamed a machine.
+        // Feature level 12 did not store the time of a rename.
         None => {
             let until = recorded_since(context.state)?.max(lost.at);
             (until, rights.arrivals(context.state)?.iter().any(|at| lost.at < *at && *at <= until))
         }
     };
-    let keeps_name = known(context, &lost.from)?.is_some_and(|own| own.id == rights.machine);
-    // It had given up the name before.
+    let keeps_name = find_machine(context, &lost.from)?.is_some_and(|machine| machine.id == rights.machine);
+    // The record had given up the name before the lost rename.
     if !keeps_name && at == lost.at {
         return Ok(None);
     }
@@ -153,6 +160,7 @@ fn doubt<S: State>(
     let is_repeated = !lost.is_purge()
         && !has_old_id
         && rights.former_ids.iter().chain([&rights.machine]).any(|id| is_same_id(domains, id, &lost.to));
+    // The repeated rename was too late if a key, user or label arrived between the lost rename and the repetition.
     Ok(if is_late || !is_repeated {
         Some(lost.clone())
     } else {
