@@ -1,4 +1,5 @@
-//! What the cluster remembers from level 13 on, so that no lost change comes back twice, too late, or without a bound.
+//! What the cluster records from feature level 13 on, so that a lost change is not applied twice, does not override a
+//! later decision, and stays within a quota.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,20 +18,20 @@ use crate::values::ids::{ClusterId, DeviceId, KeyId, MachineId, RequestId, Role,
 use crate::values::tally::{DAY_MS, HOUR_MS};
 use crate::values::typed::lower;
 
-/// The most that old nodes hand over to one cluster, all together. An old node may be a stolen one. The rest needs
-/// `salvage`, and so the offline identity.
+/// The total that all old nodes together may hand over to one cluster. It is limited because an old node may be stolen.
+/// Anything more needs the `salvage` command, and therefore the offline identity.
 pub const HANDED_OVER_MAX: Quota = Quota { records: 100_000, endings: 1_000, people: 8 };
 
-/// The time of a [hold](Subject::Hold) that no retirement ends.
+/// The time stored for a [hold](Subject::Hold) that outlasts every retirement.
 pub(crate) const LASTING: Timestamp = Timestamp(u64::MAX);
 
-/// What old nodes have handed over: one row.
+/// How much of the quota old nodes have used. There is only one such row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HandedOver {
-    /// The cluster that took it. Its successor begins with a whole quota.
+    /// The cluster that received the changes. A cluster restored from it starts with a full quota.
     pub cluster: ClusterId,
-    /// How much it was.
+    /// The amounts used so far.
     pub used: Quota,
 }
 
@@ -38,11 +39,12 @@ impl AddedRow for HandedOver {
     const TABLE: u8 = 141;
 }
 
-/// The last entry that ended a right: one row. A backup from before it would bring that right back.
+/// The last log entry that removed access. Restoring an older backup would bring that access back. There is only one
+/// such row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LastEnding {
-    /// Its index.
+    /// The log index of the entry.
     pub index: u64,
 }
 
@@ -50,12 +52,13 @@ impl AddedRow for LastEnding {
     const TABLE: u8 = 142;
 }
 
-/// The last entry that purged a machine or erased a person: one row. The log up to there still holds what was deleted.
+/// The last log entry that purged a computer or erased a person. The log up to that entry still contains the deleted
+/// data. There is only one such row.
 #[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LastErasure {
-    /// Its position.
+    /// The log position of the entry.
     pub position: LogPosition,
     /// When the nodes remove that part of their logs.
     pub due: Timestamp,
@@ -66,8 +69,9 @@ impl AddedRow for LastErasure {
 }
 
 impl LastErasure {
-    /// The erasures of a day share one time, so that they cost one snapshot, and none postpones another. Those of the
-    /// hour after it share it too, because a later time would stop a cut that is not finished.
+    /// Records an erasure. All erasures within a day share one due time, so that they cost one snapshot and none
+    /// postpones another. Erasures in the hour after the due time share it too, because a later time would interrupt a
+    /// log truncation that is still in progress.
     pub(crate) fn note<S: State>(
         state: &mut S,
         position: LogPosition,
@@ -80,13 +84,13 @@ impl LastErasure {
     }
 }
 
-/// Amounts that are handed over.
+/// Amounts of data that old nodes hand over.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Quota {
     /// Keys, reveals, and enrolments of new names. A key counts once more for each KiB.
     pub records: u64,
-    /// Changes that end the right of a device or a user.
+    /// Changes that remove the access of a device or a user.
     pub endings: u64,
     /// Changes that end the access of a person or a node.
     pub people: u64,
@@ -100,32 +104,34 @@ pub(crate) enum Cost {
     People(u64),
 }
 
-/// Something that the cluster can decide about.
+/// A subject for which the cluster stores the time of its last decision. A salvage compares that time with the time of
+/// a lost change.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Subject<'a> {
-    /// This very change has come back.
+    /// This exact change has already been salvaged.
     Change(&'a LostChange),
-    /// The name has lost its device.
+    /// The device with this name was revoked, or the computer was released or purged.
     Enrolment(&'a MachineId),
     /// The device was accepted.
     Device(DeviceId),
     /// The key was put into use, or moved.
     Key(KeyId),
-    /// The same, but not by an import, which overrules no officer.
+    /// Like [`Self::Key`], but not by an import, because an import never overrules an officer.
     Filing(KeyId),
-    /// An officer has moved the key in a lost history, so no import moves it. Unlike a real word of an officer, it gives no right.
+    /// A lost change says that an officer moved the key, so no import may move it. Unlike an officer's real decision,
+    /// this gives nobody access.
     LostFiling(KeyId),
-    /// A salvage has disputed the key, because a lost history had overruled it.
+    /// A salvage marked the key as disputed, because a lost change had overruled it.
     LostOverruling(KeyId),
-    /// An officer has ended the loss of the machine.
+    /// An officer declared the lost computer found.
     Loss(&'a MachineId),
-    /// The machine has come back into use.
+    /// The computer was reactivated.
     Retirement(&'a MachineId),
-    /// A machine was purged.
+    /// The computer was purged.
     Purge(&'a MachineId),
-    /// The user was assigned to the machine.
+    /// The user was assigned to the computer.
     Assignment(&'a MachineId, &'a UserName),
-    /// The users of the machine were restored.
+    /// The users of the computer were restored.
     Users(&'a MachineId),
     /// The person was erased.
     Person(&'a UserName),
@@ -133,21 +139,21 @@ pub(crate) enum Subject<'a> {
     Account(&'a UserName),
     /// A step of the undo of this import was made.
     Undo(RequestId),
-    /// No retirement up to this time lets a purge delete the key.
+    /// The key is protected from a purge, unless its computer is retired after the stored time.
     Hold(KeyId),
-    /// A lost history has the key on this machine.
+    /// The source of a salvage has the key on this computer.
     Home(KeyId, &'a MachineId),
 }
 
 impl HandedOver {
-    /// The row of the present cluster.
+    /// The quota that the current cluster has used.
     pub(crate) fn current<R: Rows>(rows: &R) -> Result<Self, StateError> {
         let cluster = rows.required::<ClusterRecord>(ONLY_ROW)?.id;
         let stored = Self::read(rows, ONLY_ROW)?.filter(|stored| stored.cluster == cluster);
         Ok(stored.unwrap_or(Self { cluster, used: Quota::default() }))
     }
 
-    /// The row after `cost`; `None` if that is beyond [`HANDED_OVER_MAX`].
+    /// Adds `cost`. `None` if the total would exceed [`HANDED_OVER_MAX`].
     pub(crate) fn with(mut self, cost: Cost) -> Option<Self> {
         let (used, more, max) = match cost {
             Cost::Records(count) => (&mut self.used.records, count, HANDED_OVER_MAX.records),
@@ -179,7 +185,7 @@ impl<'a> Subject<'a> {
                     .chain(import.is_none().then_some(Self::Filing(*key_id)))
                     .collect()
             }
-            // A thief may start the computer.
+            // Only an officer's reactivation clears the Lost status, because a thief may have started the computer.
             Some(MachineReactivated { machine }) if role != Role::Officer => vec![Self::Retirement(machine)],
             Some(MachineReactivated { machine }) => vec![Self::Retirement(machine), Self::Loss(machine)],
             Some(UserAdded { machine, user }) => vec![Self::Assignment(machine, user)],
@@ -225,7 +231,7 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Whether `event` ends or restricts a right.
+/// Whether `event` removes or restricts access.
 pub fn is_ending(event: &Event) -> bool {
     use AuditEvent::*;
     matches!(

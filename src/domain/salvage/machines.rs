@@ -1,4 +1,5 @@
-//! Finds the changes in the rows of one machine. The cluster may have lost a rename too, so they name its former ids as well.
+//! Finds the changes in the rows of one computer. The cluster may have lost a rename too, so the changes also name the
+//! computer's former IDs.
 
 use std::collections::BTreeMap;
 
@@ -28,53 +29,55 @@ use crate::state::rows::number_key;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 
-/// Most users in one [`MachinePast`], so that it fits into [`CHANGE_MAX_BYTES`](super::CHANGE_MAX_BYTES).
+/// The maximum number of users in one [`MachinePast`], so that it fits into
+/// [`CHANGE_MAX_BYTES`](super::CHANGE_MAX_BYTES).
 const USERS_PER_CHANGE_MAX: usize = 24;
 
-/// What another history knows of a machine, without any right.
+/// What the source of a salvage knows about a computer. It gives nobody access.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MachinePast {
-    /// Its id.
+    /// The computer's ID.
     pub machine: MachineId,
-    /// Its former ids that no other machine has taken.
+    /// Its former IDs that no other computer has taken.
     pub former_ids: Vec<MachineId>,
     /// Its domain; empty if that is unknown.
     pub domain: String,
-    /// When it was first heard of.
+    /// When the source first saw it.
     pub first_seen: Timestamp,
     /// Some of the users that it has had.
     pub users: Vec<LostUser>,
 }
 
 impl MachinePast {
-    /// All ids that mean the machine.
+    /// The current and former IDs of the computer.
     pub(crate) fn ids(&self) -> impl Iterator<Item = &MachineId> {
         [&self.machine].into_iter().chain(&self.former_ids)
     }
 }
 
-/// The last record of one kind for each id, with its time.
+/// For each computer ID, the time and chain head of the last audit record of one kind.
 type LastRecords = BTreeMap<MachineId, (Timestamp, ChainHead)>;
 
-/// Reads machines, after it has seen the audit trail. A change gets the record that has made it, so that the cluster can tell
-/// whether it is lost.
+/// Reads the rows of computers, after it has been shown the whole audit trail. Each change gets the audit record that
+/// caused it, so that the cluster can tell whether the change is lost.
 #[derive(Debug, Clone)]
 pub(super) struct MachineReader {
-    /// Those of level 12, which only the whole trail reveals.
+    /// The leavers whose names were released at feature level 12. Finding them takes the whole audit trail.
     pub leavers: Leavers,
     losses: LastRecords,
     retirements: LastRecords,
     reactivations: LastRecords,
     moves: MoveReader,
-    /// The last record by which a salvage has held a key.
+    /// The last audit record of a salvage that protected a key from a purge.
     last_hold: Option<(Timestamp, ChainHead)>,
     releases: BTreeMap<MachineId, Vec<(Timestamp, ChainHead)>>,
-    /// By the former id.
+    /// Merges, by the former ID.
     merges: LastRecords,
-    /// Renames and merges, by the former id, and then by the new one.
+    /// Renames and merges, by the former ID and then by the new one.
     renames: BTreeMap<MachineId, LastRecords>,
-    /// The same by the present id, and then by each former one. A purge leaves no other trace of those.
+    /// Renames and merges, by the current ID and then by each former one. After a purge, no other trace of those IDs is
+    /// left.
     former_ids: BTreeMap<MachineId, LastRecords>,
 }
 
@@ -134,7 +137,7 @@ impl MachineReader {
         })
     }
 
-    /// The renames of the machine `to`, which is purged with these `keys`.
+    /// The renames of the computer `to`, which was purged with these `keys`.
     pub fn renames_of_purged(&mut self, to: &MachineId, keys: &[KeyId]) -> Vec<LostChange> {
         let renamed = |(from, (at, record))| {
             let keys = keys.iter().copied().take(KEYS_PER_CHANGE_MAX).collect();
@@ -150,18 +153,20 @@ impl MachineReader {
             .collect()
     }
 
-    /// The changes of one machine.
+    /// The changes of one computer.
     pub fn read<R: Rows>(&self, rows: &R, access: &MachineAccess) -> Result<Vec<LostChange>, StateError> {
         let (heads, past) = (lookup::heads(rows)?, past_of(rows, access)?);
-        // The cluster may have the last record, and still lack what sources have said after it.
+        // The cluster may have the last audit record, and still lack what imports and devices reported after it.
         let last = rows.row::<AuditRecord>(&number_key(heads.audit.sequence))?;
         let origin = |at| last.as_ref().is_none_or(|last| at <= last.at).then_some(heads.audit);
         let mut endings =
-            [self.of_life(access, &past), self.of_assignments(rows, (access, &past), origin)?].concat();
+            [self.of_loss_and_retirement(access, &past), self.of_assignments(rows, (access, &past), origin)?]
+                .concat();
         let rights = with_usage(rows, access.clone())?;
         let holds = self.of_holds(rows, &rights)?;
-        let was_mistake = access.life.retirement().is_some_and(|own| own.cause == RetiredBy::Undo)
-            && access.assignments.iter().all(Assignment::is_undone);
+        let was_mistake =
+            access.life.retirement().is_some_and(|retirement| retirement.cause == RetiredBy::Undo)
+                && access.assignments.iter().all(Assignment::is_undone);
         if was_mistake || access.machine.is_stand_in() {
             return Ok([endings, holds].concat());
         }
@@ -175,14 +180,15 @@ impl MachineReader {
         let mut records = vec![past.clone()];
         for id in access.former_ids.iter().filter(|id| !id.is_source_id()) {
             if resolve(rows, id, "")?.id() == past.machine {
-                // Its device may still call under this id. That gets a record of its own, because a link would give rights.
+                // The device may still check in under this former ID. The ID gets a separate record, because linking it
+                // to the computer would give access.
                 records.push(MachinePast { machine: id.clone(), former_ids: Vec::new(), ..past.clone() });
             } else {
                 endings.extend(self.of_freed_name(rows, (&rights, &past), id)?);
             }
         }
         let past_with = |record: &MachinePast, users: &[LostUser]| {
-            let at = users.iter().map(|own| own.since).max().unwrap_or(record.first_seen);
+            let at = users.iter().map(|user| user.since).max().unwrap_or(record.first_seen);
             let change =
                 Change::MachinePast(Box::new(MachinePast { users: users.to_vec(), ..record.clone() }));
             LostChange { origin: origin(at), at, by: None, change, first_seen: Some(record.first_seen) }
@@ -190,29 +196,32 @@ impl MachineReader {
         let changes = Vec::from_iter(
             records.iter().flat_map(|record| parts.iter().map(|part| past_with(record, part))),
         );
-        // An ending may take the only assignment by which the cluster knows a current user. Then the past is news after it.
+        // An ended assignment may be the only one through which the cluster knows a current user. The list of users
+        // adds information after such a change, so it is sent again.
         let ends_user_of = |holder: &MachineAccess| {
             endings.iter().any(|lost| {
                 matches!(&lost.change, Change::AssignmentEnded { assignment, .. }
-                    if holder.current().any(|own| own.user == assignment.user))
+                    if holder.current().any(|current| current.user == assignment.user))
             })
         };
-        let mut again = if ends_user_of(access) { changes.clone() } else { Vec::new() };
-        // The cluster may have one record for this machine and the next holder of its id.
+        let mut repeated_pasts = if ends_user_of(access) { changes.clone() } else { Vec::new() };
+        // The cluster may have a single record for this computer and the next one that took its ID.
         for id in &access.former_ids {
             if let Some(holder) = other_holder(rows, access, id)?.filter(ends_user_of) {
                 let record = past_of(rows, &holder)?;
                 let users = with_usage(rows, holder)?.all_users_ever(rows, heads.last_stamp)?;
-                again.extend(users.chunks(USERS_PER_CHANGE_MAX).map(|part| past_with(&record, part)));
+                repeated_pasts
+                    .extend(users.chunks(USERS_PER_CHANGE_MAX).map(|part| past_with(&record, part)));
             }
         }
-        Ok([changes, endings, again, holds, self.of_keys_in_use(rows, access)?].concat())
+        Ok([changes, endings, repeated_pasts, holds, self.of_keys_in_use(rows, access)?].concat())
     }
 
-    /// The keys that the source holds after a salvage of its own.
+    /// The keys that the source protects from a purge because of an earlier salvage of its own.
     fn of_holds<R: Rows>(&self, rows: &R, rights: &Rights) -> Result<Vec<LostChange>, StateError> {
         let Some((at, record)) = self.last_hold else { return Ok(Vec::new()) };
-        let (since, mut changes) = (rights.life.retirement().map_or(LASTING, |own| own.since), Vec::new());
+        let (since, mut changes) =
+            (rights.life.retirement().map_or(LASTING, |retirement| retirement.since), Vec::new());
         for key_id in key_ids(rows, &rights.machine, KEYS_PER_MACHINE_MAX)? {
             let until = Subject::Hold(key_id).decided_at(rows)?;
             let is_vouched =
@@ -233,7 +242,8 @@ impl MachineReader {
         Ok(changes)
     }
 
-    /// The keys of a machine that is in use, if the cluster may have them on a retired record, or on another one.
+    /// The keys of an active computer that was reactivated, renamed or merged. The cluster may have them on a retired
+    /// record, or on another computer's.
     fn of_keys_in_use<R: Rows>(
         &self,
         rows: &R,
@@ -262,7 +272,8 @@ impl MachineReader {
         Ok(keys.chunks(KEYS_PER_CHANGE_MAX).map(in_use).collect())
     }
 
-    /// The events that may have freed the id `from`. If another computer has it already, its users must not get these keys.
+    /// The events that may have freed the ID `from`. If another computer has already taken the ID, its users must not
+    /// get this computer's keys.
     fn of_freed_name<R: Rows>(
         &self,
         rows: &R,
@@ -273,12 +284,13 @@ impl MachineReader {
         let ids = || [to].into_iter().chain(&rights.former_ids).filter(|id| *id != from);
         let order = |(_, record): &(Timestamp, ChainHead)| record.sequence;
         let rename = ids().filter_map(|id| self.renames.get(from)?.get(id)).copied().max_by_key(order);
-        // The next release has freed it. If no record says when it became a former id, that may be any release.
+        // The first release after the rename freed the ID. If the rename has no audit record, any release may have.
         let mut releases = Vec::from_iter(ids().filter_map(|id| self.releases.get(id)).flatten().copied());
-        releases.retain(|own| Some(order(own)) > rename.as_ref().map(order));
+        releases.retain(|release| Some(order(release)) > rename.as_ref().map(order));
         releases.order_by_key(order);
         releases.truncate(if rename.is_some() { 1 } else { usize::MAX });
-        // A merge may have changed the age by which the cluster would tell the record from the next holder of the id.
+        // A merge may have changed `first_seen`, by which the cluster distinguishes this computer from the next one
+        // with the ID.
         let is_merged = rights.former_ids.iter().any(|id| self.merges.contains_key(id));
         let mut changes = Vec::new();
         for event in rename.into_iter().chain(releases) {
@@ -300,7 +312,8 @@ impl MachineReader {
         Ok(changes)
     }
 
-    /// The ended assignments of users who did not get the machine again, also by a retirement that has ended since.
+    /// The ended assignments of users who were not assigned again. This includes those ended by a retirement, even if
+    /// the computer has been reactivated since.
     fn of_assignments<R: Rows>(
         &self,
         rows: &R,
@@ -310,40 +323,42 @@ impl MachineReader {
         let mut endings = Vec::new();
         for old in &access.assignments {
             if let Some((at, _)) = old.end
-                && !self.has_come_back(rows, access, old)?
+                && !self.is_reassigned(rows, access, old)?
             {
-                endings.extend(of_end(access, past, old, origin(at)));
+                endings.extend(of_ended_assignment(access, past, old, origin(at)));
             }
         }
-        // At level 12 a leaver could come back, so her machine may show no end before her release. This supplies one, with a
-        // cause that blocks no successor. The cluster then judges by its own rows who has the machine.
-        for own in &access.assignments {
-            if let Some(&(at, release)) = self.leavers.get(&own.user)
-                && own.end.is_none_or(|(end, _)| end > at)
+        // At feature level 12 a leaver could be assigned again, so the assignment may not have ended by the time of the
+        // release. Supply an end, with a cause that does not block the next holder of the name. The cluster then
+        // decides from its own rows who uses the computer.
+        for assignment in &access.assignments {
+            if let Some(&(at, release)) = self.leavers.get(&assignment.user)
+                && assignment.end.is_none_or(|(end, _)| end > at)
             {
-                let ended = Assignment { end: Some((at, EndCause::NewerImport)), ..own.clone() };
-                endings.extend(of_end(access, past, &ended, Some(release)));
+                let ended = Assignment { end: Some((at, EndCause::NewerImport)), ..assignment.clone() };
+                endings.extend(of_ended_assignment(access, past, &ended, Some(release)));
             }
         }
         Ok(endings)
     }
 
-    /// Its loss and its retirement. The trail has them under one id only, and is salvaged before a missing machine is stored.
-    fn of_life(&self, access: &MachineAccess, past: &MachinePast) -> Vec<LostChange> {
+    /// The computer's loss and retirement. The audit trail yields them too, but under only one ID, and before a missing
+    /// computer has been stored.
+    fn of_loss_and_retirement(&self, access: &MachineAccess, past: &MachinePast) -> Vec<LostChange> {
         let (ids, mut changes) = (|| [&access.machine].into_iter().chain(&access.former_ids), Vec::new());
         for machine in ids() {
             let loss =
                 access.life.loss.clone().map(|loss| Change::MachineLost { machine: machine.clone(), loss });
             let retirement =
-                access.life.retirement().filter(|_| past.ids().any(|id| id == machine)).map(|own| {
+                access.life.retirement().filter(|_| past.ids().any(|id| id == machine)).map(|retirement| {
                     Change::MachineRetired {
                         machine: machine.clone(),
-                        cause: own.cause,
-                        reason: own.reason.clone(),
+                        cause: retirement.cause,
+                        reason: retirement.reason.clone(),
                     }
                 });
             for (change, records) in [(loss, &self.losses), (retirement, &self.retirements)] {
-                // A merge extends it to the keys of the other record.
+                // A merge extends the loss or retirement to the keys of the other record.
                 let last = ids()
                     .flat_map(|id| [records.get(id), self.merges.get(id)])
                     .flatten()
@@ -362,21 +377,22 @@ impl MachineReader {
         changes
     }
 
-    /// Whether the user of `old` has the machine again. After a release, her name means somebody else.
-    fn has_come_back<R: Rows>(
+    /// Whether the user of `old` is assigned to the computer again. After a release, the same name means another
+    /// person.
+    fn is_reassigned<R: Rows>(
         &self,
         rows: &R,
         access: &MachineAccess,
         old: &Assignment,
     ) -> Result<bool, StateError> {
         // A sign-in may give fewer keys than an import did, and a stranger's device gives none of them.
-        let is_as_good = |own: &Assignment| match own.source {
+        let is_as_good = |current: &Assignment| match current.source {
             AssignedBy::Device(device) => {
-                own.source == old.source || (access.is_authoritative(device) && !old.source.is_import())
+                current.source == old.source || (access.is_authoritative(device) && !old.source.is_import())
             }
             _ => true,
         };
-        if !access.current().any(|own| own.user == old.user && is_as_good(own)) {
+        if !access.current().any(|current| current.user == old.user && is_as_good(current)) {
             return Ok(false);
         }
         let release = released_at(rows, &old.user)?.max(self.leavers.get(&old.user).map(|(at, _)| *at));
@@ -384,44 +400,46 @@ impl MachineReader {
     }
 }
 
-/// The past of the machine, without its users.
+/// The [`MachinePast`] of the computer, without its users.
 fn past_of<R: Rows>(rows: &R, access: &MachineAccess) -> Result<MachinePast, StateError> {
     let (machine, mut former_ids) = (access.machine.clone(), Vec::new());
     for id in &access.former_ids {
-        let is_its_own = match resolve(rows, id, "")? {
+        let still_identifies_it = match resolve(rows, id, "")? {
             NamedMachine::New(_) => true,
             holder => holder.id() == machine,
         };
-        former_ids.extend(is_its_own.then(|| id.clone()));
+        former_ids.extend(still_identifies_it.then(|| id.clone()));
     }
     let first_seen = first_seen(rows, &machine)?.unwrap_or_default();
     Ok(MachinePast { domain: domain_of(rows, &machine)?, machine, former_ids, first_seen, users: Vec::new() })
 }
 
-/// Under a former id that another computer has now, only this very assignment ends.
-fn of_end(
+/// One change for each ID of the computer. Under a former ID that another computer has taken, the change ends only this
+/// exact assignment, and does not block the user.
+fn of_ended_assignment(
     access: &MachineAccess,
     past: &MachinePast,
     ended: &Assignment,
     origin: Option<ChainHead>,
 ) -> Vec<LostChange> {
-    let under = |machine: &MachineId| {
+    let change_under = |machine: &MachineId| {
         let is_still_named = ended.is_still_named && past.ids().any(|id| id == machine);
         let assignment = Box::new(Assignment { is_still_named, ..ended.clone() });
         let change = Change::AssignmentEnded { machine: machine.clone(), assignment };
         Some(LostChange { origin, at: ended.end?.0, by: None, change, first_seen: Some(past.first_seen) })
     };
-    [&access.machine].into_iter().chain(&access.former_ids).filter_map(under).collect()
+    [&access.machine].into_iter().chain(&access.former_ids).filter_map(change_under).collect()
 }
 
-/// The change by which the machine has given up the id `from`.
+/// The change by which the computer gave up the ID `from`.
 fn renamed<R: Rows>(
     rows: &R,
     (rights, past): (&Rights, &MachinePast),
     (from, to, is_taken): (&MachineId, &MachineId, bool),
     (at, record): (Timestamp, ChainHead),
 ) -> Result<LostChange, StateError> {
-    let first_seen = rights.usage.renames.uses.get(from).map_or(past.first_seen, |own| own.first_seen);
+    let first_seen =
+        rights.usage.renames.uses.get(from).map_or(past.first_seen, |name_use| name_use.first_seen);
     let keys = key_ids(rows, &past.machine, KEYS_PER_CHANGE_MAX)?;
     let change = Change::MachineRenamed { from: from.clone(), to: to.clone(), is_taken, keys };
     Ok(LostChange { origin: Some(record), at, by: None, change, first_seen: Some(first_seen) })
@@ -433,7 +451,7 @@ fn with_usage<R: Rows>(rows: &R, access: MachineAccess) -> Result<Rights, StateE
     Ok(rights)
 }
 
-/// The machine that `id` means, unless that is the one of `access`.
+/// The computer that `id` now resolves to, unless it is the one that `access` belongs to.
 fn other_holder<R: Rows>(
     rows: &R,
     access: &MachineAccess,
@@ -445,10 +463,10 @@ fn other_holder<R: Rows>(
 
 fn key_ids<R: Rows>(rows: &R, machine: &MachineId, limit: usize) -> Result<Vec<KeyId>, StateError> {
     let keys: Vec<MachineKey> = rows.rows(&MachineKey::prefix(machine), None, limit)?;
-    Ok(keys.iter().map(|own| own.key_id).collect())
+    Ok(keys.iter().map(|row| row.key_id).collect())
 }
 
-/// When the machine that `name` means was first heard of.
+/// When the computer that `name` resolves to was first seen.
 pub(super) fn first_seen<R: Rows>(rows: &R, name: &MachineId) -> Result<Option<Timestamp>, StateError> {
     Ok(crate::machines::lookup::machine(rows, &resolve(rows, name, "")?.id())?
         .map(|record| record.first_seen))

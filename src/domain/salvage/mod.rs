@@ -1,19 +1,20 @@
-//! What comes back from a history that the cluster has lost, beside its keys: reveals, enrolments, and everything that
-//! ends or restricts a right.
+//! Salvage of lost changes. After a restore or a disk failure, the cluster may lack changes that it once made. Besides
+//! keys, a salvage recovers reveals, enrolments, and every change that removed or restricted access.
 //!
-//! The source may be an old disk, a backup, an old node, a replaced state, or entries that were cut off the log. Each is
-//! [read](ChangeReader) into [`LostChange`]s, and one command applies those. The source is not trusted, so:
+//! The *source* of a salvage may be an old disk, a backup, an old node, a replaced state, or entries that were
+//! truncated from the log. Each is [read](ChangeReader) into [`LostChange`]s, and one command applies those. The source
+//! is not trusted, so:
 //!
-//! - No change gives a person a right, and none deletes a key. A lost purge only retires its machine.
-//! - A change that the cluster has in its own audit trail is not lost, and is skipped. So an old backup changes nothing.
-//! - A change takes effect once, and not if the cluster has decided about the same thing since.
-//! - An old node hands over without anybody asking for it, so it has a [`Quota`].
+//! - No change gives a person access, and none deletes a key. A lost purge only retires its computer.
+//! - A change that is in the audit trail of the cluster is not lost, and is skipped. So an old backup changes nothing.
+//! - A change takes effect only once, and not at all if the cluster has since made a decision about the same subject.
+//! - An old node hands over its changes automatically, so it is limited by a [`Quota`].
 //!
 //! | file | contents |
 //! |---|---|
-//! | `read`, `machines`, `moves` | find the changes in a state: in its audit trail, and in the rows of its machines |
+//! | `read`, `machines`, `moves` | find the changes in a state: in its audit trail, and in the rows of its computers |
 //! | `needs` | the need for approval of a lost key |
-//! | `decisions` | what the cluster remembers, so that nothing comes back twice or too late |
+//! | `decisions` | what the cluster remembers, so that no change is applied twice or overrides a later decision |
 //! | `revealers` | who can get a key from a state |
 
 mod decisions;
@@ -51,23 +52,24 @@ use crate::values::ids::{
 };
 use crate::values::sealed::Fingerprint;
 
-/// Most changes in one command or message.
+/// The maximum number of changes in one command or message.
 pub const CHANGES_PER_ENTRY_MAX: usize = 128;
-/// Most bytes of one change in a command, beside a policy.
+/// The maximum size of one change in a command, not counting the text of a policy.
 pub const CHANGE_MAX_BYTES: usize = 8 * 1024;
-/// Most keys that a change of a machine names.
+/// The maximum number of keys that one change of a computer lists.
 const KEYS_PER_CHANGE_MAX: usize = 64;
-/// A revocation list comes back in parts of this size.
+/// A revocation list is salvaged in parts of this size.
 pub const RETURNED_PART_BYTES: usize = 128 * 1024;
-/// Most bytes of the changes in one message. The API takes a little more.
+/// The maximum total size of the changes in one message. The API accepts slightly more.
 const MESSAGE_MAX_BYTES: usize = 240 * 1024;
 
-/// A change in another history of the cluster.
+/// A change that was found in the source of a salvage, and that the cluster may have lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LostChange {
-    /// Its audit record, or a later one if it has none. `None` for an entry of a journal, a later step of an undo, and what
-    /// sources have said after the last record.
+    /// The change's audit record, or a later record if it has none. The cluster skips the change if it has that record.
+    /// `None` if no record covers it, as for a journal entry, a later step of an undo, or what imports and devices
+    /// reported after the last record.
     pub origin: Option<ChainHead>,
     /// When it was made.
     pub at: Timestamp,
@@ -75,12 +77,13 @@ pub struct LostChange {
     pub by: Option<Identity>,
     /// What it was.
     pub change: Change,
-    /// When the source first heard of its machine. That tells the machine from another that has had the same id.
+    /// When the source first saw the affected computer. This distinguishes it from another computer that has had the
+    /// same ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_seen: Option<Timestamp>,
 }
 
-/// The kinds of changes that come back.
+/// The kinds of changes that can be salvaged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[allow(missing_docs, reason = "the fields are those of the records")]
@@ -89,9 +92,9 @@ pub enum Change {
     Reveal(Box<JournalEntry>),
     /// An approval was used up.
     ApprovalUsed { approval: RequestId },
-    /// These keys count as seen.
+    /// These keys count as disclosed, so they are due for rotation.
     RotationDue { machine: MachineId, keys: Vec<KeyId> },
-    /// A device, enrolled or revoked, with the key that enrolled it.
+    /// A device was enrolled or revoked. `key` is the enrolment key that it used.
     Device { device: DeviceRecord, key: Option<Box<EnrolmentKeyRecord>> },
     /// The devices that had the name at that time were revoked.
     DeviceRevoked { machine: MachineId },
@@ -99,9 +102,9 @@ pub enum Change {
     DeviceRejected { machine: MachineId, device: DeviceId },
     /// An officer revoked an enrolment key.
     EnrolmentKeyRevoked { id: EnrolmentKeyId, with_devices: bool },
-    /// The access of a person ended, but for the profiles that the source still has.
+    /// A person's access was revoked, except for the `spared` profiles, which the source still has.
     PersonRevoked { name: String, spared: Vec<DeviceId> },
-    /// A profile got other roles or groups. It loses those that it no longer has, and gains none.
+    /// A profile's roles or groups changed. A salvage removes those that were taken away, and adds none.
     ProfileReplaced(Box<ProfileRecord>),
     /// An invitation was withdrawn.
     InvitationWithdrawn { id: RequestId },
@@ -122,19 +125,19 @@ pub enum Change {
         #[serde(with = "serde_bytes")]
         der: Vec<u8>,
     },
-    /// An offline recipient was removed. A node does that, because it takes a new keyring.
+    /// An offline recipient was removed. A node repeats the removal, because it requires a new keyring.
     RecipientRemoved { recipient: String },
     /// An assignment ended.
     AssignmentEnded { machine: MachineId, assignment: Box<Assignment> },
-    /// An officer freed the names of an account.
+    /// An officer released the names of an account for reuse.
     PersonReleased { name: UserName, names: Vec<UserName>, keeps_machines: bool },
     /// An officer erased a person.
     PersonForgotten { name: UserName },
-    /// An officer marked a machine as lost.
+    /// An officer marked a computer as lost.
     MachineLost { machine: MachineId, loss: Loss },
-    /// A machine was retired.
+    /// A computer was retired.
     MachineRetired { machine: MachineId, cause: RetiredBy, reason: String },
-    /// Two officers purged a machine.
+    /// Two officers purged a computer.
     MachinePurged {
         machine: MachineId,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -142,8 +145,8 @@ pub enum Change {
     },
     /// An officer withdrew a key.
     KeyWithdrawn { key_id: KeyId, fingerprint: Fingerprint, reason: String },
-    /// A key was filed under another machine. If it `is_vouched`, an officer has decided that.
-    /// If it `shares_name`, the record that the cluster calls `to` may be the machine that it has left.
+    /// A key was moved to another computer. `is_vouched` means that an officer decided so. `shares_name` means that the
+    /// record which the cluster calls `to` may be the very computer that the key left.
     KeyMoved {
         key_id: KeyId,
         from: MachineId,
@@ -155,61 +158,65 @@ pub enum Change {
     },
     /// An import was undone.
     ImportUndone { import: RequestId },
-    /// That withdrew a key.
+    /// The undo of an import withdrew a key.
     KeyUnimported { key_id: KeyId, import: RequestId },
-    /// The policy of reveals was replaced. Only its restrictions come back.
+    /// The policy of reveals was replaced. Only its restrictions are salvaged.
     PolicySet { policy: String },
     /// Two-person control was switched on.
     ControlSwitchedOn,
-    /// The sessions of a person below this generation have ended. A restore ends all, so it holds only in that cluster.
+    /// A person's sessions below this generation were ended. This applies only within `cluster`, because a restore ends
+    /// all sessions anyway.
     SignedOut { cluster: ClusterId, person: String, generation: u64 },
-    /// A key that the cluster lacks has needed an approval, or has belonged to other machines.
+    /// A key that the cluster lacks required approval, or belonged to other computers before.
     KeyGuarded { key_id: KeyId, fingerprint: Fingerprint, past: KeyPast },
-    /// An import called an account disabled. Its person also had the `other_names`.
+    /// An import reported an account as disabled. The same person also had the `other_names`.
     AccountDisabled {
         name: UserName,
         mark: Disabled,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         other_names: Vec<UserName>,
     },
-    /// The compliance policy was replaced. Only its limits on what agents may change come back.
+    /// The compliance policy was replaced. Only its limits on what agents may change are salvaged.
     CompliancePolicySet { policy: String },
-    /// A machine was known, and has had these users. It comes before the other changes that need the machine.
+    /// A computer existed and had these users. This precedes the other changes that need the computer's record.
     MachinePast(Box<MachinePast>),
-    /// A rename or a release has freed the id `from` for another computer. See [`freed_name`].
-    /// Some of its `keys` identify the record, if a repeated import has made that anew.
+    /// A rename or a release freed the ID `from` for another computer. See [`freed_name`]. The `keys` are some of the
+    /// computer's keys, and identify its record if a repeated import has recreated it.
     MachineRenamed { from: MachineId, to: MachineId, is_taken: bool, keys: Vec<KeyId> },
-    /// A name of a disabled person was released or erased. Its time is that of the mark.
-    /// See [`FormerHolder`](crate::access::leavers::FormerHolder).
+    /// A name of a disabled person was released or erased. The time of the change is when the account was marked as
+    /// disabled. See [`FormerHolder`](crate::access::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
-    /// A machine that is in use has these keys, after a reactivation, a rename or a merge. That only keeps them from a purge.
-    /// If that `is_lasting`, no retirement ends it, because the next import may bring one.
+    /// After a reactivation, rename or merge, an active computer has these keys. A salvage only protects them from a
+    /// purge. With `is_lasting`, the protection outlasts any retirement, because the next import may retire the
+    /// computer again.
     KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_lasting: bool },
-    /// A key was moved or withdrawn, so no rename may rest on it.
+    /// A key was moved or withdrawn, so it is no evidence that its former computer was renamed.
     KeyMisfiled(Misfiled),
-    /// An import has overruled a key, or it became disputed, as when a device sends another secret for its id.
+    /// An import overruled a key, or the key became disputed, for example because a device sent another secret for its
+    /// ID.
     KeyOverruled { key_id: KeyId, fingerprint: Fingerprint },
 }
 
-// The kinds whose traces a later salvage brings back. The audit trail has only these texts.
+// The kinds that a later salvage must recognize in the audit trail of a source that has itself salvaged them. The trail
+// identifies a kind only by this text.
 const IMPORT_UNDONE: &str = "import-undone";
 const KEY_MOVED: &str = "key-moved";
 const KEY_MISFILED: &str = "key-misfiled";
 const KEYS_IN_USE: &str = "keys-in-use";
 
 impl LostChange {
-    /// An entry of a journal.
+    /// Wraps a journal entry as a lost change.
     pub fn of_journal(entry: JournalEntry) -> Self {
         let (at, by) = (entry.what.at(), Some(entry.what.by().clone()));
         Self { origin: None, at, by, change: Change::Reveal(Box::new(entry)), first_seen: None }
     }
 
-    /// Its form in messages and files.
+    /// Serializes the change for messages and files.
     pub fn to_bytes(&self) -> Vec<u8> {
         rmp_serde::to_vec_named(self).expect("names and numbers, and no I/O")
     }
 
-    /// `changes` in that form, split so that each part fits into one message and one command.
+    /// Serializes `changes`, in batches that each fit into one message and one command.
     pub fn in_messages(changes: &[Self]) -> Vec<Vec<Vec<u8>>> {
         let (mut messages, mut bytes) = (Vec::<Vec<Vec<u8>>>::new(), 0);
         for change in changes.iter().map(Self::to_bytes) {
@@ -227,7 +234,7 @@ impl LostChange {
         messages
     }
 
-    /// The change without what only a node reads.
+    /// A copy without the bulk data that only the node reads, and that applying the command does not need.
     #[must_use]
     pub fn for_apply(&self) -> Self {
         let mut lost = self.clone();
@@ -239,7 +246,7 @@ impl LostChange {
         lost
     }
 
-    /// Reads [that form](Self::to_bytes).
+    /// Parses the output of [`Self::to_bytes`].
     ///
     /// # Errors
     /// [`Invalid`] if the bytes are damaged, or a later release wrote them.
@@ -292,7 +299,7 @@ impl Change {
         }
     }
 
-    /// The machine that it names.
+    /// The computer that the change is about, if any.
     pub fn machine(&self) -> Option<&MachineId> {
         match self {
             Self::Device { device: DeviceRecord { machine, .. }, .. }
@@ -353,7 +360,7 @@ impl Change {
     }
 }
 
-/// Whom or what it is about. These texts are in the audit trail.
+/// The subject of the change. These texts are in the audit trail.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

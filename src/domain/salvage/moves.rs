@@ -1,4 +1,5 @@
-//! Finds the keys that are out of use or have left a machine, also for one that has taken an id of that machine.
+//! Finds keys that were taken out of use or moved to another computer, including one that has since taken over an ID of
+//! the key's former computer.
 
 use std::collections::BTreeMap;
 
@@ -15,21 +16,22 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId};
 use crate::{access, machines};
 
-/// A key that another history has taken from a machine.
+/// A key that was moved or withdrawn from a computer in the source of a salvage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Misfiled {
-    /// The key.
+    /// The misfiled key.
     pub key_id: KeyId,
-    /// That machine.
+    /// The computer that the key was taken from.
     pub from: MachineId,
-    /// Its new machine, if it has one, and the ids tell the two apart.
+    /// The key's new computer. `None` if it has none, or if the IDs do not distinguish the two computers.
     pub to: Option<MachineId>,
-    /// No key and no user has stayed, so `from` may only have been a wrong name.
+    /// No key and no user remained on `from`, so it may just have been a wrong name.
     pub leaves_nothing: bool,
 }
 
-/// What has taken the key `stored` out of use, if it still is. The cluster may have it under `key_id`.
+/// The change that took the key `stored` out of use, if it is still disputed or withdrawn. The cluster may have the key
+/// under `key_id`.
 pub(super) fn out_of_use<R: Rows>(
     rows: &R,
     (stored, key_id): (KeyId, KeyId),
@@ -51,20 +53,20 @@ pub(super) fn out_of_use<R: Rows>(
     }))
 }
 
-/// `changes` of the audit trail, with a [`Misfiled`] before each move and withdrawal.
+/// Inserts a [`Misfiled`] before each move and withdrawal in `changes`, which come from the audit trail.
 pub(super) fn with_misfiled<R: Rows>(
     rows: &R,
     changes: Vec<LostChange>,
 ) -> Result<Vec<LostChange>, StateError> {
-    let mut all = Vec::with_capacity(changes.len());
+    let mut extended = Vec::with_capacity(changes.len());
     for lost in changes {
-        all.extend(
+        extended.extend(
             Misfiled::of(rows, &lost.change)?
-                .map(|own| LostChange { change: Change::KeyMisfiled(own), ..lost.clone() }),
+                .map(|misfiled| LostChange { change: Change::KeyMisfiled(misfiled), ..lost.clone() }),
         );
-        all.push(lost);
+        extended.push(lost);
     }
-    Ok(all)
+    Ok(extended)
 }
 
 impl Misfiled {
@@ -72,7 +74,7 @@ impl Misfiled {
         let (key_id, from, to) = match change {
             Change::KeyMoved { key_id, from, to, shares_name, .. } => {
                 let has_had_name =
-                    access::lookup::access(rows, to)?.is_some_and(|own| own.former_ids.contains(from));
+                    access::lookup::access(rows, to)?.is_some_and(|access| access.former_ids.contains(from));
                 (*key_id, Some(from.clone()), (!shares_name && !has_had_name).then(|| to.clone()))
             }
             Change::KeyWithdrawn { key_id, .. } | Change::KeyUnimported { key_id, .. } => {
@@ -85,14 +87,14 @@ impl Misfiled {
             _ => return Ok(None),
         };
         let Some(from) = from.filter(|id| !id.is_stand_in()) else { return Ok(None) };
-        Ok(Some(Self { key_id, to, leaves_nothing: is_empty(rows, &from)?, from }))
+        Ok(Some(Self { key_id, to, leaves_nothing: has_no_keys_or_users(rows, &from)?, from }))
     }
 }
 
-/// Whether `machine` is known, has no user, and at most a few keys, which are withdrawn.
-fn is_empty<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+/// Whether `machine` exists, has no current user, and has at most a few keys, all of them withdrawn.
+fn has_no_keys_or_users<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
     if machines::lookup::machine(rows, machine)?.is_none()
-        || access::lookup::access(rows, machine)?.is_some_and(|own| own.current().next().is_some())
+        || access::lookup::access(rows, machine)?.is_some_and(|access| access.current().next().is_some())
     {
         return Ok(false);
     }
@@ -100,17 +102,19 @@ fn is_empty<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> 
     Ok(keys.len() < KEYS_PER_CHANGE_MAX && keys.iter().all(|key| key.state == KeyState::Withdrawn))
 }
 
-/// Reads the audit trail in its order.
+/// Finds key moves in the audit trail, which it must be given in order.
 #[derive(Debug, Clone)]
 pub(super) struct MoveReader {
-    /// The moves whose key is under its old id again, by that id. They count once the machine that the key has left gives it up.
-    undecided: BTreeMap<MachineId, BTreeMap<KeyId, LostChange>>,
+    /// Moves whose key seems to be back where it started, indexed by that computer's ID. They are reported only once a
+    /// rename or purge shows that the computer which the key left has given up the ID.
+    deferred: BTreeMap<MachineId, BTreeMap<KeyId, LostChange>>,
 }
 
 impl MoveReader {
-    pub const START: Self = Self { undecided: BTreeMap::new() };
+    pub const START: Self = Self { deferred: BTreeMap::new() };
 
-    /// The moves that `record` shows. `was_called` says whether a machine has a former id at that point.
+    /// The moves that `record` shows. `was_called` says whether a computer had a given former ID at this point of the
+    /// trail.
     pub fn read<R: Rows>(
         &mut self,
         rows: &R,
@@ -121,8 +125,8 @@ impl MoveReader {
             Some(AuditEvent::KeyMoved { key_id, machine, from_key_id, from_machine, .. })
                 if key_id == from_key_id || has_copy_elsewhere(rows, *key_id, *from_key_id)? =>
             {
-                if let Some(gone) = self.undecided.get_mut(machine) {
-                    gone.remove(from_key_id);
+                if let Some(moves) = self.deferred.get_mut(machine) {
+                    moves.remove(from_key_id);
                 }
                 let to = lookup::key(rows, *from_key_id)?.map_or_else(|| machine.clone(), |key| key.machine);
                 let is_vouched = KeySources::read(rows, *from_key_id)?.is_vouched();
@@ -137,19 +141,19 @@ impl MoveReader {
                 if !seems_back {
                     return Ok(vec![lost]);
                 }
-                self.undecided.entry(from_machine.clone()).or_default().insert(*from_key_id, lost);
+                self.deferred.entry(from_machine.clone()).or_default().insert(*from_key_id, lost);
             }
             Some(
                 AuditEvent::MachineRenamed { name, machine } | AuditEvent::MachinesJoined { name, machine },
             ) => {
-                let Some(gone) = self.undecided.remove(name) else { return Ok(Vec::new()) };
+                let Some(moves) = self.deferred.remove(name) else { return Ok(Vec::new()) };
                 if resolve(rows, name, "")?.id() != resolve(rows, machine, "")?.id() {
-                    return Ok(gone.into_values().collect());
+                    return Ok(moves.into_values().collect());
                 }
-                self.undecided.entry(machine.clone()).or_default().extend(gone);
+                self.deferred.entry(machine.clone()).or_default().extend(moves);
             }
             Some(AuditEvent::MachinePurged { machine, .. }) => {
-                return Ok(self.undecided.remove(machine).unwrap_or_default().into_values().collect());
+                return Ok(self.deferred.remove(machine).unwrap_or_default().into_values().collect());
             }
             _ => {}
         }
@@ -157,7 +161,7 @@ impl MoveReader {
     }
 }
 
-/// Whether the key `displaced` has lost its id `old` to the same secret on another machine. That is a move too.
+/// Whether the key `displaced` lost its ID `old` to the same secret on another computer. That also counts as a move.
 fn has_copy_elsewhere<R: Rows>(rows: &R, displaced: KeyId, old: KeyId) -> Result<bool, StateError> {
     let Some(copy) = lookup::key(rows, old)? else { return Ok(false) };
     Ok(match lookup::key(rows, displaced)? {

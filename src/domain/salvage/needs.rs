@@ -1,6 +1,8 @@
-//! The need for approval of a lost key. What caused it may be lost too: its former machine, its unit, or its user.
+//! Salvages a lost key's need for approval. The cause of that need may be lost too: the key's former computer, its OU,
+//! or its user.
 //!
-//! The need goes to the cluster before the key, and waits there. So no interrupted salvage leaves a key without it.
+//! The need is sent before the key, and the cluster stores it until the key arrives. So an interrupted salvage never
+//! leaves a key without its need for approval.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,11 +16,12 @@ use crate::state::{Rows, StateError};
 use crate::values::sealed::Fingerprint;
 use crate::{access, audit, machines, policy};
 
-/// The past of a secret that the cluster lacks, by its fingerprint. It goes to the key when that comes back.
+/// The [`KeyPast`] of a secret that the cluster lacks, stored by fingerprint. It is attached to the key when the key is
+/// salvaged.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AwaitedPast {
-    /// That past.
+    /// What the source knew about the key.
     pub past: KeyPast,
 }
 
@@ -33,13 +36,13 @@ impl AwaitedPast {
 }
 
 impl LostChange {
-    /// Whether this is the need of `key`. If the cluster refuses it, do not send the key.
+    /// Whether this change carries the need for approval of `key`. If the cluster refuses it, do not send the key.
     pub fn is_need_of(&self, key: &KeyRecord) -> bool {
         matches!(self.change, Change::KeyGuarded { key_id, fingerprint, .. } if (key_id, fingerprint) == (key.id, key.fingerprint))
     }
 }
 
-/// What `rows` know of the past and the need of `keys`. Send it before those keys.
+/// The changes that carry the former computers and the need for approval of `keys`. Send them before those keys.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -52,7 +55,7 @@ pub fn needs_of<'k, R: Rows>(
     for key in keys {
         let mut past = KeyPast::of(rows, key.id)?;
         past.was_lost |=
-            access::lookup::access(rows, &key.machine)?.is_some_and(|own| own.life.loss.is_some());
+            access::lookup::access(rows, &key.machine)?.is_some_and(|access| access.life.loss.is_some());
         if !demands.is_empty()
             && let Some(machine) = machines::lookup::machine(rows, &key.machine)?
         {
@@ -66,7 +69,8 @@ pub fn needs_of<'k, R: Rows>(
     Ok(changes)
 }
 
-/// The same for a key that only a log entry has. Its user is dropped, so on a machine that `rows` lack, it may be anybody's.
+/// Like [`needs_of`], for a key that exists only in a log entry. The entry's user is dropped, so if `rows` lack the
+/// computer, the key may be anyone's, and gets the approval patterns that match people.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.

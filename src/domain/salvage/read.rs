@@ -1,8 +1,8 @@
-//! Finds the changes in a state of another history.
+//! Finds the changes in the state of a salvage source.
 //!
-//! The audit trail says what happened and when. The state says whether that still held at the end: a machine that was lost
-//! and found again gives no change. A refused command has left no such record. Assignments also end without a record, so they
-//! are read from the machines. So do sessions.
+//! The audit trail says what happened and when. The state says whether that was still true at the end: a computer that
+//! was lost and then found yields no change. A refused command leaves no such audit record. Assignments and sessions
+//! can end without an audit record, so they are read from their own rows.
 
 use std::collections::BTreeSet;
 
@@ -37,36 +37,35 @@ use crate::values::ids::{MachineId, RequestId, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
 use crate::{cluster, compliance, policy};
 
-/// Rows that are read at once.
+/// The number of rows that are read at once.
 const PAGE_ROWS: usize = 256;
-/// Most profiles of a person that a revocation spares.
+/// The maximum number of a person's profiles that a revocation spares.
 const SPARED_MAX: usize = 64;
 
 /// Reads all changes of a state, page by page. It does not know which of them the cluster has.
 #[derive(Debug, Clone)]
 pub struct ChangeReader {
-    place: Place,
+    cursor: Cursor,
     machines: MachineReader,
 }
 
 #[derive(Debug, Clone)]
-enum Place {
+enum Cursor {
     Start,
-    /// At the audit trail, after this record.
+    /// In the audit trail, after the record with this sequence number.
     Trail(u64),
-    /// At the machines, after this one.
+    /// In the computers, after this one.
     Machines(Option<MachineId>),
-    /// At the former holders of names, after this one.
+    /// In the former holders of names, after this one.
     FormerHolders(Option<RequestId>),
-    /// At the sign-outs, after those of this person.
+    /// In the sign-outs, after those of this person.
     SignOuts(Option<String>),
-    /// At the end.
     Done,
 }
 
 impl ChangeReader {
-    /// At the beginning.
-    pub const START: Self = Self { place: Place::Start, machines: MachineReader::new(Leavers::new()) };
+    /// A reader that has read nothing yet.
+    pub const START: Self = Self { cursor: Cursor::Start, machines: MachineReader::new(Leavers::new()) };
 
     /// The changes of the next page, which may be none. `None` at the end.
     ///
@@ -74,52 +73,54 @@ impl ChangeReader {
     /// [`StateError`] if the storage fails.
     pub fn next<R: Rows>(&mut self, rows: &R) -> Result<Option<Vec<LostChange>>, StateError> {
         let mut changes = Vec::new();
-        match &self.place {
-            Place::Start => {
+        match &self.cursor {
+            Cursor::Start => {
                 *self =
-                    Self { place: Place::Trail(0), machines: MachineReader::new(pending_leavers(rows, 0)?) }
+                    Self { cursor: Cursor::Trail(0), machines: MachineReader::new(pending_leavers(rows, 0)?) }
             }
-            Place::Trail(after) => {
+            Cursor::Trail(after) => {
                 let page = AuditRecord::after(rows, *after, PAGE_ROWS)?;
-                self.place = page.last().map_or(Place::Machines(None), |last| Place::Trail(last.sequence));
+                self.cursor = page.last().map_or(Cursor::Machines(None), |last| Cursor::Trail(last.sequence));
                 changes.extend(of_records(rows, page, &mut self.machines)?);
             }
-            Place::Machines(after) => {
+            Cursor::Machines(after) => {
                 let key = after.as_ref().map(MachineId::row_key);
                 let page: Vec<MachineAccess> = rows.rows(&[], key.as_deref(), PAGE_ROWS)?;
-                self.place = page
+                self.cursor = page
                     .last()
-                    .map_or(Place::FormerHolders(None), |last| Place::Machines(Some(last.machine.clone())));
+                    .map_or(Cursor::FormerHolders(None), |last| Cursor::Machines(Some(last.machine.clone())));
                 for access in &page {
                     changes.extend(self.machines.read(rows, access)?);
                 }
             }
-            Place::FormerHolders(after) => {
+            Cursor::FormerHolders(after) => {
                 let (page, origin) =
                     (FormerHolder::page(rows, *after, PAGE_ROWS)?, Some(lookup::heads(rows)?.audit));
-                self.place =
-                    page.last().map_or(Place::SignOuts(None), |(last, _)| Place::FormerHolders(Some(*last)));
-                changes.extend(page.into_iter().map(|(digest, own)| LostChange {
+                self.cursor = page
+                    .last()
+                    .map_or(Cursor::SignOuts(None), |(last, _)| Cursor::FormerHolders(Some(*last)));
+                changes.extend(page.into_iter().map(|(digest, holder)| LostChange {
                     origin,
-                    at: own.until,
+                    at: holder.until,
                     by: None,
                     change: Change::CertificatesEnded { digest },
                     first_seen: None,
                 }));
             }
-            Place::SignOuts(after) => {
+            Cursor::SignOuts(after) => {
                 let page: Vec<SessionGeneration> =
                     rows.rows(&[], after.as_ref().map(String::as_bytes), PAGE_ROWS)?;
-                self.place =
-                    page.last().map_or(Place::Done, |last| Place::SignOuts(Some(last.person.clone())));
-                changes = if page.is_empty() { of_lists(rows)? } else { of_sign_outs(rows, page)? };
+                self.cursor =
+                    page.last().map_or(Cursor::Done, |last| Cursor::SignOuts(Some(last.person.clone())));
+                changes =
+                    if page.is_empty() { of_revocation_lists(rows)? } else { of_sign_outs(rows, page)? };
             }
-            Place::Done => return Ok(None),
+            Cursor::Done => return Ok(None),
         }
         Ok(Some(changes))
     }
 
-    /// All changes of `rows`. It ends after an error.
+    /// Iterates over all changes in `rows`, page by page. The iterator stops after an error.
     pub fn all<R: Rows>(rows: &R) -> impl Iterator<Item = Result<Vec<LostChange>, StateError>> {
         let mut reader = Some(Self::START);
         std::iter::from_fn(move || {
@@ -130,10 +131,12 @@ impl ChangeReader {
     }
 }
 
-/// The changes of entries that are cut off the log. They were applied to `rows` on trial, after the audit record `after`, and
-/// have written `machines` and `sign_outs`.
+/// The changes in log entries that are being truncated. The caller has applied them to `rows` in a trial run, where
+/// they wrote the audit records after `after`, and the rows `machines` and `sign_outs`. `since` is the state's last
+/// timestamp before those entries.
 ///
-/// Most such entries were never committed. So their reveals showed no key, and their senders repeat what is no ending.
+/// Most such entries were never committed. So their reveals showed no key, and their senders will retry whatever did
+/// not remove access.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -166,15 +169,15 @@ pub fn of_unapplied<R: Rows>(
         }
     }
     if has_list {
-        changes.extend(of_lists(rows)?);
+        changes.extend(of_revocation_lists(rows)?);
     }
     if changes
         .iter()
         .any(|lost| matches!(lost.change, Change::PersonReleased { .. } | Change::PersonForgotten { .. }))
     {
-        let mut holders = ChangeReader { place: Place::FormerHolders(None), ..ChangeReader::START };
-        while matches!(holders.place, Place::FormerHolders(_)) {
-            // The cluster still has an earlier mark.
+        let mut holders = ChangeReader { cursor: Cursor::FormerHolders(None), ..ChangeReader::START };
+        while matches!(holders.cursor, Cursor::FormerHolders(_)) {
+            // The cluster still has the rows from before the truncated entries.
             changes.extend(holders.next(rows)?.into_iter().flatten().filter(|lost| lost.at >= since));
         }
     }
@@ -184,12 +187,13 @@ pub fn of_unapplied<R: Rows>(
     changes.extend(earlier_ends_of_leavers(
         rows,
         &changes,
-        ChangeReader { place: Place::Machines(None), machines: reader },
+        ChangeReader { cursor: Cursor::Machines(None), machines: reader },
     )?);
     Ok(changes)
 }
 
-/// The assignments of the leavers in `changes` that had ended before their release, and may have come back. No index has them.
+/// Finds assignments of the leavers in `changes` that ended before their names were released, and may have been
+/// reinstated since. No index covers ended assignments, so this scans all computers.
 fn earlier_ends_of_leavers<R: Rows>(
     rows: &R,
     changes: &[LostChange],
@@ -200,16 +204,16 @@ fn earlier_ends_of_leavers<R: Rows>(
         _ => &[],
     }));
     let digests = BTreeSet::from_iter(leavers.iter().map(|name| NameDigest::of(name)));
-    let is_theirs = |lost: &LostChange| match &lost.change {
+    let is_about_leaver = |lost: &LostChange| match &lost.change {
         Change::AssignmentEnded { assignment, .. } => {
             assignment.reversible_end().is_some() && leavers.contains(&assignment.user)
         }
-        Change::MachinePast(past) => past.users.iter().any(|own| digests.contains(&own.name)),
+        Change::MachinePast(past) => past.users.iter().any(|user| digests.contains(&user.name)),
         _ => false,
     };
     let mut ends = Vec::new();
-    while !leavers.is_empty() && matches!(reader.place, Place::Machines(_)) {
-        ends.extend(reader.next(rows)?.into_iter().flatten().filter(is_theirs));
+    while !leavers.is_empty() && matches!(reader.cursor, Cursor::Machines(_)) {
+        ends.extend(reader.next(rows)?.into_iter().flatten().filter(is_about_leaver));
     }
     Ok(ends)
 }
@@ -228,12 +232,12 @@ fn of_sign_outs<R: Rows>(rows: &R, page: Vec<SessionGeneration>) -> Result<Vec<L
 }
 
 /// The parts of all revocation lists. Delta lists come last, because they need their base lists.
-fn of_lists<R: Rows>(rows: &R) -> Result<Vec<LostChange>, StateError> {
+fn of_revocation_lists<R: Rows>(rows: &R) -> Result<Vec<LostChange>, StateError> {
     let (mut lists, mut changes) = (ListRecord::stored(rows)?, Vec::new());
     lists.order_by_key(|list| list.name.contains(&format!("({DELTA_MARK}")));
     for heading in lists {
-        for (place, part) in heading.read(rows)?.chunks(RETURNED_PART_BYTES).enumerate() {
-            let (offset, der) = (place * RETURNED_PART_BYTES, part.to_vec());
+        for (index, part) in heading.read(rows)?.chunks(RETURNED_PART_BYTES).enumerate() {
+            let (offset, der) = (index * RETURNED_PART_BYTES, part.to_vec());
             let change = Change::ListStored { heading: heading.clone(), offset, der };
             changes.push(LostChange {
                 origin: None,
@@ -287,8 +291,10 @@ fn of_records<R: Rows>(
                 Grown::Added(AddedEvent::ControlSwitched { is_on: true }) => {
                     control::is_on(rows)?.then_some(Change::ControlSwitchedOn)
                 }
-                Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => of_mark(rows, name)?,
-                // The source has itself salvaged it, and nobody may have repeated it.
+                Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => {
+                    of_disabled_account(rows, name)?
+                }
+                // The source salvaged this undo itself, and it may not have been repeated there.
                 Grown::Added(AddedEvent::ChangeSalvaged { kind, about, .. })
                     if kind == super::IMPORT_UNDONE =>
                 {
@@ -315,16 +321,16 @@ fn of_records<R: Rows>(
     moves::with_misfiled(rows, changes)
 }
 
-/// The mark that the holder of `name` still has.
-fn of_mark<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Change>, StateError> {
+/// The change that marks the holder of `name` as disabled, if they are still marked in the source.
+fn of_disabled_account<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Change>, StateError> {
     let Some(person) = Person::named(rows, name)? else { return Ok(None) };
     let Some(mut mark) = Disabled::of(rows, &person)? else { return Ok(None) };
-    let names = person.names.iter().map(|own| &own.name);
+    let names = person.names.iter().map(|entry| &entry.name);
     mark.spared_staff.clear();
-    for account in BTreeSet::from_iter(names.clone().map(|own| person_of(own.name()))) {
+    for account in BTreeSet::from_iter(names.clone().map(|linked| person_of(linked.name()))) {
         mark.spared_staff.extend((!has_ended(rows, &account)?).then_some(account));
     }
-    let other_names = names.filter(|own| *own != name).cloned().collect();
+    let other_names = names.filter(|linked| *linked != name).cloned().collect();
     Ok(Some(Change::AccountDisabled { name: name.clone(), mark, other_names }))
 }
 
@@ -334,7 +340,8 @@ fn of_release<R: Rows>(
     (name, names): (&UserName, &[UserName]),
     mut is_leaver: bool,
 ) -> Result<Option<LostChange>, StateError> {
-    // If it was salvaged itself, the next record has the original time. A successor may have come since then.
+    // If the source salvaged this release itself, the next record has the original time. That time matters, because
+    // someone else may have received the name since.
     let next = AuditRecord::after(rows, record.sequence, 1)?.pop();
     let (at, by) = match next.filter(|next| next.position == record.position).map(|next| next.event) {
         Some(Grown::Added(AddedEvent::ChangeSalvaged { made_at, made_by, .. })) => (made_at, made_by),
@@ -343,7 +350,7 @@ fn of_release<R: Rows>(
     for name in names {
         is_leaver |= releases::released_at(rows, name)? == Some(at);
     }
-    // The first steps of a release leave the person as they are.
+    // A release can take several commands, and the first ones do not change the person yet.
     let binding = Person::named(rows, name)?.and_then(|person| person.binding);
     let is_done =
         binding.is_none_or(|binding| binding.at >= at) || releases::released_at(rows, name)? >= Some(at);
@@ -367,19 +374,19 @@ fn of_event<R: Rows>(
         }
         DeviceEnrolled { machine, public_key, denied: None, .. }
         | ComputerEnrolled { machine, public_key, denied: None, .. } => {
-            let mut all = DeviceRecord::all_named(rows, &machine)?.into_iter();
-            let device =
-                all.find(|own| HEXLOWER.encode(&own.public_key) == public_key && own.enrolled_at <= at);
+            let mut devices = DeviceRecord::all_named(rows, &machine)?.into_iter();
+            let device = devices
+                .find(|device| HEXLOWER.encode(&device.public_key) == public_key && device.enrolled_at <= at);
             device.map(|device| of_device(rows, device)).transpose()?
         }
         DeviceRevoked { machine } => match DeviceRecord::all_named(rows, &machine)?.as_slice() {
             [only] if only.is_revoked && only.enrolled_at <= at => Some(of_device(rows, only.clone())?),
-            // One of several was rejected, which is a change of its own.
-            all if all.iter().any(|own| !own.is_revoked && own.enrolled_at < at) => None,
+            // One of several devices was rejected, which is reported as a separate change.
+            devices if devices.iter().any(|device| !device.is_revoked && device.enrolled_at < at) => None,
             _ => Some(Change::DeviceRevoked { machine }),
         },
         DeviceSettled { machine, device, accepted: false } => access(&machine)?
-            .filter(|access| access.device(device).is_none_or(|own| own.standing == TrustLevel::Rejected))
+            .filter(|access| access.device(device).is_none_or(|entry| entry.standing == TrustLevel::Rejected))
             .map(|_| Change::DeviceRejected { machine, device }),
         EnrolmentKeyRevoked { enrolment_key: id, with_devices } => {
             Some(Change::EnrolmentKeyRevoked { id, with_devices })
@@ -387,8 +394,8 @@ fn of_event<R: Rows>(
         AccessRevoked { name, .. } => Some(match name.strip_prefix("node ").and_then(|id| id.parse().ok()) {
             Some(id) => Change::NodeRevoked { id },
             None => {
-                let own = profiles.iter().filter(|profile| is_meant(&profile.name, &name));
-                let spared = own.map(ProfileRecord::id).take(SPARED_MAX).collect();
+                let matching = profiles.iter().filter(|profile| is_meant(&profile.name, &name));
+                let spared = matching.map(ProfileRecord::id).take(SPARED_MAX).collect();
                 Change::PersonRevoked { name, spared }
             }
         }),
@@ -407,10 +414,10 @@ fn of_event<R: Rows>(
         MachineRetired { machine, cause, reason } => access(&machine)?
             .filter(|access| access.life.retirement().is_some())
             .map(|_| Change::MachineRetired { machine, cause, reason }),
-        MachinePurged { machine, keys: all, .. } => {
-            // A device may have sent one again.
+        MachinePurged { machine, keys: purged, .. } => {
+            // Leave out keys that a device has escrowed again since the purge.
             let mut keys = Vec::new();
-            for id in all.into_iter().take(super::KEYS_PER_CHANGE_MAX) {
+            for id in purged.into_iter().take(super::KEYS_PER_CHANGE_MAX) {
                 keys.extend(keys::lookup::key(rows, id)?.is_none().then_some(id));
             }
             Some(Change::MachinePurged { machine, keys })

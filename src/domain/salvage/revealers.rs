@@ -1,4 +1,5 @@
-//! Who can get a key from a state. If only a backup is left, nothing knows of later revocations, so a person must check this list.
+//! Lists who can get a key from a state. If only a backup survives, later revocations are unknown, so an administrator
+//! must review this list.
 
 use std::fmt;
 
@@ -10,13 +11,14 @@ use crate::policy::{Operation, allows};
 use crate::state::{Rows, StateError};
 use crate::values::ids::Role;
 
-/// Most people in the text. The JSON has all.
+/// The maximum number of people in the text output. The JSON output lists all.
 const SHOWN_MAX: usize = 50;
 
-/// Everybody whom a state gives a way to a key. Scripts rely on the names.
+/// Everyone who has a way to get a key from a state. Scripts rely on the field names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Revealers {
-    /// The staff with a profile, those who reveal first. Every role but the auditor's can lead to a key.
+    /// The staff who have a profile, starting with those who can reveal keys. Every role except auditor can lead to a
+    /// key.
     pub people: Vec<Revealer>,
     /// How many profiles of end users there are.
     pub end_users: usize,
@@ -31,14 +33,14 @@ pub struct Revealer {
     pub name: String,
     /// The roles.
     pub roles: Vec<Role>,
-    /// The groups that the roles are limited to; empty for all machines.
+    /// The groups that the roles are limited to; empty for all computers.
     pub groups: Vec<String>,
     /// Whether one of the roles reveals keys. The others can grant a role, add a node, or name users.
     pub reveals: bool,
 }
 
 impl Revealers {
-    /// Those of `rows`.
+    /// Reads the list from `rows`.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -57,7 +59,7 @@ impl Revealers {
                 reveals,
             });
         }
-        people.sort_by_cached_key(|one| (!one.reveals, one.to_string()));
+        people.sort_by_cached_key(|person| (!person.reveals, person.to_string()));
         people.dedup();
         Ok(Self { people, end_users, offline_recipients: OfflineRecipients::in_use(rows)? })
     }
@@ -66,11 +68,13 @@ impl Revealers {
 impl fmt::Display for Revealers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "who has access; revoke those who have left since:")?;
-        self.people.iter().take(SHOWN_MAX).try_for_each(|one| writeln!(f, "  {one}"))?;
+        self.people.iter().take(SHOWN_MAX).try_for_each(|person| writeln!(f, "  {person}"))?;
         if self.people.len() > SHOWN_MAX {
             writeln!(f, "  and {} more: `strongroom access list` has all", self.people.len() - SHOWN_MAX)?;
         }
-        self.offline_recipients.iter().try_for_each(|one| writeln!(f, "  the offline identity of {one}"))?;
+        self.offline_recipients
+            .iter()
+            .try_for_each(|recipient| writeln!(f, "  the offline identity of {recipient}"))?;
         writeln!(f, "  the users that are assigned to a machine, for its keys")?;
         write!(f, "  whoever has a role from a domain group, from single sign-on or from a CA of your own")
     }
