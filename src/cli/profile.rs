@@ -12,7 +12,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, ClientError, ClientOptions, EndpointAddress};
-use strongroom_domain::access::control::request::key_fingerprint;
+use strongroom_domain::access::approvals::request::key_fingerprint;
 use strongroom_domain::values::ids::Role;
 use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::clock::unix_now;

@@ -1,6 +1,6 @@
 //! The users and devices of machines, and the names of people. Repeating any of these calls is safe.
 
-use strongroom_domain::access::accounts::ImportedAccount;
+use strongroom_domain::access::people::accounts::ImportedAccount;
 use strongroom_domain::values::ids::UserName;
 use strongroom_protocol::proto;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::control::request::REQUESTS_MAX;
+use strongroom_domain::access::approvals::request::REQUESTS_MAX;
 use strongroom_domain::machines::USERS_PER_MACHINE_MAX;
 use strongroom_domain::policy::document::POLICY_MAX_BYTES;
 use strongroom_domain::reports::lookup::FIND_LIMIT_MAX;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use strongroom_domain::access::control::many::PAGE_KEYS_MAX;
+use strongroom_domain::access::approvals::many::PAGE_KEYS_MAX;
 use strongroom_domain::values::ids::RequestId;
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::SECRET_MAX_BYTES;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use http::Uri;
 use serde::{Serialize, Serializer};
-use strongroom_domain::access::scope::SCOPED_ROLES;
+use strongroom_domain::access::credentials::scope::SCOPED_ROLES;
 use strongroom_domain::values::ids::{Invalid, Role};
 
 use super::read::FieldReader;

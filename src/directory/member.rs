@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_config::GROUP_PLACEHOLDER;
-use strongroom_domain::access::scope::Scope;
+use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::values::ids::{Role, UserName};
 use strongroom_domain::values::typed::{composed, lower};
 use strongroom_protocol::clock::now;

@@ -6,7 +6,7 @@
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 use uuid::Uuid;
 
-use crate::access::credential::Source;
+use crate::access::credentials::source::Source;
 use crate::apply::{apply, sealed_digest};
 use crate::audit::expiry::AuditExpiry;
 use crate::cluster::{KeyringRecord, NodeRecord};

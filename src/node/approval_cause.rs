@@ -6,8 +6,8 @@
 
 use std::fmt;
 
-use strongroom_domain::access::approval::Approval;
-use strongroom_domain::access::control::need::Need;
+use strongroom_domain::access::approvals::need::Need;
+use strongroom_domain::access::approvals::reveal::Approval;
 use strongroom_domain::access::{self, disclosure};
 use strongroom_domain::latest::Denial;
 use strongroom_domain::policy::document::{Policy, WithoutQuorum};

@@ -99,7 +99,7 @@ impl Records {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::access::scope::Scope;
+    use strongroom_domain::access::credentials::scope::Scope;
     use strongroom_domain::machines::MachineRecord;
     use strongroom_domain::reports::MachineFilter;
     use strongroom_domain::reports::census::LineOrder;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::labels::MachineLabel;
+use crate::access::records::labels::MachineLabel;
 use crate::values::ids::{DeviceId, MachineId, UserName};
 
 /// A command about people, devices or names.

@@ -1,22 +1,17 @@
 //! Reads the rows of access. Each function fails only if the storage does.
 
-use super::MachineAccess;
-use super::approval::Approval;
-use super::credential::SessionGeneration;
-use super::disclosure::tallies::{DenialTally, RevealTally};
+use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
+use crate::access::credentials::source::SessionGeneration;
+use crate::access::disclosure::tallies::{DenialTally, RevealTally};
+#[doc(inline)]
+pub use crate::access::records::lookup::access;
 use crate::state::{Rows, StateError};
-use crate::values::ids::{MachineId, RequestId, Timestamp};
+use crate::values::ids::{RequestId, Timestamp};
 use crate::values::tally::Slots;
-
-/// The access of a machine as it is stored. [`MachineAccess::read`] also converts older machines, and ends lapsed
-/// assignments.
-pub fn access<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineAccess>, StateError> {
-    rows.row(&id.row_key())
-}
 
 /// The requests for approval that are open at `now`, granted or not, by key.
 pub fn approvals<S: Rows>(rows: &S, now: Timestamp) -> Result<Vec<Approval>, StateError> {
-    let mut approvals: Vec<Approval> = rows.rows(&[], None, super::approval::APPROVALS_MAX)?;
+    let mut approvals: Vec<Approval> = rows.rows(&[], None, APPROVALS_MAX)?;
     approvals.retain(|approval| approval.expires_at > now);
     Ok(approvals)
 }
@@ -24,7 +19,7 @@ pub fn approvals<S: Rows>(rows: &S, now: Timestamp) -> Result<Vec<Approval>, Sta
 /// The request for approval with this id, granted or not, expired or not. This reads all requests, which are
 /// few.
 pub fn approval<S: Rows>(rows: &S, id: RequestId) -> Result<Option<Approval>, StateError> {
-    let all: Vec<Approval> = rows.rows(&[], None, super::approval::APPROVALS_MAX)?;
+    let all: Vec<Approval> = rows.rows(&[], None, APPROVALS_MAX)?;
     Ok(all.into_iter().find(|approval| approval.id == id))
 }
 

@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::journal::{DegradedAsk, DegradedDecision, DegradedReveal, JournalPlace};
-use crate::access::credential::SignInWay;
-use crate::access::enrolment::EnrolmentScope;
-use crate::access::invitations::Invitee;
-use crate::access::life::RetiredBy;
+use crate::access::credentials::enrolment::EnrolmentScope;
+use crate::access::credentials::invitations::Invitee;
+use crate::access::credentials::source::SignInWay;
+use crate::access::records::life::RetiredBy;
 use crate::compliance::ExemptionRuling;
 use crate::keys::KeyState;
 pub use crate::released::audit::AuditRecord;

@@ -1,8 +1,8 @@
 //! What an audit record says about machines, keys, users and its outcome, whatever its event.
 
 use super::AuditEvent;
-use crate::access::credential::Source;
-use crate::access::enrolment::EnrolmentScope;
+use crate::access::credentials::enrolment::EnrolmentScope;
+use crate::access::credentials::source::Source;
 use crate::compliance::ExemptionRuling;
 use crate::values::ids::{Identity, KeyId, MachineId, Timestamp, UserName};
 use crate::values::named::named;

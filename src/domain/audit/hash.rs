@@ -8,7 +8,7 @@ use super::facts::Facts;
 use super::journal::JournalPlace;
 use super::latest::AuditRecord;
 use super::line;
-use crate::access::enrolment::EnrolmentScope;
+use crate::access::credentials::enrolment::EnrolmentScope;
 pub use crate::released::audit::record_hash;
 use crate::values::digest::Canonical;
 use crate::values::ids::Identity;

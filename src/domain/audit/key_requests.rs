@@ -10,7 +10,7 @@ use super::journal::{DegradedDecision, DegradedReveal, JournalEntry, JournalEven
 use super::latest::AuditRecord;
 use super::query::{Filter, Window};
 use super::{AuditEvent, lookup};
-use crate::access::approval::Approval;
+use crate::access::approvals::reveal::Approval;
 use crate::order::Order as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::latest::{AuditRecord, Event};
-use crate::access::credential::{Source, Subject};
+use crate::access::credentials::source::{Source, Subject};
 pub use crate::released::audit::{StatedRecord, parse, render};
 use crate::state::LogPosition;
 use crate::values::ids::{Identity, Invalid};

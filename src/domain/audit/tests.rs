@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::line::{StatedRecord, parse, render};
 use super::*;
-use crate::access::credential::Source;
+use crate::access::credentials::source::Source;
 use crate::state::LogPosition;
 use crate::testing::identity;
 use crate::values::ids::{Role, Timestamp};

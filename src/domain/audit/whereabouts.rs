@@ -3,8 +3,8 @@
 //! A record names the machine that had the key at that moment. If reports went by that alone, a person could move a key to their
 //! own computer, look at it, and move it back unseen.
 
-use crate::access::control::need::KeyPast;
 use crate::access::names::find_by_name;
+use crate::access::records::key_past::KeyPast;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::recent_keys_of;
 use crate::keys::sources::{KeySources, SecretRecord};

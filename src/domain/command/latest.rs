@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::filing::SealedCopy;
 use super::{Action, Reply, Reveal, SalvagedKey};
-use crate::access::accounts::ImportedAccount;
-use crate::access::control::many::{AskMany, RevealMany};
-use crate::access::credential;
-use crate::access::disclosure::denial::Denial;
-use crate::access::latest::{Credential, Source};
-use crate::access::listings::DeviceFact;
-use crate::access::revocation::{ListHeading, ListPart};
-use crate::access::sources::SourceLink;
+use crate::access::approvals::many::{AskMany, RevealMany};
+use crate::access::credentials::latest::{Credential, Source};
+use crate::access::credentials::revocation::{ListHeading, ListPart};
+use crate::access::credentials::source;
+use crate::access::matching::sources::SourceLink;
+use crate::access::people::accounts::ImportedAccount;
+use crate::access::records::denial::Denial;
+use crate::access::records::listings::DeviceFact;
 use crate::compliance::latest::AgentReport;
 use crate::legacy;
 use crate::machines::reported::MachineReport;
@@ -123,7 +123,7 @@ pub struct StoredCommand<'a> {
     /// The leader replaces a stamp from the future.
     pub at: Timestamp,
     by: Cow<'a, Identity>,
-    source: credential::Source,
+    source: source::Source,
     action: WithFields<Cow<'a, AnyAction>, CommandFields>,
 }
 
@@ -150,7 +150,7 @@ impl Command {
                 (source.for_command_at(level), None)
             } else {
                 let Source { node, address, credential } = source.clone();
-                (credential::Source { node, address }, Some(CommandFields { credential }))
+                (source::Source { node, address }, Some(CommandFields { credential }))
             };
         let action = WithFields { value: Cow::Borrowed(action), fields };
         StoredCommand { request: *request, at: *at, by: Cow::Borrowed(by), source, action }

@@ -2,8 +2,8 @@
 
 use super::latest::{self, Command};
 use super::{Action, BackupAction};
-use crate::access::enrolment::EnrolmentAction;
-use crate::access::latest::Credential;
+use crate::access::credentials::enrolment::EnrolmentAction;
+use crate::access::credentials::latest::Credential;
 use crate::compliance::{self, CompliancePolicy};
 use crate::policy;
 use crate::policy::document::Policy;

@@ -15,11 +15,12 @@ pub use self::reply::{
 use serde::{Deserialize, Serialize};
 
 use self::filing::{Filing, SealedCopy};
+use crate::access::approvals::reveal;
 use crate::access::changes::AccessAction;
-use crate::access::enrolment::EnrolmentAction;
-use crate::access::invitations::InvitationAction;
-use crate::access::revocation::{ListHeading, ListPart};
-use crate::access::{approval, credential};
+use crate::access::credentials::enrolment::EnrolmentAction;
+use crate::access::credentials::invitations::InvitationAction;
+use crate::access::credentials::revocation::{ListHeading, ListPart};
+use crate::access::credentials::source;
 use crate::audit::journal::JournalEntry;
 use crate::audit::notify::NotifyAction;
 use crate::cluster::backup::{BackupPoint, DrillOutcome, RestoreCluster};
@@ -61,7 +62,7 @@ pub enum Action {
     /// Replace the policy of reveals.
     SetPolicy(SetPolicy),
     /// Grant or reject a reveal that another person asked for.
-    DecideApproval(approval::DecideApproval),
+    DecideApproval(reveal::DecideApproval),
     /// Put on record what a node decided without a quorum: an entry of its journal.
     Reconcile(JournalEntry),
     /// Replace the keyring by one with a new data key, sealed to the same members. It must directly follow the
@@ -104,7 +105,7 @@ pub enum Action {
     /// done.
     Review(Vec<ReviewedMachine>),
     /// End the caller's sessions of the portal, up to and including those of this
-    /// [generation](crate::access::credential::SessionGeneration).
+    /// [generation](crate::access::credentials::source::SessionGeneration).
     SignOut(u64),
     /// Make or revoke an enrolment key, or enrol or revoke a device.
     Enrolment(EnrolmentAction),
@@ -411,7 +412,7 @@ pub struct Contact {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoteSignIn {
     /// The credential.
-    pub way: credential::SignInWay,
+    pub way: source::SignInWay,
     /// All roles of the session.
     pub roles: Vec<Role>,
     /// The time, by the clock of the node. Without a quorum, the command comes much later.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Reply;
-use crate::access::disclosure::denial::Denial;
+use crate::access::records::denial::Denial;
 use crate::state::Table;
 use crate::state::growth::AddedRow;
 use crate::state::rows::{number_key, row};

@@ -1,17 +1,18 @@
 //! Today's form of each type that has [grown](crate::state::growth) since its release, under the released name. Our own code
 //! uses these. They are no part of the library's promise, so they can change with any release; their bytes cannot.
 
-pub use crate::access::disclosure::denial::Denial;
-pub use crate::access::enrolment::Namesakes;
-pub use crate::access::installations::is_data_drive;
-pub use crate::access::latest::{Credential, Source};
-pub use crate::access::listings::{DeviceFact, Listing, Stated, Tie};
-pub use crate::access::names::renamed::SplitRecord;
-pub use crate::access::reason::Reason;
-pub use crate::access::rights::Rights;
-pub use crate::access::sources::{FLEET_INFIX, JAMF_INFIX, RowDetails, SourceLink};
-pub use crate::access::stated_users::StatedUsers;
-pub use crate::access::usage::{Account, Installation, LockedKey, Order, Usage};
+pub use crate::access::computer::Computer;
+pub use crate::access::credentials::enrolment::Namesakes;
+pub use crate::access::credentials::latest::{Credential, Source};
+pub use crate::access::matching::sources::{RowDetails, SourceLink};
+pub use crate::access::matching::split_records::SplitRecord;
+pub use crate::access::matching::stated_users::StatedUsers;
+pub use crate::access::records::denial::Denial;
+pub use crate::access::records::drives::is_data_drive;
+pub use crate::access::records::listings::{DeviceFact, Listing, Stated, Tie};
+pub use crate::access::records::reason::Reason;
+pub use crate::access::records::source_ids::{FLEET_INFIX, JAMF_INFIX};
+pub use crate::access::records::usage::{Account, Installation, LockedKey, Order, Usage};
 pub use crate::audit::latest::{AddedEvent, AuditFields, AuditRecord, Event};
 pub use crate::command::latest::{AddedAction, Answer, AnyAction, Command, NodePlace, StoredCommand};
 pub use crate::command::requests::RequestFields;

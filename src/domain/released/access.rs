@@ -1,10 +1,10 @@
-//! The released questions to the access of a machine. [`Rights`] answers them.
+//! The released questions to the access of a machine. [`Computer`] answers them.
 
 use crate::access::MachineAccess;
-use crate::access::assignments::Assignment;
+use crate::access::computer::Computer;
 use crate::access::people::UserNames;
-use crate::access::rights::Rights;
-use crate::access::usage::Usage;
+use crate::access::records::assignments::Assignment;
+use crate::access::records::usage::Usage;
 use crate::keys::rotation::MachineKeyState;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
@@ -40,12 +40,12 @@ impl MachineAccess {
     /// The assignments that give `key` to their users, as far as this row alone can tell. The key must not be archived. From
     /// feature level 13 on, only [`MachineAccess::holders_of_any`] has the answer of a reveal.
     pub fn holders<'a>(&'a self, key: &'a MachineKeyState) -> impl Iterator<Item = &'a Assignment> {
-        let rights = Rights::by_name(self.clone());
+        let rights = Computer::by_name(self.clone());
         self.current().filter(move |own| rights.obstacle_in_row(own, key).is_none())
     }
 
-    fn rights<R: Rows>(&self, rows: &R) -> Result<Rights, StateError> {
-        Rights::of(rows, self.clone(), Usage::read(rows, &self.machine.row_key())?)
+    fn rights<R: Rows>(&self, rows: &R) -> Result<Computer, StateError> {
+        Computer::of(rows, self.clone(), Usage::read(rows, &self.machine.row_key())?)
     }
 
     fn among(&self, selected: &[&Assignment]) -> Vec<&Assignment> {

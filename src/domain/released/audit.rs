@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::credential::Source;
+use crate::access::credentials::source::Source;
 use crate::audit::context::{PolicyVersion, approver_of};
 use crate::audit::evidence::PeriodRecords;
 use crate::audit::query::{Filter, Window};

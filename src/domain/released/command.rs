@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::credential::Source;
+use crate::access::credentials::source::Source;
 use crate::apply::unapplied::Unapplied;
 use crate::command::{Action, Reply};
 use crate::latest;

@@ -1,7 +1,7 @@
 //! Decisions about reveals whose denials are only text.
 
-use crate::access::approval::DecideApproval;
-use crate::access::credential::Source;
+use crate::access::approvals::reveal::DecideApproval;
+use crate::access::credentials::source::Source;
 use crate::access::disclosure::{
     DenialCause, Disclosure, RevealGrounds, RevealRequest, judge, limit_denials,
 };

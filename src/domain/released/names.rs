@@ -17,7 +17,7 @@ pub(crate) mod census {
 
 pub(crate) mod devices {
     #[doc(hidden)]
-    pub use crate::access::devices::TrustLevel as Standing;
+    pub use crate::access::records::devices::TrustLevel as Standing;
 }
 
 pub(crate) mod lineage {

@@ -3,7 +3,8 @@
 //! A module that has kept its name exports its part of this file in one line.
 #![allow(missing_docs, reason = "each item has its text at today's path")]
 
-pub use crate::access::{credential, disclosure, enrolment, invitations, names, people, revocation, scope};
+pub use self::access::{credential, enrolment, invitations, revocation, scope};
+pub use crate::access::{disclosure, names, people};
 pub use crate::apply::unapplied;
 pub use crate::audit::{journal, key_requests, notify};
 pub use crate::cluster::{lineage, recipients};
@@ -15,13 +16,42 @@ pub use crate::state::{features, memory};
 pub use crate::values::{ids, json, secret, secrets, tally, text, times, typed};
 
 pub(crate) mod access {
-    pub(crate) mod of_labels {
+    pub use crate::access::approvals::reveal as approval;
+    pub use crate::access::credentials::{enrolment, invitations, revocation, scope, source as credential};
+
+    pub mod assignments {
+        pub use crate::access::records::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
+    }
+
+    pub mod devices {
+        pub use crate::access::records::devices::{
+            DEVICES_MAX, KnownDevice, PROVED_KEYS_MAX, TrustLevel, WITHHELD_MAX,
+        };
+        pub use crate::released::names::devices::*;
+    }
+
+    pub mod disks {
+        pub use crate::access::records::drives::{ClosedKey, SystemVolume};
+    }
+
+    pub mod imports {
+        pub use crate::access::records::imports::ImportStatement;
+    }
+
+    pub mod labels {
+        pub use crate::access::records::labels::{MachineLabel, NAMES_MAX, usable_unit};
         pub use crate::policy::patterns::UNIT_MAX_BYTES;
+    }
+
+    pub mod life {
+        pub use crate::access::records::life::{
+            Loss, MachineLife, PURGE_REQUEST_DAYS, RetiredBy, Retirement,
+        };
     }
 }
 
 pub(crate) mod apply {
-    pub use crate::access::approval::{APPROVALS_MAX, gone};
+    pub use crate::access::approvals::reveal::{APPROVALS_MAX, gone};
     pub use crate::cluster::NODES_MAX;
     pub use crate::values::sealed::{package_bytes, sealed_bytes};
 }
@@ -32,8 +62,8 @@ pub mod backup {
 }
 
 pub(crate) mod command {
-    pub use crate::access::approval::DecideApproval;
-    pub use crate::access::credential::SignInWay;
+    pub use crate::access::approvals::reveal::DecideApproval;
+    pub use crate::access::credentials::source::SignInWay;
     pub use crate::values::refusal::Refusal;
 }
 
@@ -60,8 +90,8 @@ pub mod lookup {
 }
 
 pub mod records {
-    pub use crate::access::approval::{Approval, UsedApproval};
-    pub use crate::access::credential::{SessionGeneration, Source};
+    pub use crate::access::approvals::reveal::{Approval, UsedApproval};
+    pub use crate::access::credentials::source::{SessionGeneration, Source};
     pub use crate::access::disclosure::tallies::{DenialTally, RevealTally};
     pub use crate::audit::journal::ReconciledEntry;
     pub use crate::audit::{AuditEvent, AuditRecord};

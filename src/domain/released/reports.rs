@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::access::scope::Scope;
+use crate::access::credentials::scope::Scope;
 use crate::compliance::{CompliancePolicy, Finding};
 use crate::latest;
 use crate::policy::document::Policy;

@@ -3,8 +3,8 @@
 //! Audit records and journal entries name an account in this form at every level, because released programs hash it.
 //! No right follows from those.
 
-use crate::access::credential::{Source, Subject};
-use crate::access::scope::{Members, Scope};
+use crate::access::credentials::scope::{Members, Scope};
+use crate::access::credentials::source::{Source, Subject};
 use crate::latest::{self, Credential};
 use crate::legacy;
 use crate::state::features::FeatureLevel;
@@ -102,7 +102,7 @@ impl Source {
         self.credential(DEVICE_MARK)?.parse().ok().map(DeviceId)
     }
 
-    /// The caller's [profile](crate::access::invitations::ProfileRecord), if the cluster issued its certificate.
+    /// The caller's [profile](crate::access::credentials::invitations::ProfileRecord), if the cluster issued its certificate.
     pub fn profile(&self) -> Option<DeviceId> {
         self.credential(PROFILE_MARK)?.parse().ok().map(DeviceId)
     }
@@ -167,7 +167,7 @@ impl Source {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::credential::SUBJECT_MAX_BYTES;
+    use crate::access::credentials::source::SUBJECT_MAX_BYTES;
 
     #[test]
     fn a_subject_cannot_pass_for_a_device() {

@@ -3,7 +3,7 @@
 
 use super::lookup;
 use crate::access::MachineAccess;
-use crate::access::scope::Members;
+use crate::access::credentials::scope::Members;
 use crate::compliance::Exemption;
 use crate::compliance::latest::ModeSubject;
 use crate::keys::KeyRecord;

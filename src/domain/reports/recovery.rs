@@ -3,7 +3,7 @@
 
 use super::query::RecoveryFilter;
 use super::row::{Cell, columns};
-use crate::access::credential::Source;
+use crate::access::credentials::source::Source;
 use crate::audit::AuditEvent;
 use crate::audit::facts::{AnsweredBy, Facts};
 use crate::audit::latest::AuditRecord;

@@ -101,7 +101,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::access::credential::Source;
+    use crate::access::credentials::source::Source;
     use crate::audit::{AuditRecord, ChainHead, Heads};
     use crate::compliance::ExemptionRequest;
     use crate::state::memory::Memory;

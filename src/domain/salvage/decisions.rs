@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::LostChange;
-use crate::access::invitations::Invitee;
+use crate::access::credentials::invitations::Invitee;
 use crate::audit::AuditEvent;
 use crate::audit::latest::AddedEvent;
 use crate::audit::latest::Event;

@@ -10,14 +10,14 @@ use super::{
     Change, KEY_MISFILED, KEY_MOVED, KEYS_IN_USE, KEYS_PER_CHANGE_MAX, LASTING, LostChange, Subject,
 };
 use crate::access::MachineAccess;
-use crate::access::assignments::{AssignedBy, Assignment, EndCause};
-use crate::access::freed_name::{FreedName, UNKNOWN_AGE};
-use crate::access::life::RetiredBy;
-use crate::access::lost_users::LostUser;
+use crate::access::computer::Computer;
 use crate::access::names::{NamedMachine, domain_of, resolve};
-use crate::access::releases::released_at;
-use crate::access::rights::Rights;
-use crate::access::usage::Usage;
+use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
+use crate::access::records::life::RetiredBy;
+use crate::access::records::lost_users::LostUser;
+use crate::access::records::releases::released_at;
+use crate::access::records::renames::{FreedName, UNKNOWN_AGE};
+use crate::access::records::usage::Usage;
 use crate::audit::earlier_releases::Leavers;
 use crate::audit::latest::{AddedEvent, AuditRecord, Event};
 use crate::audit::{AuditEvent, ChainHead, lookup};
@@ -218,7 +218,7 @@ impl MachineReader {
     }
 
     /// The keys that the source protects from a purge because of an earlier salvage of its own.
-    fn of_holds<R: Rows>(&self, rows: &R, rights: &Rights) -> Result<Vec<LostChange>, StateError> {
+    fn of_holds<R: Rows>(&self, rows: &R, rights: &Computer) -> Result<Vec<LostChange>, StateError> {
         let Some((at, record)) = self.last_hold else { return Ok(Vec::new()) };
         let (since, mut changes) =
             (rights.life.retirement().map_or(LASTING, |retirement| retirement.since), Vec::new());
@@ -277,7 +277,7 @@ impl MachineReader {
     fn of_freed_name<R: Rows>(
         &self,
         rows: &R,
-        (rights, past): (&Rights, &MachinePast),
+        (rights, past): (&Computer, &MachinePast),
         from: &MachineId,
     ) -> Result<Vec<LostChange>, StateError> {
         let (to, is_taken) = (&past.machine, !past.former_ids.contains(from));
@@ -434,7 +434,7 @@ fn of_ended_assignment(
 /// The change by which the computer gave up the ID `from`.
 fn renamed<R: Rows>(
     rows: &R,
-    (rights, past): (&Rights, &MachinePast),
+    (rights, past): (&Computer, &MachinePast),
     (from, to, is_taken): (&MachineId, &MachineId, bool),
     (at, record): (Timestamp, ChainHead),
 ) -> Result<LostChange, StateError> {
@@ -445,8 +445,8 @@ fn renamed<R: Rows>(
     Ok(LostChange { origin: Some(record), at, by: None, change, first_seen: Some(first_seen) })
 }
 
-fn with_usage<R: Rows>(rows: &R, access: MachineAccess) -> Result<Rights, StateError> {
-    let mut rights = Rights::by_name(access);
+fn with_usage<R: Rows>(rows: &R, access: MachineAccess) -> Result<Computer, StateError> {
+    let mut rights = Computer::by_name(access);
     rights.usage = Usage::read(rows, &rights.machine.row_key())?.unwrap_or(rights.usage);
     Ok(rights)
 }

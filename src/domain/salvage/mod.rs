@@ -35,14 +35,14 @@ pub use self::moves::Misfiled;
 pub use self::needs::{AwaitedPast, need_of_logged, needs_of};
 pub use self::read::{ChangeReader, of_unapplied};
 pub use self::revealers::{Revealer, Revealers};
-use crate::access::assignments::Assignment;
-use crate::access::control::need::KeyPast;
-use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord};
-use crate::access::freed_name;
-use crate::access::invitations::ProfileRecord;
-use crate::access::leavers::Disabled;
-use crate::access::life::{Loss, RetiredBy};
-use crate::access::revocation::ListHeading;
+use crate::access::credentials::enrolment::{DeviceRecord, EnrolmentKeyRecord};
+use crate::access::credentials::invitations::ProfileRecord;
+use crate::access::credentials::revocation::ListHeading;
+use crate::access::people::leavers::Disabled;
+use crate::access::records::assignments::Assignment;
+use crate::access::records::key_past::KeyPast;
+use crate::access::records::life::{Loss, RetiredBy};
+use crate::access::records::renames;
 use crate::audit::ChainHead;
 use crate::audit::journal::JournalEntry;
 pub use crate::state::decision::Decision;
@@ -184,7 +184,7 @@ pub enum Change {
     /// computer's keys, and identify its record if a repeated import has recreated it.
     MachineRenamed { from: MachineId, to: MachineId, is_taken: bool, keys: Vec<KeyId> },
     /// A name of a disabled person was released or erased. The time of the change is when the account was marked as
-    /// disabled. See [`FormerHolder`](crate::access::leavers::FormerHolder).
+    /// disabled. See [`FormerHolder`](crate::access::people::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
     /// After a reactivation, rename or merge, an active computer has these keys. A salvage only protects them from a
     /// purge. With `is_lasting`, the protection outlasts any retirement, because the next import may retire the
@@ -328,7 +328,7 @@ impl Change {
                 format!("add another, and run `strongroom keyring recipient remove {recipient}`")
             }
             Self::PersonForgotten { name } => format!("run `strongroom person forget {name}`"),
-            Self::MachinePurged { machine, .. } => freed_name::advice(machine, machine),
+            Self::MachinePurged { machine, .. } => renames::advice(machine, machine),
             Self::KeyMoved { key_id, to, shares_name: true, .. } => format!(
                 "it is withheld, because {to} may hold two computers; rename the other one if it has the name, and run \
                  `strongroom key move {key_id} --to MACHINE`, or `strongroom key accept {key_id}` if the key is in its place"
@@ -349,11 +349,11 @@ impl Change {
                  policy show`, and set the policy again"
                     .to_owned()
             }
-            Self::MachineRenamed { from, to, .. } => freed_name::advice(from, to),
+            Self::MachineRenamed { from, to, .. } => renames::advice(from, to),
             Self::KeyMisfiled(Misfiled { from, .. }) => format!(
                 "{from} has got another name while it had this key, so its record may hold two computers. If that name is wrong, \
                  rename it back, and move the key. If the salvage still lists this, sort the record. {}",
-                freed_name::HOW_TO_SORT
+                renames::HOW_TO_SORT
             ),
             _ => "repeat it".to_owned(),
         }

@@ -7,8 +7,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Change, LostChange};
-use crate::access::control::need::{Demands, KeyPast};
-use crate::access::rights::Rights;
+use crate::access::approvals::need::Demands;
+use crate::access::computer::Computer;
+use crate::access::records::key_past::KeyPast;
 use crate::keys::KeyRecord;
 use crate::policy::patterns::is_of_people;
 use crate::state::growth::AddedRow;
@@ -61,7 +62,7 @@ pub fn needs_of<'k, R: Rows>(
         {
             demands.keep(
                 &mut past.patterns,
-                demands.on_machine(rows, &Rights::read(rows, &machine, now)?, key)?,
+                demands.on_machine(rows, &Computer::read(rows, &machine, now)?, key)?,
             );
         }
         changes.extend(change_for(key, past));

@@ -12,17 +12,17 @@ use uuid::Uuid;
 use super::machines::{MachineReader, first_seen};
 use super::moves;
 use super::{Change, LostChange, RETURNED_PART_BYTES, Subject};
-use crate::access::control;
-use crate::access::credential::SessionGeneration;
-use crate::access::devices::TrustLevel;
-use crate::access::enrolment::DeviceRecord;
-use crate::access::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
-use crate::access::leavers::{Disabled, FormerHolder, has_ended};
+use crate::access::approvals;
+use crate::access::credentials::enrolment::DeviceRecord;
+use crate::access::credentials::invitations::{Invitee, PROFILES_MAX, ProfileRecord, is_meant};
+use crate::access::credentials::revocation::{DELTA_MARK, ListRecord};
+use crate::access::credentials::source::SessionGeneration;
 use crate::access::names::resolve;
 use crate::access::people::Person;
-use crate::access::releases::{self, NameDigest};
-use crate::access::revocation::{DELTA_MARK, ListRecord};
-use crate::access::witnesses::lost_undo;
+use crate::access::people::leavers::{Disabled, FormerHolder, has_ended};
+use crate::access::records::devices::TrustLevel;
+use crate::access::records::releases::{self, NameDigest};
+use crate::access::records::undos::lost_undo;
 use crate::access::{self, MachineAccess};
 use crate::audit::earlier_releases::{Leavers, pending_leavers};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
@@ -289,7 +289,7 @@ fn of_records<R: Rows>(
             Some(event) => of_event(rows, &profiles, event, record.at)?,
             None => match &record.event {
                 Grown::Added(AddedEvent::ControlSwitched { is_on: true }) => {
-                    control::is_on(rows)?.then_some(Change::ControlSwitchedOn)
+                    approvals::is_on(rows)?.then_some(Change::ControlSwitchedOn)
                 }
                 Grown::Added(AddedEvent::AccountSwitched { name, is_enabled: false }) => {
                     of_disabled_account(rows, name)?

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::access::invitations::{PROFILES_MAX, ProfileRecord};
+use crate::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::cluster::recipients::OfflineRecipients;
 use crate::policy::{Operation, allows};
 use crate::state::{Rows, StateError};

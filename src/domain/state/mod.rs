@@ -30,7 +30,7 @@ pub trait Row: Serialize + DeserializeOwned {
     const TABLE: Table;
     /// Its key within the table.
     fn key(&self) -> Vec<u8>;
-    /// The machine that it belongs to. A [scope](crate::access::scope) without that machine hides it.
+    /// The machine that it belongs to. A [scope](crate::access::credentials::scope) without that machine hides it.
     fn machine(&self) -> Option<&MachineId> {
         None
     }
@@ -61,7 +61,7 @@ pub trait Rows {
     /// As [`Rows::row`].
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError>;
 
-    /// As [`Rows::rows`], with the rows that a [scope](crate::access::scope) hides. They must not reach an answer.
+    /// As [`Rows::rows`], with the rows that a [scope](crate::access::credentials::scope) hides. They must not reach an answer.
     ///
     /// # Errors
     /// As [`Rows::row`].

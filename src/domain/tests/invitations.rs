@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use crate::access::changes::AccessAction;
-use crate::access::invitations::{
+use crate::access::credentials::invitations::{
     INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, KnownAuthority, NodeKeyRecord,
     ProfileRecord, Seat,
 };

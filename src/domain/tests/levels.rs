@@ -7,7 +7,7 @@ use data_encoding::HEXLOWER;
 use serde_json::json;
 use uuid::Uuid;
 
-use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
+use crate::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
 use crate::access::names::{duplicate_of, sealed_for};
 use crate::cluster::KeyringRecord;
 use crate::command::{

@@ -1,6 +1,6 @@
 //! The positions of receivers, and the records of sign-ins.
 
-use crate::access::credential::SignInWay;
+use crate::access::credentials::source::SignInWay;
 use crate::apply::SIGN_INS_PER_HOUR_MAX;
 use crate::audit::AuditEvent;
 use crate::audit::notify::{GivenUp, NotifyAction, RECEIVERS_MAX, ReceiverRecord, is_event};

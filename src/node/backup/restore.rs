@@ -1,6 +1,6 @@
 //! Makes the data directory of a new cluster from a backup. A restore and a drill both do this.
 
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::cluster::NodeRecord;
 use strongroom_domain::cluster::backup::RestoreCluster;
 use strongroom_domain::command::{Action, BackupAction, Command};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use strongroom_domain::access::invitations::NodeKeyRecord;
+use strongroom_domain::access::credentials::invitations::NodeKeyRecord;
 use strongroom_domain::cluster::lineage::{Lineage, may_represent_related_cluster};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::state::Rows as _;

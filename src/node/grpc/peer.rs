@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt};
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::MemberProgress;

@@ -31,7 +31,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use strongroom_config::{Config, DirectorySettings, NodeLimits, TrustedProxies};
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::cluster::{KeyringRecord, NodeRecord};
 use strongroom_domain::command::{Action, Command, Initialize, Reply};
 use strongroom_domain::mutation;

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use serde::Serialize;
 use strongroom_config::Config;
-use strongroom_domain::access::invitations::NodeKeyRecord;
+use strongroom_domain::access::credentials::invitations::NodeKeyRecord;
 use strongroom_domain::cluster::lineage::{Lineage, Origin, Standing};
 use strongroom_domain::cluster::{NODES_MAX, NodeRecord};
 use strongroom_domain::machines::MachineRecord;

@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use prost::Message as _;
-use strongroom_domain::access::enrolment::DeviceRecord;
-use strongroom_domain::access::invitations::{
+use strongroom_domain::access::credentials::enrolment::DeviceRecord;
+use strongroom_domain::access::credentials::invitations::{
     InvitationAction, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord,
 };
 use strongroom_domain::cluster::NODES_MAX;

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use strongroom_domain::access::credentials::scope::{Members, SCOPED_ROLES};
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::leavers::{Disabled, FormerHolder, stops_caller};
-use strongroom_domain::access::scope::{Members, SCOPED_ROLES};
+use strongroom_domain::access::people::leavers::{Disabled, FormerHolder, stops_caller};
 use strongroom_domain::apply::too_new;
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::{AnyAction, Command, Credential, Source};

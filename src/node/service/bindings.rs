@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use strongroom_domain::access::changes::AccessAction;
-use strongroom_domain::access::credential::Subject;
-use strongroom_domain::access::leavers::{Disabled, stops_sign_in};
+use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::Subject;
+use strongroom_domain::access::people::leavers::{Disabled, stops_sign_in};
 use strongroom_domain::access::people::{Person, taken};
-use strongroom_domain::access::scope::Scope;
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::latest::Credential;
 use strongroom_domain::state::features::FeatureLevel;

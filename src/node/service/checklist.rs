@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use strongroom_domain::access::control::{self, second};
+use strongroom_domain::access::approvals::{self, second};
+use strongroom_domain::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
+use strongroom_domain::access::credentials::setup::profiles_of_setup;
 use strongroom_domain::access::disclosure::tallies::RevealTally;
-use strongroom_domain::access::invitations::{PROFILES_MAX, ProfileRecord};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::LastContact;
 use strongroom_domain::policy::Operation;
@@ -90,7 +91,7 @@ impl Service {
         let has_officer_group = summaries.iter().any(|(_, summary)| summary.has_officer_group);
         let read = self.read_state(move |view| {
             Ok((
-                control::is_on(view)? && (has_officer_group || has_enough_officers(view, uses_cluster_ca)?),
+                approvals::is_on(view)? && (has_officer_group || has_enough_officers(view, uses_cluster_ca)?),
                 newest_imports(view)?.iter().any(|import| import.keys > 0 && import.undone_at.is_none()),
                 !view.rows::<LastContact>(&[], None, 1)?.is_empty(),
             ))
@@ -137,7 +138,7 @@ impl Service {
 
 /// The profile that `setup` has left is no second person. The cluster cannot count the officers of another CA.
 fn has_enough_officers<R: Rows>(rows: &R, uses_cluster_ca: bool) -> Result<bool, StateError> {
-    let of_setup: Vec<_> = second::profiles_of_setup(rows)?.iter().map(ProfileRecord::id).collect();
+    let of_setup: Vec<_> = profiles_of_setup(rows)?.iter().map(ProfileRecord::id).collect();
     let profiles: Vec<ProfileRecord> = rows.rows(&[], None, PROFILES_MAX)?;
     let officers: BTreeSet<_> = profiles
         .iter()

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::access::disclosure::assigned_since;
-use strongroom_domain::access::scope::Members;
 use strongroom_domain::audit::journal::approvals::open_approvals;
 use strongroom_domain::audit::key_requests::{self, KeyRequest, RequestState};
 use strongroom_domain::policy::Operation;

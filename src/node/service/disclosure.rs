@@ -1,13 +1,13 @@
 //! The answer to a reveal: the secret, the users of its machine, the key package if wanted, and a signed
 //! receipt.
 
-use strongroom_domain::access::assignments::{Assignment, EndCause};
 use strongroom_domain::access::disclosure::tallies::RevealTally;
 use strongroom_domain::access::disclosure::{self as rules, Disclosure, RevealGrounds, RevealRequest};
+use strongroom_domain::access::records::assignments::{Assignment, EndCause};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::latest::{Reason, Rights};
+use strongroom_domain::latest::{Computer, Reason};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{LogPosition, Rows, StateError};
@@ -198,7 +198,7 @@ impl Remarks {
     ) -> Result<Self, StateError> {
         let machine: MachineRecord = rows.required(&key.machine.row_key())?;
         let shown = MachineKeyState { history: lookup::history(rows, key.id)?, key: key.clone() };
-        let rights = has_assignments.then(|| Rights::read(rows, &machine, now())).transpose()?;
+        let rights = has_assignments.then(|| Computer::read(rows, &machine, now())).transpose()?;
         // The help desk checks its caller against these.
         let mut users = machine.users;
         if let Some(rights) = &rights {
@@ -235,7 +235,7 @@ fn is_unchecked(by: &Identity) -> bool {
 }
 
 /// When an officer last removed somebody who is no user again, if that was recently.
-fn last_removal(rights: &Rights) -> Option<Timestamp> {
+fn last_removal(rights: &Computer) -> Option<Timestamp> {
     let removed_at = |own: &Assignment| {
         let (at, cause) = own.end?;
         let is_recent = now().0.saturating_sub(at.0) < REMOVAL_WARNS_FOR_MS;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::enrolment::{
+use strongroom_domain::access::credentials::enrolment::{
     ComputerCertificate, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, is_enrolled,
 };
 use strongroom_domain::command::Action;

@@ -1,8 +1,8 @@
 //! Escrow of single keys. Plaintext never leaves the node that receives it: the node seals a key before it
 //! forwards or replicates it.
 
-use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::domain_by;
+use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::command::deposit::{Deposit, ImportedDeposit};
 use strongroom_domain::command::{Action, Escrow, Escrowed, Reply};
 use strongroom_domain::latest::Denial;

@@ -1,7 +1,7 @@
 //! The node's part in a command that moves keys: it seals them for the places that apply asks for, and sends the command
 //! again. A dry run does the same on a copy of the state.
 
-use strongroom_domain::access::control::Request;
+use strongroom_domain::access::approvals::request::Request;
 use strongroom_domain::apply::sealed_digest;
 use strongroom_domain::command::filing::{SealedCopy, SealingRequest};
 use strongroom_domain::command::{Reply, ResealedKey};

@@ -1,11 +1,11 @@
 //! Invitations, and the certificates of the people and nodes that redeem them.
 
-use strongroom_domain::access::control::request::key_fingerprint;
-use strongroom_domain::access::invitations::{
+use strongroom_domain::access::approvals::request::key_fingerprint;
+use strongroom_domain::access::credentials::invitations::{
     INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, NodeKeyRecord, PROFILE_ROLES, PROFILES_MAX,
     ProfileRecord, Seat,
 };
-use strongroom_domain::access::scope::Scope;
+use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::cluster::NODES_MAX;
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::Source;

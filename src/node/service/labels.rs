@@ -2,12 +2,12 @@
 //! machine an importer means. A label that says nothing new costs no log entry.
 
 use strongroom_domain::access::changes::AccessAction;
-use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::{domain_by, resolve};
-use strongroom_domain::access::witnesses::unit_awaits_undo;
+use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::access::records::undos::unit_awaits_undo;
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::Action;
-use strongroom_domain::latest::{Denial, Rights, Usage};
+use strongroom_domain::latest::{Computer, Denial, Usage};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{Rows, StateError};
@@ -88,7 +88,7 @@ fn place_one<R: Rows>(
     let id = id.id();
     let is_news = match lookup::machine(rows, &id)? {
         Some(machine) => {
-            let rights = Rights::read(rows, &machine, now())?;
+            let rights = Computer::read(rows, &machine, now())?;
             rights.is_new_label(device, label)
                 || (caller.identity.role == Role::Importer && rights.is_news_for_guess(import, label))
                 || (!label.unit.is_empty() && unit_awaits_undo(rows, &id)?)

@@ -1,12 +1,12 @@
 //! Import of machines: one message becomes one log entry, and each machine is answered by itself.
 
-use strongroom_domain::access::labels::MachineLabel;
-use strongroom_domain::access::life::RetiredBy;
 use strongroom_domain::access::names::{NamedMachine, resolve};
+use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::access::records::life::RetiredBy;
 use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::Filing;
 use strongroom_domain::command::{Action, ImportOutcome, Reply};
-use strongroom_domain::latest::{Denial, Rights, StatedUsers};
+use strongroom_domain::latest::{Computer, Denial, StatedUsers};
 use strongroom_domain::machines::inventory::{Description, ImportedMachine};
 use strongroom_domain::machines::reported::facts::USERS_MAX;
 use strongroom_domain::machines::reported::words::MachineType;
@@ -133,7 +133,7 @@ fn is_known<R: Rows>(rows: &R, message: proto::ImportedMachine) -> Result<bool, 
     };
     let NamedMachine::Known(id) = resolve(rows, &name, &description.domain)? else { return Ok(false) };
     let Some(known) = lookup::machine(rows, &id)? else { return Ok(false) };
-    let access = Rights::read(rows, &known, now())?;
+    let access = Computer::read(rows, &known, now())?;
     let stored = lookup::inventory(rows, &id)?.map(|row| row.description).unwrap_or_default();
     let label = MachineLabel::read(name, &description.domain, "", &serial).in_unit(&unit);
     let comes_back = access.life.retirement().is_some_and(|retirement| {

@@ -1,8 +1,8 @@
 //! Which machine and which user a caller means. Machines and users have several spellings; the cluster stores
 //! one.
 
+use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::access::names::{resolve, sealed_for, speaks_for, with_domain};
-use strongroom_domain::access::scope::Members;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;

@@ -1,6 +1,6 @@
 //! The reveal policy, and approvals by a second person.
 
-use strongroom_domain::access::approval::{Approval, DecideApproval};
+use strongroom_domain::access::approvals::reveal::{Approval, DecideApproval};
 use strongroom_domain::audit::journal::{DegradedDecision, JournalEvent};
 use strongroom_domain::command::{Action, Reply, SetPolicy};
 use strongroom_domain::latest::{self, Command};

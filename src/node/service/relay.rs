@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::access::people::Person;
 use strongroom_domain::apply::SOURCE_ADDRESS_MAX_BYTES;
 use strongroom_domain::cluster::KeyringRecord;

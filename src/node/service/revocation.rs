@@ -1,10 +1,10 @@
-//! Keeps the revocation lists of this node and those of [the state](strongroom_domain::access::revocation) in step: it enforces
+//! Keeps the revocation lists of this node and those of [the state](strongroom_domain::access::credentials::revocation) in step: it enforces
 //! the stored ones, and proposes those of its files that are newer.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::access::revocation::{ListHeading, ListRecord};
+use strongroom_domain::access::credentials::revocation::{ListHeading, ListRecord};
 use strongroom_domain::apply::check_list_fits;
 use strongroom_domain::command::Reply;
 use strongroom_domain::state::features::FeatureLevel;

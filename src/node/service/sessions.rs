@@ -7,9 +7,9 @@ use std::time::Duration;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::invitations::{PROFILES_MAX, ProfileRecord};
-use strongroom_domain::access::leavers::stops_staff;
-use strongroom_domain::access::scope::SCOPED_ROLES;
+use strongroom_domain::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
+use strongroom_domain::access::credentials::scope::SCOPED_ROLES;
+use strongroom_domain::access::people::leavers::stops_staff;
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
@@ -176,7 +176,7 @@ impl Service {
         Ok(SignInLinkResponse { url: format!("https://{address}/signin/link?t={ticket}"), expires_at_ms })
     }
 
-    /// The [generation](strongroom_domain::access::credential::SessionGeneration) of a session that `identity` begins now.
+    /// The [generation](strongroom_domain::access::credentials::source::SessionGeneration) of a session that `identity` begins now.
     /// Sessions of a lower one have ended.
     ///
     /// # Errors

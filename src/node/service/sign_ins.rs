@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use strongroom_domain::access::credential::SignInWay;
+use strongroom_domain::access::credentials::source::SignInWay;
 use strongroom_domain::command::{Action, NoteSignIn};
 use strongroom_domain::latest::Command;
 use strongroom_domain::values::ids::Role;

@@ -4,8 +4,8 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::credential::Subject;
-use strongroom_domain::access::invitations::ProfileRecord;
+use strongroom_domain::access::credentials::invitations::ProfileRecord;
+use strongroom_domain::access::credentials::source::Subject;
 use strongroom_domain::latest::Credential;
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::{Operation, allows};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::body::{Bytes, to_bytes};
 use axum::extract::{FromRequestParts as _, RawPathParams, Request};
 use axum::http::request::Parts;
-use strongroom_domain::access::scope::Scope;
+use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::latest::{Credential, Source};
 use strongroom_domain::values::ids::{Identity, Invalid, Role};
 use strongroom_protocol::tls::{ForeignDevice, PeerCertificate};

@@ -1,4 +1,4 @@
-//! The device's side of [enrolment](strongroom_domain::access::enrolment): its key pair, its profile, and the enrolment key.
+//! The device's side of [enrolment](strongroom_domain::access::credentials::enrolment): its key pair, its profile, and the enrolment key.
 //!
 //! An enrolment key is one line, so that it fits any tool that distributes settings. Each part is DER in base64:
 //!

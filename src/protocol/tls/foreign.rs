@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use rustls::pki_types::CertificateDer;
-use strongroom_domain::access::enrolment::ComputerCertificate;
+use strongroom_domain::access::credentials::enrolment::ComputerCertificate;
 use strongroom_domain::values::ids::DeviceId;
 use strongroom_util::mutex::lock;
 use strongroom_util::task::spawn_blocking;

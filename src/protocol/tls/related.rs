@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::access::enrolment::PublicKeyHash;
+use strongroom_domain::access::credentials::enrolment::PublicKeyHash;
 use strongroom_domain::values::ids::NodeId;
 
 use super::{Replicated, Tls, TrustAnchors};

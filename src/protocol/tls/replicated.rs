@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use strongroom_domain::access::enrolment::PublicKeyHash;
+use strongroom_domain::access::credentials::enrolment::PublicKeyHash;
 use strongroom_domain::values::ids::{Identity, NodeId, Role};
 use strongroom_util::mutex::lock;
 

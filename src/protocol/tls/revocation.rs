@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, TrustAnchor};
-use strongroom_domain::access::revocation::{
+use strongroom_domain::access::credentials::revocation::{
     DELTA_MARK, LIST_NAME_MAX_BYTES, ListHeading, ListScope, ListVersion, list_digest, list_scope,
 };
 use strongroom_domain::values::ids::Timestamp;

@@ -1,4 +1,4 @@
-//! The token of an [invitation](strongroom_domain::access::invitations): one word that can be pasted into a command.
+//! The token of an [invitation](strongroom_domain::access::credentials::invitations): one word that can be pasted into a command.
 //!
 //! ```text
 //! srt1.BASE64URL(the message InvitationToken, then the first 4 bytes of its SHA-256)

@@ -20,7 +20,7 @@ use rustls::server::{NoServerSessionStorage, ServerConfig};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
-use strongroom_domain::access::enrolment::ComputerCertificate;
+use strongroom_domain::access::credentials::enrolment::ComputerCertificate;
 use strongroom_domain::values::ids::{ClusterName, Role};
 use strongroom_util::mutex::lock;
 

@@ -1,7 +1,7 @@
 use std::fs;
 
 use proptest::prelude::*;
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::audit::journal::{DegradedAsk, DegradedReveal, Knowledge};
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{KeyId, RequestId};

@@ -100,7 +100,7 @@ fn next_row<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::access::credential::SessionGeneration;
+    use strongroom_domain::access::credentials::source::SessionGeneration;
     use strongroom_domain::state::State as _;
     use strongroom_domain::state::memory::Memory;
 

@@ -5,45 +5,41 @@
 //! answer: role, key, scope, user, kind of secret, limits, approval. The text of a refusal reveals no more about a
 //! key or its machine than the caller may know.
 
-pub(crate) mod denial;
 mod earlier;
 pub mod tallies;
+#[doc(hidden)]
+pub mod wave;
 
-use std::collections::BTreeSet;
+#[doc(inline)]
+pub use super::records::denial::{DENIALS_PER_HOUR_MAX, DenialCause};
+pub use crate::released::disclosure::{check_denials, decide};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::denial::DenialCause;
-use self::denial::{Denial, Limit};
 use self::tallies::RevealTally;
-use super::approval::Approval;
-use super::lookup;
-use super::people::UserNames;
-use super::reason::Reason;
-use super::rights::Rights;
-use super::scope::Members;
-use crate::access::control::need::Demands;
-use crate::access::control::{self, REVEALS_PER_DAY};
+use crate::access::approvals::need::{is_lost, needs_second_person_under, opened_by};
+use crate::access::approvals::reveal::Approval;
+use crate::access::approvals::{self, REVEALS_PER_DAY};
+use crate::access::computer::Computer;
+use crate::access::credentials::scope::Members;
+use crate::access::lookup;
+use crate::access::people::UserNames;
+use crate::access::records::denial::{Denial, Limit};
+use crate::access::records::reason::Reason;
 use crate::keys::rotation::MachineKeyState;
-use crate::keys::sources::{KeySources, SecretRecord};
+use crate::keys::sources::KeySources;
 use crate::keys::{self, KeyRecord};
 use crate::legacy;
-use crate::machines::{self, MachineRecord};
+use crate::machines::MachineRecord;
 use crate::mutation::Mutation;
 use crate::policy::document::{Policy, RevealLimits};
 use crate::policy::{self, Operation, allows, must_name_user};
-pub use crate::released::disclosure::{check_denials, decide};
-use crate::state::features::{self, FeatureLevel};
+use crate::state::features::FeatureLevel;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 use crate::values::tally::{DAY_MS, HOUR_MS, Slots};
 
-/// Most audited denials of one person within an hour. Further requests are refused unread. So nobody can find out by
-/// guessing who uses a machine, or fill the audit trail and the memory of requests.
-///
-/// Requests for approval count, and so do escrows that contradict a stored key. The block is by account name.
-pub const DENIALS_PER_HOUR_MAX: u32 = 100;
 /// Longest time in which a repeated request shows its key again without a new record, in milliseconds.
 pub const REPEAT_MAX_MS: u64 = 10 * 60 * 1_000;
 
@@ -183,7 +179,7 @@ pub fn assigned_since<R: Rows>(
     if legacy::NO_ASSIGNMENTS.holds(rows)? {
         return Ok(earlier::assigned_since(policy, &machine, user));
     }
-    let (rights, key) = (Rights::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
+    let (rights, key) = (Computer::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
     let names = UserNames::of(rows, &policy.domains, user)?;
     Ok(rights.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
 }
@@ -207,7 +203,7 @@ pub fn reason_for<R: Rows>(
         );
     }
     let (names, key) = (UserNames::of(rows, &policy.domains, user)?, MachineKeyState::of(rows, key.clone())?);
-    Rights::read(rows, &machine, at)?.reason(rows, &names, &key)
+    Computer::read(rows, &machine, at)?.reason(rows, &names, &key)
 }
 
 /// Decides about a reveal. A denial comes with its rule, unless the key does not exist.
@@ -278,7 +274,7 @@ pub(crate) fn judge_or_escalate<R: Rows>(
     }
     // Naming another user does not help an end user.
     let names_another = asked.user.is_some_and(|user| Some(user) != asked.by.user().as_ref());
-    let is_controlled = control::is_on(rows)?;
+    let is_controlled = approvals::is_on(rows)?;
     let limit = check_limits(grounds, is_controlled, asked.at).err();
     let denial = if !may {
         Some(Denial::Role(role))
@@ -309,20 +305,6 @@ pub(crate) fn judge_or_escalate<R: Rows>(
         }
         waiting => (Disclosure::NeedsApproval { key: Box::new(key), waiting: waiting.map(Box::new) }, cause),
     })
-}
-
-/// The machines that `key` may open: its own, one whose keys are moving there, and those that have its secret too.
-pub(crate) fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<MachineRecord>, StateError> {
-    let mut ids = BTreeSet::from([key.machine.clone()]);
-    ids.extend(lookup::access(rows, &key.machine)?.and_then(|access| access.absorbing));
-    for copy in SecretRecord::read(rows, key.fingerprint)?.keys {
-        ids.extend(
-            keys::lookup::key(rows, copy)?
-                .filter(|copy| !copy.state.is_disputed_or_withdrawn())
-                .map(|copy| copy.machine),
-        );
-    }
-    ids.iter().filter_map(|id| machines::lookup::machine(rows, id).transpose()).collect()
 }
 
 /// The denial for a key that opens a machine outside `members`.
@@ -359,42 +341,6 @@ fn has_removed_user<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<bool, 
     let access = lookup::access(rows, &machine.id)?;
     Ok(!legacy::RIGHTS_BY_NAME.holds(rows)?
         && access.is_some_and(|access| access.assignments.iter().any(|own| own.ended_by_officer().is_some())))
-}
-
-/// Whether `key` opens a machine that is reported lost.
-///
-/// # Errors
-/// [`StateError`] if the storage fails.
-#[doc(hidden)]
-pub fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
-    for machine in opened_by(rows, key)? {
-        if lookup::access(rows, &machine.id)?.is_some_and(|access| access.life.loss.is_some()) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
-/// Whether a reveal of `key` needs a second person.
-pub(crate) fn needs_second_person<R: Rows>(
-    rows: &R,
-    key: &KeyRecord,
-    at: Timestamp,
-) -> Result<bool, StateError> {
-    needs_second_person_under(rows, (&policy::lookup::policy(rows)?, features::feature_level(rows)?), key, at)
-}
-
-/// As [`needs_second_person`], by this policy and level. The policy may list a machine under any of its names.
-pub(crate) fn needs_second_person_under<R: Rows>(
-    rows: &R,
-    (policy, level): (&Policy, FeatureLevel),
-    key: &KeyRecord,
-    at: Timestamp,
-) -> Result<bool, StateError> {
-    if legacy::APPROVAL_BY_ID.holds_at(level) {
-        return earlier::needs_second_person(rows, (policy, level), key);
-    }
-    Demands::of(policy).apply_to(rows, key, at)
 }
 
 /// Whether `approval` is for this request. The reason and the user must be the same, since they were approved

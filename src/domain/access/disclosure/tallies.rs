@@ -45,4 +45,5 @@ impl DenialTally {
 }
 
 row!(DenialTally, DenialTally, |tally| Self::row_key(&tally.person));
+
 row!(RevealTally, RevealTally, |tally| Self::row_key(tally.person.as_deref()));

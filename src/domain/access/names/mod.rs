@@ -22,18 +22,23 @@
 //!
 //! Most machines have ids such as `PC-0001`, which are found without a row here.
 
-pub(crate) mod renamed;
+mod targets;
+#[cfg(test)]
+mod tests;
 
 use data_encoding::{HEXLOWER, HEXUPPER};
 use serde::{Deserialize, Serialize};
 
-use super::lookup;
+use crate::access::records::labels::has;
+use crate::access::records::lookup;
+use crate::access::records::machine_access::MachineAccess;
 use crate::legacy;
 use crate::machines::{self, MachineRecord};
 use crate::mutation::Mutation;
 use crate::order::Order as _;
 use crate::policy::{self, Domains, Operation, allows};
 use crate::state::features::{self, FeatureLevel};
+use crate::state::growth::AddedRow as _;
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::digest::Canonical;
@@ -50,6 +55,29 @@ const LONG_LABEL: &str = "strongroom machine in domain v1";
 const STAND_IN: &str = "NO-MACHINE-";
 /// Placeholders that computers report if they have no domain.
 const NO_DOMAINS: [&str; 4] = ["local", "localdomain", "localhost", "workgroup"];
+
+/// Whether two ids have the same host, and no different domains.
+pub(crate) fn is_same_id(domains: &Domains, one: &MachineId, other: &MachineId) -> bool {
+    let (own, theirs) = (one.parts().1, other.parts().1);
+    one.has_host_of(other) && (own.is_empty() || theirs.is_empty() || is_same_domain(domains, own, theirs))
+}
+
+impl MachineAccess {
+    /// Every name that the machine has or had, and its serial number.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn all_names<R: Rows>(&self, rows: &R) -> Result<Vec<String>, StateError> {
+        let own = names_of(rows, &self.machine)?.into_iter().map(String::from);
+        let mut names: Vec<String> = Vec::new();
+        for name in own.chain(self.names.iter().cloned()).chain(self.serial.clone().map(String::from)) {
+            if !has(&names, &name) {
+                names.push(name);
+            }
+        }
+        Ok(names)
+    }
+}
 
 /// Index row: a machine by its host name, where that is not simply its id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -401,6 +429,3 @@ row!(MachineName, MachineName, |row| {
     key.extend_from_slice(row.machine.as_str().as_bytes());
     key
 }, of machine);
-
-#[cfg(test)]
-mod tests;

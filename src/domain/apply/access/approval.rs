@@ -1,8 +1,11 @@
 //! The life cycle of a reveal that requires approval: it is requested, decided, and then used once or left to expire.
 
 use super::denials;
-use crate::access::approval::{APPROVALS_MAX, Approval, DecideApproval, Overruled, UsedApproval, gone};
-use crate::access::control::{Request, second};
+use crate::access::approvals::request::Request;
+use crate::access::approvals::reveal::{
+    APPROVALS_MAX, Approval, DecideApproval, Overruled, UsedApproval, gone,
+};
+use crate::access::approvals::second;
 use crate::apply::control::consent;
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;

@@ -5,7 +5,7 @@
 //! retries. Only their count is audited, at the first one, the tenth, the hundredth and so on. So the audit trail shows
 //! roughly how many there were, even if the person then stops.
 
-use crate::access::control::second;
+use crate::access::approvals::second;
 use crate::access::disclosure::tallies::DenialTally;
 use crate::access::disclosure::{DENIALS_PER_HOUR_MAX, limit_denials};
 use crate::apply::{ApplyContext, ApplyError, requests};

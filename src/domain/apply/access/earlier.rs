@@ -3,7 +3,7 @@
 
 use super::AccessEdit;
 use crate::access::MachineAccess;
-use crate::access::sign_ins::{Call, Sighting};
+use crate::access::updates::agent::sign_ins::{Call, Sighting};
 use crate::apply::ApplyContext;
 use crate::machines::MachineRecord;
 use crate::machines::reported::MachineReport;

@@ -1,15 +1,17 @@
 //! Creates, redeems and revokes invitations, and the profiles (CLI credentials) and node keys that result from them.
-//! [`invitations`](crate::access::invitations) explains the reasons for the rules.
+//! [`invitations`](crate::access::credentials::invitations) explains the reasons for the rules.
 
-use crate::access::control::{self, Deed, second};
-use crate::access::enrolment::PublicKeyHash;
-use crate::access::invitations::{
+use crate::access::approvals::request::Deed;
+use crate::access::approvals::{self};
+use crate::access::credentials::enrolment::PublicKeyHash;
+use crate::access::credentials::invitations::{
     INVITATION_HOURS_MAX, INVITATIONS_MAX, InvitationAction, InvitationRecord, Invitee, JOINING_MAX_MS,
     Joining, KnownAuthority, NODES_PER_INVITATION_MAX, NodeKeyRecord, PROFILE_ROLES, PROFILES_MAX,
     ProfileRecord, Seat, is_meant,
 };
-use crate::access::leavers::stops_staff;
-use crate::access::scope::SCOPED_ROLES;
+use crate::access::credentials::scope::SCOPED_ROLES;
+use crate::access::credentials::setup::profiles_of_setup;
+use crate::access::people::leavers::stops_staff;
 use crate::apply::cluster::nodes::{NODE_ADDRESS_MAX_BYTES, check_follows, check_keyring, check_text};
 use crate::apply::control::consent::{self, Wish};
 use crate::apply::control::endings;
@@ -157,7 +159,7 @@ fn delete_oldest_if_full<S: State>(context: &mut ApplyContext<'_, S>) -> Result<
     invitations.order_by_key(|invitation| invitation.created_at);
     // Keep the invitation of the profile that `setup` created: nothing else distinguishes that profile from others.
     if !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
-        let setup_profiles = second::profiles_of_setup(context.state)?;
+        let setup_profiles = profiles_of_setup(context.state)?;
         invitations
             .retain(|invitation| setup_profiles.iter().all(|profile| profile.invitation != invitation.id));
     }
@@ -381,7 +383,7 @@ pub(crate) fn end_access<S: State>(
     // Only root may approve an invitation made by the profile that `setup` created. Once that profile is deleted,
     // nothing would identify such invitations, so they are withdrawn with it.
     let mut setup_profiles =
-        if control::is_on(context.state)? { second::profiles_of_setup(context.state)? } else { Vec::new() };
+        if approvals::is_on(context.state)? { profiles_of_setup(context.state)? } else { Vec::new() };
     setup_profiles.retain(should_revoke);
     let should_withdraw = |invitation: &InvitationRecord| {
         should_withdraw(invitation)

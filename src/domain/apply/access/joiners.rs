@@ -1,11 +1,11 @@
 //! Handles imported accounts of people who join the company. A joiner may take the former name of a [renamed
-//! user](crate::access::renamed_users), and a rehire ends the [release](crate::access::releases) of their names.
+//! user](crate::access::people::renames), and a rehire ends the [release](crate::access::records::releases) of their names.
 
 use super::{edit_id, invitations, people};
-use crate::access::accounts::ImportedAccount;
-use crate::access::leavers::{Disabled, FormerHolder};
+use crate::access::people::accounts::ImportedAccount;
+use crate::access::people::leavers::{Disabled, FormerHolder};
 use crate::access::people::{Person, UserNames};
-use crate::access::releases::{self, NameDigest};
+use crate::access::records::releases::{self, NameDigest};
 use crate::apply::control::names::may_link;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX};
 use crate::machines::UserMachine;

@@ -1,17 +1,17 @@
 //! Imports directory accounts with their status: enabled, disabled or expired. A person whose account is disabled or
-//! expired has a [`Disabled`] row, called the *mark*. The rules are in [`accounts`](crate::access::accounts) and
-//! [`leavers`](crate::access::leavers).
+//! expired has a [`Disabled`] row, called the *mark*. The rules are in [`accounts`](crate::access::people::accounts) and
+//! [`leavers`](crate::access::people::leavers).
 
 use std::collections::BTreeSet;
 
 use super::invitations::{end_access, end_self_service, is_token_of};
 use super::joiners;
 use super::people::{self, PEOPLE_PER_ENTRY_MAX};
-use crate::access::accounts::{DirectoryRun, ImportedAccount, Stakes};
-use crate::access::control::request::UserChange;
-use crate::access::control::{self, LINK_WAITS};
-use crate::access::leavers::{Disabled, FormerHolder, stops_caller, stops_staff};
+use crate::access::approvals::request::UserChange;
+use crate::access::approvals::{self, LINK_WAITS};
 use crate::access::people::Person;
+use crate::access::people::accounts::{DirectoryRun, ImportedAccount, Stakes};
+use crate::access::people::leavers::{Disabled, FormerHolder, stops_caller, stops_staff};
 use crate::apply::control::endings;
 use crate::apply::control::leave::Leave;
 use crate::apply::{ApplyContext, ApplyError, check_count};
@@ -207,7 +207,7 @@ fn check_status_change<S: State>(
             return Ok(Some(Refusal::Denied(why.to_owned())));
         }
     }
-    if !control::is_on(context.state)? {
+    if !approvals::is_on(context.state)? {
         return Ok(None);
     }
     let Some(machine) = stakes.of(context.state, &account.names)? else { return Ok(None) };

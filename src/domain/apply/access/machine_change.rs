@@ -2,14 +2,14 @@
 
 use super::{AccessEdit, edit, enrolment};
 use crate::access::MachineAccess;
-use crate::access::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
 use crate::access::changes::MachineChange;
-use crate::access::devices::TrustLevel;
-use crate::access::enrolment::{DeviceRecord, devices_of};
-use crate::access::freed_name::is_in_doubt;
+use crate::access::computer::Computer;
+use crate::access::credentials::enrolment::{DeviceRecord, devices_of};
+use crate::access::matching::mixed_records::is_in_doubt;
 use crate::access::names::{find_by_name, resolve};
 use crate::access::people::UserNames;
-use crate::access::rights::Rights;
+use crate::access::records::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
+use crate::access::records::devices::TrustLevel;
 use crate::apply::compliance::others;
 use crate::apply::keys::copies;
 use crate::apply::machines::{freed_names, labels};
@@ -92,7 +92,7 @@ fn add_user<S: State>(
     }
     check_is_one_computer(context.state, access, typed_name)?;
     access.usage.renames.use_label(typed_name, None);
-    let have_devices_changed = !access.is_by_name && access.note_order(user, typed_name);
+    let have_devices_changed = !access.is_level_12 && access.note_order(user, typed_name);
     if let Some(index) = access
         .assignments
         .iter()
@@ -193,7 +193,7 @@ pub(crate) fn set_trust_level<S: State>(
             // in counts as replaced instead, so that its users keep the key of a drive that it has left locked.
             let devices = access.devices.iter().map(|other| other.id);
             let rivals = Vec::from_iter(
-                devices.filter(|other_id| access.is_by_name || access.is_in_use(Some(*other_id))),
+                devices.filter(|other_id| access.is_level_12 || access.is_in_use(Some(*other_id))),
             );
             access.doubt_sole_devices(|other| rivals.contains(&other.id));
         } else {
@@ -214,11 +214,11 @@ pub(crate) fn set_trust_level<S: State>(
     Ok(())
 }
 
-/// Refuses a new user if the record may hold two computers after a [lost rename](crate::access::freed_name). The user
+/// Refuses a new user if the record may hold two computers after a [lost rename](crate::access::records::renames). The user
 /// could then belong to one computer and the keys to the other.
 fn check_is_one_computer<S: State>(
     state: &S,
-    rights: &Rights,
+    rights: &Computer,
     typed_name: &MachineId,
 ) -> Result<(), ApplyError> {
     let (machine, renames) = (&rights.machine, &rights.usage.renames);

@@ -28,14 +28,14 @@ use super::control::need;
 use super::control::users::UsersBefore;
 use super::keys::copies;
 use crate::access::MachineAccess;
-use crate::access::assignments::EndCause;
-use crate::access::drives::{History, locked_in};
-use crate::access::labels::NAMES_MAX;
+use crate::access::computer::Computer;
 use crate::access::names::{MachineName, reported_names};
-use crate::access::releases;
-use crate::access::rights::Rights;
-use crate::access::sign_ins::{Call, Sighting};
-use crate::access::usage::Usage;
+use crate::access::records::assignments::EndCause;
+use crate::access::records::labels::NAMES_MAX;
+use crate::access::records::releases;
+use crate::access::records::usage::Usage;
+use crate::access::updates::agent::drives::{History, locked_in};
+use crate::access::updates::agent::sign_ins::{Call, Sighting};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
 use crate::legacy;
@@ -56,7 +56,7 @@ const SHARED_KEYS_MAX: usize = 16;
 /// A computer's record while a command changes it. Begin the edit before the command writes other rows of the computer:
 /// for a computer stored by an older release, the record is derived from those rows.
 pub(crate) struct AccessEdit {
-    pub access: Rights,
+    pub access: Computer,
     /// The caller, if it is a device that the cluster can distinguish from other devices.
     pub device: Option<DeviceId>,
     /// The report being processed was received before, so it does not count as a new sign-in.
@@ -91,7 +91,7 @@ impl AccessEdit {
     ) -> Result<Self, StateError> {
         let mut edit = match existing {
             Some(machine) => Self::without_caller(context, machine)?,
-            None => Self::new(Rights::none(context.state, id.clone())?, (None, None)),
+            None => Self::new(Computer::none(context.state, id.clone())?, (None, None)),
         };
         edit.device = context.command.source.device();
         if let Some(device) = edit.device.filter(|device| !edit.access.note_caller(*device, context.at)) {
@@ -126,10 +126,10 @@ impl AccessEdit {
     ) -> Result<Self, StateError> {
         let stored =
             (lookup::access(context.state, &machine.id)?, Usage::read(context.state, &machine.id.row_key())?);
-        Ok(Self::new(Rights::from_stored(context.state, stored.clone(), machine, context.at)?, stored))
+        Ok(Self::new(Computer::from_stored(context.state, stored.clone(), machine, context.at)?, stored))
     }
 
-    fn new(access: Rights, stored: (Option<MachineAccess>, Option<Usage>)) -> Self {
+    fn new(access: Computer, stored: (Option<MachineAccess>, Option<Usage>)) -> Self {
         Self { access, device: None, is_repeated: false, history: None, users_before: None, stored }
     }
 
@@ -179,7 +179,7 @@ impl AccessEdit {
         (report, at): (&MachineReport, Timestamp),
     ) -> Result<(), StateError> {
         let new = MachineRecord::first_heard_of(self.access.machine.clone(), context.at);
-        if self.access.is_by_name {
+        if self.access.is_level_12 {
             return earlier::reported(self, context, machine.unwrap_or(&new), (report, at));
         }
         self.note_drives_and_users(context, machine.unwrap_or(&new), (report, at))?;
@@ -226,12 +226,12 @@ impl AccessEdit {
     /// Whether `report` describes the present, whatever the computer's clock says. Strongroom's agents send a report as
     /// soon as they create it, so its users are signed in now.
     fn is_fresh_report<S: State>(&self, context: &ApplyContext<'_, S>, report: &MachineReport) -> bool {
-        !self.access.is_by_name && context.by().role == Role::Agent && report.is_from_own_agent()
+        !self.access.is_level_12 && context.by().role == Role::Agent && report.is_from_own_agent()
     }
 
     /// Writes what has changed. The [`MachineRecord`] must already be stored.
     pub fn finish<S: State>(mut self, context: &mut ApplyContext<'_, S>) -> Result<(), StateError> {
-        if self.access.is_by_name {
+        if self.access.is_level_12 {
             earlier::reconsider_report(&mut self, context)?;
         }
         self.settle_users(context)?;
@@ -254,7 +254,7 @@ impl AccessEdit {
         access.usage.listings = access.bounded(listings);
         let before = stored.as_ref().map_or(&[][..], |stored| &stored.assignments);
         need::keep_with_machine(context, &mut access, before)?;
-        if !access.is_by_name {
+        if !access.is_level_12 {
             releases::note_former_users(context.state, &access.assignments, before)?;
         }
         access.bound_closed_keys(context.state)?;
@@ -307,7 +307,7 @@ fn unmark_unused_shared_keys<S: State>(
 pub(crate) fn edit<S: State, T>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
-    change: impl FnOnce(&mut Rights) -> T,
+    change: impl FnOnce(&mut Computer) -> T,
 ) -> Result<T, StateError> {
     let mut edit = AccessEdit::without_caller(context, machine)?;
     let result = change(&mut edit.access);
@@ -319,14 +319,14 @@ pub(crate) fn edit<S: State, T>(
 pub(crate) fn edit_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
-    change: impl FnOnce(&mut Rights),
+    change: impl FnOnce(&mut Computer),
 ) -> Result<(), StateError> {
     edit(context, &context.state.required(&id.row_key())?, change)
 }
 
 fn update_user_list_and_index<S: State>(
     context: &mut ApplyContext<'_, S>,
-    access: &Rights,
+    access: &Computer,
 ) -> Result<(), StateError> {
     let machine: MachineRecord = context.state.required(&access.machine.row_key())?;
     let before = indexed_users(context.state, &machine)?;
@@ -357,9 +357,9 @@ pub(crate) fn indexed_users<R: Rows>(
 pub(crate) fn access_of<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
-) -> Result<Rights, StateError> {
+) -> Result<Computer, StateError> {
     match lookup::machine(context.state, id)? {
-        Some(machine) => Rights::read(context.state, &machine, context.at),
-        None => Rights::none(context.state, id.clone()),
+        Some(machine) => Computer::read(context.state, &machine, context.at),
+        None => Computer::none(context.state, id.clone()),
     }
 }

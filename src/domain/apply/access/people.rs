@@ -2,15 +2,15 @@
 //! rules are in [`people`](crate::access::people).
 
 use super::{denials, edit};
-use crate::access::accounts::ImportedAccount;
-use crate::access::approval::{APPROVALS_MAX, Approval};
-use crate::access::assignments::{Assignment, EndCause};
-use crate::access::control::LINK_WAITS;
-use crate::access::credential::SessionGeneration;
-use crate::access::leavers::Disabled;
+use crate::access::approvals::LINK_WAITS;
+use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
+use crate::access::computer::Computer;
+use crate::access::credentials::source::SessionGeneration;
+use crate::access::people::accounts::ImportedAccount;
+use crate::access::people::leavers::Disabled;
 use crate::access::people::{NameSource, Person, PersonIndex, PersonName, STATED_NAMES_MAX, UserNames};
-use crate::access::releases;
-use crate::access::rights::Rights;
+use crate::access::records::assignments::{Assignment, EndCause};
+use crate::access::records::releases;
 use crate::apply::control::{endings, names, need};
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;
@@ -231,7 +231,7 @@ fn end_assignments<S: State>(
         {
             after = Some(row.key());
             let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
-            let rights = Rights::read(context.state, &machine, at)?;
+            let rights = Computer::read(context.state, &machine, at)?;
             let is_of_successor = |assignment: &&Assignment| {
                 let holder_and_sid = holder.zip(rights.sid_of(assignment));
                 holder_and_sid.is_some_and(|((held_at, holder), sid)| {

@@ -2,7 +2,7 @@
 //!
 //! Setting the policy that is already in force changes nothing and is not audited.
 
-use crate::access::control::Deed;
+use crate::access::approvals::request::Deed;
 use crate::apply::audit::audit_expiry;
 use crate::apply::control::consent;
 use crate::apply::{ApplyContext, ApplyError, requests};

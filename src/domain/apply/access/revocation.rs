@@ -1,7 +1,7 @@
-//! Stores [revocation lists](crate::access::revocation), one part per command. A part that is not the next expected one
+//! Stores [revocation lists](crate::access::credentials::revocation), one part per command. A part that is not the next expected one
 //! changes nothing, so any number of nodes may send the same list, and may retry.
 
-use crate::access::revocation::{
+use crate::access::credentials::revocation::{
     ArrivingList, LIST_MAX_BYTES, LIST_NAME_MAX_BYTES, LIST_PART_BYTES, LISTS_MAX, LISTS_MAX_BYTES,
     ListHeading, ListPart, ListRecord,
 };

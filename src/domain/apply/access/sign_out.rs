@@ -1,6 +1,6 @@
 //! Ends a person's portal sessions on every node.
 
-use crate::access::credential::SessionGeneration;
+use crate::access::credentials::source::SessionGeneration;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Reply;
 use crate::reports::lookup;

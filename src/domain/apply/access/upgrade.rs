@@ -6,8 +6,8 @@
 
 use super::AccessEdit;
 use crate::access::MachineAccess;
-use crate::access::assignments::Assignment;
-use crate::access::releases::{self, FoundBy};
+use crate::access::records::assignments::Assignment;
+use crate::access::records::releases::{self, FoundBy};
 use crate::apply::ApplyContext;
 use crate::audit::AuditEvent;
 use crate::audit::earlier_releases::{LaterUndos, ReleaseProgress};

@@ -14,7 +14,7 @@
 //! Approvals that were given without a quorum are audited and have no other effect: see
 //! [`approvals`](crate::audit::journal::approvals).
 
-use crate::access::approval::Approval;
+use crate::access::approvals::reveal::Approval;
 use crate::access::disclosure::{REPEAT_MAX_MS, RepeatLimit};
 use crate::apply::access::{approval, reveal};
 use crate::apply::compliance::agents;

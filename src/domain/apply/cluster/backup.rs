@@ -1,7 +1,7 @@
 //! Records backups and restore tests (drills), and turns the state of a backup into that of a new cluster.
 
 use super::nodes;
-use crate::access::approval::{APPROVALS_MAX, Approval};
+use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::apply::audit::{audit_expiry, reconcile};
 use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError, requests};

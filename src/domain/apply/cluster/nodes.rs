@@ -7,8 +7,8 @@
 //! A removed node can still open everything that was sealed until its removal. So the keyring that excludes it must
 //! have a new data key.
 
-use crate::access::control::Deed;
-use crate::access::invitations::NodeKeyRecord;
+use crate::access::approvals::request::Deed;
+use crate::access::credentials::invitations::NodeKeyRecord;
 use crate::apply::control::{consent, endings};
 use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::audit::AuditEvent;

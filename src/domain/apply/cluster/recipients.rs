@@ -7,7 +7,7 @@
 //! keyring that follows the stored one was sealed to the current recipients.
 
 use super::nodes;
-use crate::access::control::Deed;
+use crate::access::approvals::request::Deed;
 use crate::apply::control::consent::{self, Wish};
 use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};

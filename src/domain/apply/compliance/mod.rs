@@ -273,7 +273,7 @@ fn confirm<S: State>(
     }
     let mut edit = AccessEdit::of(context, &contact.machine, machine.as_ref())?;
     // Only the device that sent the stored report may confirm it.
-    if !edit.access.is_by_name && !edit.is_reporter() {
+    if !edit.access.is_level_12 && !edit.is_reporter() {
         return Ok(changed);
     }
     if edit.access.life.retirement().is_some_and(|retirement| contact.at > retirement.since) {

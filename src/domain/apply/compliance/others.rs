@@ -5,7 +5,7 @@
 //! enrols under the name can make the status worse, but never better.
 
 use super::{agents, store};
-use crate::access::rights::Rights;
+use crate::access::computer::Computer;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::command::UploadOutcome;
@@ -26,7 +26,7 @@ pub(super) fn must_yield<S: State>(
     edit: &AccessEdit,
 ) -> Result<bool, StateError> {
     let access = &edit.access;
-    if access.is_by_name || access.is_authoritative(edit.device) || Mutation::KeepOneReport.is_active() {
+    if access.is_level_12 || access.is_authoritative(edit.device) || Mutation::KeepOneReport.is_active() {
         return Ok(false);
     }
     let is_report_authoritative = match access.reporter {
@@ -68,7 +68,7 @@ pub(super) fn make_way<S: State>(
 ) -> Result<(), StateError> {
     let reporter = edit.access.reporter.and_then(|(device, _)| device);
     if let Some(other) =
-        reporter.filter(|_| !edit.access.is_by_name && edit.device.is_some() && !edit.is_reporter())
+        reporter.filter(|_| !edit.access.is_level_12 && edit.device.is_some() && !edit.is_reporter())
         && let Some(stored) = lookup::compliance(context.state, &edit.access.machine)?
     {
         store_other_report(context, other, stored.report, stored.at)?;
@@ -98,10 +98,10 @@ fn store_other_report<S: State>(
 /// and that of the device which sent the main report. Also records whether that device is authoritative.
 pub(crate) fn follow_access<S: State>(
     context: &mut ApplyContext<'_, S>,
-    access: &Rights,
+    access: &Computer,
 ) -> Result<(), StateError> {
     let reporter = access.reporter.and_then(|(device, _)| device);
-    if access.is_by_name || access.devices.is_empty() {
+    if access.is_level_12 || access.devices.is_empty() {
         return Ok(());
     }
     let now = context.at;
@@ -115,7 +115,7 @@ pub(crate) fn follow_access<S: State>(
 }
 
 /// Starts, continues or ends the period in which the main report comes from a device that is not authoritative.
-fn next_doubt(doubt: Option<Doubt>, access: &Rights, now: Timestamp) -> Option<Doubt> {
+fn next_doubt(doubt: Option<Doubt>, access: &Computer, now: Timestamp) -> Option<Doubt> {
     // If the doubted device has become authoritative, it was the real computer all along.
     let doubt = doubt.filter(|doubt| !access.is_authoritative(Some(doubt.device)));
     let open = doubt.filter(|doubt| doubt.until.is_none());
@@ -148,7 +148,7 @@ pub(crate) fn reconsider<S: State>(
         }
         None => None,
     };
-    let Some(report) = last_report.filter(|_| !edit.access.is_by_name) else { return Ok(()) };
+    let Some(report) = last_report.filter(|_| !edit.access.is_level_12) else { return Ok(()) };
     make_way(context, &edit)?;
     edit.is_repeated = true;
     store(context, &machine.id, vec![report], Some(edit)).map(drop)

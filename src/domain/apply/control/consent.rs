@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::{endings, many};
-use crate::access::approval::DecideApproval;
-use crate::access::control::request::{
+use crate::access::approvals::request::{
     CHANGES_MAX, LISTED_MAX, REQUESTS_MAX, REQUESTS_OF_ONE_MAX, UserChange,
 };
-use crate::access::control::{self, Deed, Listed, Request, second};
+use crate::access::approvals::request::{Deed, Listed, Request};
+use crate::access::approvals::reveal::DecideApproval;
+use crate::access::approvals::{self, second};
+use crate::access::credentials::setup::profiles_of_setup;
 use crate::apply::access::denials;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::latest::{AddedEvent, Denial};
@@ -59,7 +61,7 @@ impl Wish {
         inviter: &Identity,
     ) -> Result<Self, StateError> {
         // An invitation does not record which profile created it, so compare the inviter's name.
-        let setup_profiles = second::profiles_of_setup(context.state)?;
+        let setup_profiles = profiles_of_setup(context.state)?;
         let needs_root = setup_profiles.iter().any(|profile| profile.name == inviter.name)
             && !Mutation::CountSetupsProfile.is_active();
         Ok(Self { deed, entry: None, requester: (inviter.clone(), needs_root), is_by_caller: false })
@@ -262,7 +264,7 @@ pub(crate) fn demand<S: State>(
     deed: Deed,
     machine: Option<&MachineId>,
 ) -> Result<Option<Consent>, ApplyError> {
-    if !control::is_on(context.state)? || context.by().role == Role::Node {
+    if !approvals::is_on(context.state)? || context.by().role == Role::Node {
         return Ok(None);
     }
     obtain(context, Wish::of(context, deed, machine)?).map(Some)
@@ -283,7 +285,7 @@ pub(crate) fn ask_as_released<S: State>(
     wish: Wish,
 ) -> Result<(), ApplyError> {
     let pending = wish.ask(context)?;
-    if control::is_on(context.state)? { Err(pending.into()) } else { Ok(()) }
+    if approvals::is_on(context.state)? { Err(pending.into()) } else { Ok(()) }
 }
 
 /// Grants or rejects `request`. The caller has a role that can approve requests; the inner error says why this decision

@@ -2,9 +2,9 @@
 //! approver is revoked or their name is released, when a CA publishes a revocation list, and after a restore.
 
 use super::consent::store;
-use crate::access::approval::{APPROVALS_MAX, Approval};
-use crate::access::control::request::REQUESTS_MAX;
-use crate::access::control::{Deed, Listed, Request};
+use crate::access::approvals::request::REQUESTS_MAX;
+use crate::access::approvals::request::{Deed, Listed, Request};
+use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::apply::ApplyContext;
 use crate::cluster::recipients::OfflineRecipients;
 use crate::compliance::Exemption;

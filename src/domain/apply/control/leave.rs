@@ -6,9 +6,10 @@
 //! escrowing a key never waits for an approver.
 
 use super::consent::Wish;
-use crate::access::control::request::UserChange;
-use crate::access::control::{self, Deed, USER_CHANGES_PER_DAY, UserChanges};
-use crate::access::usage::WaitingTime;
+use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::UserChange;
+use crate::access::approvals::{self, USER_CHANGES_PER_DAY, UserChanges};
+use crate::access::records::usage::WaitingTime;
 use crate::apply::machines::imports;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::Action;
@@ -46,7 +47,7 @@ impl Leave {
         what: String,
     ) -> Result<bool, StateError> {
         let change = other_change(what);
-        Ok(control::is_on(context.state)?
+        Ok(approvals::is_on(context.state)?
             && Wish::of(context, Deed::ImportUsers, Some(machine))?.with_users(&change).granted(context)?)
     }
 
@@ -59,7 +60,7 @@ impl Leave {
         needed: u64,
     ) -> Result<Option<Self>, StateError> {
         let (uncounted, deed) = (Some(Self { counter: None }), deed_of(context));
-        if !control::is_on(context.state)? || Mutation::LetImportsChangeAll.is_active() {
+        if !approvals::is_on(context.state)? || Mutation::LetImportsChangeAll.is_active() {
             return Ok(uncounted);
         }
         // An undo is approved as a whole, so its request lists no computers.
@@ -116,7 +117,7 @@ pub(crate) fn guard_undo<S: State>(
         }
         Some(_) => log.keys.max(log.machines) <= USER_CHANGES_PER_DAY,
     };
-    if fits || !control::is_on(context.state)? {
+    if fits || !approvals::is_on(context.state)? {
         return Ok(());
     }
     let wish = Wish::of(context, Deed::UndoImport { import: log.id }, None)?;

@@ -1,11 +1,11 @@
-//! Applies [requests for many keys](crate::access::control::many), and their pages.
+//! Applies [requests for many keys](crate::access::approvals::many), and their pages.
 
 use super::consent::Wish;
-use crate::access::control::many::wave::{GRANTS_MAX, Wave};
-use crate::access::control::many::{
+use crate::access::approvals::many::{
     self, ASKED_PER_ENTRY_MAX, AskMany, ManyRequest, PAGE_KEYS_MAX, RevealMany,
 };
 use crate::access::disclosure::RepeatLimit;
+use crate::access::disclosure::wave::{GRANTS_MAX, Wave};
 use crate::apply::keys::copies;
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;

@@ -1,4 +1,4 @@
-//! Applies [two-person control](crate::access::control).
+//! Applies [two-person control](crate::access::approvals).
 //!
 //! | module | contents |
 //! |---|---|
@@ -21,7 +21,9 @@ pub(super) mod upgrade;
 pub(super) mod users;
 
 use super::{ApplyContext, ApplyError, requests};
-use crate::access::control::{self, Control, Deed};
+use crate::access::approvals;
+use crate::access::approvals::request::Deed;
+use crate::access::records::control::Control;
 use crate::command::Reply;
 use crate::latest::AddedEvent;
 use crate::policy::Operation;
@@ -46,7 +48,7 @@ pub(in crate::apply) fn set<S: State>(
     context: &mut ApplyContext<'_, S>,
     is_on: bool,
 ) -> Result<(), StateError> {
-    if control::is_on(context.state)? != is_on {
+    if approvals::is_on(context.state)? != is_on {
         // Requests and approvals from before the switch must not be used under the new rules.
         endings::end_requests(context, |_| true)?;
         Control { is_on, since: context.at, by: context.by().clone() }.put(context.state, ONLY_ROW);

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 
 use super::leave::{Leave, began_at, is_importer, may_change, other_change, waiting_time};
 use crate::access::MachineAccess;
-use crate::access::control::need::Demands;
-use crate::access::control::{self, USER_CHANGES_PER_DAY};
+use crate::access::approvals::need::Demands;
+use crate::access::approvals::{self, USER_CHANGES_PER_DAY};
+use crate::access::computer::Computer;
 use crate::access::people::Person;
-use crate::access::rights::Rights;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::keys::rotation::keys_of;
@@ -50,10 +50,10 @@ impl Naming<'_> {
 /// approval under the matching patterns even while a naming itself awaits approval.
 pub(crate) fn may_name<S: State, const N: usize>(
     context: &mut ApplyContext<'_, S>,
-    rights: &mut Rights,
+    rights: &mut Computer,
     namings: [Naming<'_>; N],
 ) -> Result<[bool; N], StateError> {
-    if !is_importer(context) || !control::is_on(context.state)? {
+    if !is_importer(context) || !approvals::is_on(context.state)? {
         return Ok([true; N]);
     }
     let targets = namings.map(|naming| naming.targets(&rights.machine));
@@ -84,7 +84,7 @@ pub(crate) fn may_give_domain<S: State>(
     id: &MachineId,
     domain: &str,
 ) -> Result<bool, StateError> {
-    let is_limited = is_importer(context) && control::is_on(context.state)?;
+    let is_limited = is_importer(context) && approvals::is_on(context.state)?;
     let Some(machine) = lookup::machine(context.state, id)?.filter(|_| is_limited) else { return Ok(true) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
     let [may] = may_name(context, &mut edit.access, [Naming::Domain(domain)])?;
@@ -121,7 +121,7 @@ pub(crate) fn may_regroup<S: State>(
     access: &MachineAccess,
     (unit, described): (&str, Option<&InventoryRecord>),
 ) -> Result<bool, StateError> {
-    if !control::is_on(context.state)? {
+    if !approvals::is_on(context.state)? {
         return Ok(true);
     }
     let (id, policy) = (&access.machine, lookup::policy(context.state)?);
@@ -153,7 +153,7 @@ pub(crate) fn may_link<S: State>(
     after: &Person,
     leaver: Option<&UserName>,
 ) -> Result<bool, StateError> {
-    if !control::is_on(context.state)? {
+    if !approvals::is_on(context.state)? {
         return Ok(true);
     }
     let (policy, mut needs_approval) = (lookup::policy(context.state)?, false);

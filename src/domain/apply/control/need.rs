@@ -1,15 +1,15 @@
 //! Preserves a key's need for approval: when a change would stop an approval pattern from matching the key, the pattern
-//! is stored with the key, computer or name. [`need`](crate::access::control::need) has the rules.
+//! is stored with the key, computer or name. [`need`](crate::access::approvals::need) has the rules.
 
 use std::collections::BTreeSet;
 
 use super::consent;
-use crate::access::assignments::{Assignment, EndCause};
-use crate::access::control::Deed;
-use crate::access::control::need::{
-    Demands, FORMER_MACHINES_MAX, FormerLinks, FormerUser, KEPT_PATTERNS_MAX, KeyPast,
-};
-use crate::access::rights::Rights;
+use crate::access::approvals::need::{Demands, FormerLinks};
+use crate::access::approvals::request::Deed;
+use crate::access::computer::Computer;
+use crate::access::records::assignments::{Assignment, EndCause};
+use crate::access::records::key_past::{FORMER_MACHINES_MAX, KEPT_PATTERNS_MAX, KeyPast};
+use crate::access::records::usage::FormerUser;
 use crate::apply::access::access_of;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
@@ -50,7 +50,7 @@ pub(crate) fn note_former_machine<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
 ) -> Result<(), StateError> {
-    if context.by().role == Role::Officer && crate::access::control::is_on(context.state)? {
+    if context.by().role == Role::Officer && crate::access::records::control::is_on(context.state)? {
         let mut past = KeyPast::of(context.state, key.id)?;
         add_machine(&mut past, key);
         past.put(context.state, &key.id.row_key());
@@ -69,11 +69,11 @@ fn add_machine(past: &mut KeyPast, key: &KeyRecord) {
 /// `rights` replaces a row that had the assignments `before`.
 pub(crate) fn keep_with_machine<S: State>(
     context: &ApplyContext<'_, S>,
-    rights: &mut Rights,
+    rights: &mut Computer,
     before: &[Assignment],
 ) -> Result<(), StateError> {
     let mut pairs = before.iter().zip(&rights.assignments);
-    if rights.is_by_name
+    if rights.is_level_12
         || (before.len() <= rights.assignments.len() && pairs.all(|(old, new)| old.user == new.user))
     {
         return Ok(());
@@ -95,7 +95,7 @@ pub(crate) fn keep_with_machine<S: State>(
 /// Stores with the computer the approval patterns that match `user`, whose assignment has this `end`.
 pub(crate) fn keep_user<S: State>(
     context: &ApplyContext<'_, S>,
-    rights: &mut Rights,
+    rights: &mut Computer,
     demands: &Demands<'_>,
     (user, end): (&UserName, (Timestamp, EndCause)),
 ) -> Result<(), StateError> {

@@ -4,9 +4,9 @@
 
 use super::consent::store;
 use super::endings;
-use crate::access::control::request::{REQUESTS_MAX, UserChange};
-use crate::access::control::{Deed, Listed, Request};
-use crate::access::invitations::is_meant;
+use crate::access::approvals::request::{Deed, Listed, Request};
+use crate::access::approvals::request::{REQUESTS_MAX, UserChange};
+use crate::access::credentials::invitations::is_meant;
 use crate::apply::ApplyContext;
 use crate::audit::AuditEvent;
 use crate::audit::lookup::AUDIT_PAGE_MAX;

@@ -5,13 +5,15 @@ use std::collections::BTreeSet;
 use super::leave::{Leave, deed_of, is_importer, waiting_time};
 use super::names::new_needs;
 use crate::access::MachineAccess;
-use crate::access::assignments::{AssignedBy, Assignment};
-use crate::access::control::need::{Demands, KeyPast};
-use crate::access::control::request::UserChange;
-use crate::access::control::{self, Deed, Listed};
-use crate::access::disks::ClosedKey;
-use crate::access::rights::Rights;
-use crate::access::usage::Usage;
+use crate::access::approvals;
+use crate::access::approvals::need::Demands;
+use crate::access::approvals::request::UserChange;
+use crate::access::approvals::request::{Deed, Listed};
+use crate::access::computer::Computer;
+use crate::access::records::assignments::{AssignedBy, Assignment};
+use crate::access::records::drives::ClosedKey;
+use crate::access::records::key_past::KeyPast;
+use crate::access::records::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::machines::changes::ChangedMachines;
 use crate::keys::KeyRecord;
@@ -43,8 +45,11 @@ pub(crate) struct UsersBefore {
 
 impl UsersBefore {
     /// `None` up to feature level 12, which neither limits nor audits imported users.
-    pub fn of<S: State>(context: &ApplyContext<'_, S>, rights: &Rights) -> Result<Option<Self>, StateError> {
-        if rights.is_by_name {
+    pub fn of<S: State>(
+        context: &ApplyContext<'_, S>,
+        rights: &Computer,
+    ) -> Result<Option<Self>, StateError> {
+        if rights.is_level_12 {
             return Ok(None);
         }
         // One import may add the users of a computer row by row. That does not count as changing existing users.
@@ -52,7 +57,7 @@ impl UsersBefore {
             matches!(assignment.source, AssignedBy::Import { run, .. } if Some(run) == context.import)
                 && context.at.0 < assignment.rights_from.0.saturating_add(DAY_MS)
         };
-        let is_on = control::is_on(context.state)?;
+        let is_on = approvals::is_on(context.state)?;
         let rows = is_on.then(|| Box::new((rights.released.clone(), rights.usage.clone())));
         Ok(Some(Self {
             users: users_of(rights),
@@ -66,7 +71,7 @@ impl UsersBefore {
     pub fn settle<S: State>(
         self,
         context: &mut ApplyContext<'_, S>,
-        rights: &mut Rights,
+        rights: &mut Computer,
     ) -> Result<bool, StateError> {
         rights.end_lapsed(context.state, context.at)?;
         let after = users_of(rights);
@@ -117,7 +122,7 @@ impl UsersBefore {
     fn needs_by_new_users<S: State>(
         &self,
         context: &ApplyContext<'_, S>,
-        rights: &Rights,
+        rights: &Computer,
     ) -> Result<Option<String>, StateError> {
         let Some((before, _)) = self.rows.as_deref() else { return Ok(None) };
         let is_new = |assignment: &&Assignment| {
@@ -232,6 +237,6 @@ fn newly_closed<S: State>(
     ids.filter_map(|id| lookup::key(context.state, id).transpose()).collect()
 }
 
-fn users_of(rights: &Rights) -> BTreeSet<UserName> {
+fn users_of(rights: &Computer) -> BTreeSet<UserName> {
     rights.current().map(|assignment| assignment.user.clone()).collect()
 }

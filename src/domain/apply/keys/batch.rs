@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::rotation;
-use crate::access::disks::OwnerChange;
+use crate::access::updates::import::owner_changes::OwnerChange;
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::machines::MachineRecord;

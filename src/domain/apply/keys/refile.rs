@@ -3,9 +3,9 @@
 
 use super::batch::keys_changed;
 use super::{capacity, copies, reseal};
-use crate::access::approval::{APPROVALS_MAX, Approval};
-use crate::access::control::need::KeyPast;
-use crate::access::guesses::Evidence;
+use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
+use crate::access::records::guesses::Evidence;
+use crate::access::records::key_past::KeyPast;
 use crate::apply::access::edit_id;
 use crate::apply::control::need;
 use crate::apply::machines::{freed_names, guesses, holds, machine, sources};

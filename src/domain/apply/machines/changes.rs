@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{imports, inventory, labels};
-use crate::access::control::{Control, Listed};
-use crate::access::labels::MachineLabel;
+use crate::access::approvals::request::Listed;
+use crate::access::records::control::Control;
+use crate::access::records::labels::MachineLabel;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::filing::RowNotes;
 use crate::latest::Command;

@@ -1,8 +1,8 @@
 //! Applies an officer's corrections, such as renaming a computer, moving a key or undoing an import.
 
 use super::{erase, freed_names, holds, imports, life, machine, merge, undo};
-use crate::access::life::RetiredBy;
 use crate::access::names::{NamedMachine, resolve};
+use crate::access::records::life::RetiredBy;
 use crate::apply::access::{AccessEdit, access_of, edit, edit_id, reveal};
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::{ApplyContext, ApplyError, check_reason, requests};
@@ -106,7 +106,7 @@ fn change_machine<S: State>(
     Ok(edit.finish(context)?)
 }
 
-/// Applies `change` to a key, and then checks whether its computer is still [in doubt](crate::access::freed_name),
+/// Applies `change` to a key, and then checks whether its computer is still [in doubt](crate::access::records::renames),
 /// because this may have been the last key that an officer had to review.
 fn change_key<S: State>(
     context: &mut ApplyContext<'_, S>,
@@ -214,7 +214,7 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
 }
 
 /// Accepts a key that is already in use. This only has an effect if the key is withheld, [held](holds) or [in
-/// doubt](crate::access::freed_name).
+/// doubt](crate::access::records::renames).
 fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord) -> Result<(), ApplyError> {
     let mut edit = AccessEdit::without_caller(context, &known_machine(context, &key.machine)?)?;
     let was_in_doubt = edit.access.usage.renames.accept(key.id, context.at);

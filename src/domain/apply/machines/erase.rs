@@ -2,14 +2,15 @@
 
 use super::{holds, labels, machine, review};
 use crate::access::MachineAccess;
-use crate::access::approval::{APPROVALS_MAX, Approval};
-use crate::access::control::request::purge_asked_by;
-use crate::access::control::{self, Deed};
-use crate::access::enrolment::{DeviceRecord, devices_of};
+use crate::access::approvals;
+use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::purge_asked_by;
+use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
+use crate::access::computer::Computer;
+use crate::access::credentials::enrolment::{DeviceRecord, devices_of};
 use crate::access::names::{MachineName, reported_names};
 use crate::access::people::{Person, UserNames};
-use crate::access::releases;
-use crate::access::rights::Rights;
+use crate::access::records::releases;
 use crate::apply::access::{AccessEdit, edit, enrolment, indexed_users, people};
 use crate::apply::control::consent::{self, Wish};
 use crate::apply::control::endings;
@@ -39,9 +40,9 @@ pub(crate) fn purge<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineRecord,
 ) -> Result<Reply, ApplyError> {
-    let access = Rights::read(context.state, machine, context.at)?;
+    let access = Computer::read(context.state, machine, context.at)?;
     let (id, life) = (&machine.id, &access.life);
-    let days = control::purge_days(context.state, &lookup::policy(context.state)?)?;
+    let days = approvals::purge_days(context.state, &lookup::policy(context.state)?)?;
     let why = match life.purge_from(days) {
         None => Some(format!("{id} is in use: run `strongroom machine retire {id}` first")),
         Some(from) if context.at < from => {

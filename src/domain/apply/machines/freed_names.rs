@@ -1,15 +1,17 @@
 //! Tracks how renames, merges, key moves and releases affect a [rename that a restore has
-//! lost](crate::access::freed_name).
+//! lost](crate::access::records::renames).
 //!
 //! If the rename of PC-1 to PC-2 is lost and another computer is now called PC-1, that record may hold two computers,
 //! and is *in doubt*. The salvage that reveals this may run before or after these operations.
 
 use super::labels;
-use crate::access::freed_name::{NameUse, is_in_doubt, is_same_id};
-use crate::access::guesses::Guess;
+use crate::access::computer::Computer;
+use crate::access::matching::mixed_records::is_in_doubt;
+use crate::access::names::is_same_id;
 use crate::access::names::resolve;
-use crate::access::rights::Rights;
-use crate::access::usage::Usage;
+use crate::access::records::guesses::Guess;
+use crate::access::records::renames::NameUse;
+use crate::access::records::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::keys::rotation::first_keys_of;
@@ -26,7 +28,7 @@ pub(super) fn begin_move<S: State>(
     (from, into): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
     let now = context.at;
-    let prepare_record = |rows: &S, rights: &mut Rights, other: &MachineId| {
+    let prepare_record = |rows: &S, rights: &mut Computer, other: &MachineId| {
         // Reopen a reviewed doubt if this move involves its names: an officer may repeat the rename although the record
         // now belongs to the other computer with that name, and an outdated source may reverse the rename.
         if !from.has_host_of(into) {
@@ -128,7 +130,7 @@ pub(crate) fn settle<S: State>(
     let (names, domains) =
         (names_in_use(context.state, &edit.access)?, lookup::policy(context.state)?.domains);
     let is_in_time = edit.access.is_in_time_for(context.state, machine)?;
-    let Rights { released: access, usage: Usage { renames, .. }, .. } = &mut edit.access;
+    let Computer { released: access, usage: Usage { renames, .. }, .. } = &mut edit.access;
     // Read one key more than can be accepted, so that a record with too many keys stays in doubt until some are moved.
     let mut unaccepted = first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX + 1)?;
     unaccepted.retain(|key| !renames.accepted.contains(&key.id));
@@ -153,7 +155,7 @@ pub(crate) fn settle<S: State>(
 }
 
 /// Stores a [`NameUse`] for each current name of the computer, from which a later salvage judges a lost rename.
-fn note_names<R: Rows>(rows: &R, rights: &mut Rights, at: Timestamp) -> Result<(), StateError> {
+fn note_names<R: Rows>(rows: &R, rights: &mut Computer, at: Timestamp) -> Result<(), StateError> {
     let MachineRecord { first_seen, .. } = rows.required(&rights.machine.row_key())?;
     let last = rights.arrivals(rows)?.into_iter().max();
     for id in names_in_use(rows, rights)? {
@@ -167,7 +169,7 @@ fn note_names<R: Rows>(rows: &R, rights: &mut Rights, at: Timestamp) -> Result<(
 }
 
 /// The current and former ids that still resolve to the computer, except source ids.
-fn names_in_use<R: Rows>(rows: &R, rights: &Rights) -> Result<Vec<MachineId>, StateError> {
+fn names_in_use<R: Rows>(rows: &R, rights: &Computer) -> Result<Vec<MachineId>, StateError> {
     let mut names = Vec::new();
     for id in [&rights.machine].into_iter().chain(&rights.former_ids).filter(|id| !id.is_source_id()) {
         names.extend((resolve(rows, id, "")?.id() == rights.machine).then(|| id.clone()));
@@ -180,7 +182,7 @@ fn names_in_use<R: Rows>(rows: &R, rights: &Rights) -> Result<Vec<MachineId>, St
 pub(super) fn change<S: State>(
     context: &mut ApplyContext<'_, S>,
     id: &MachineId,
-    change: impl FnOnce(&S, &mut Rights) -> Result<(), StateError>,
+    change: impl FnOnce(&S, &mut Computer) -> Result<(), StateError>,
 ) -> Result<(), StateError> {
     if legacy::RIGHTS_BY_NAME.holds(context.state)? {
         return Ok(());

@@ -1,17 +1,18 @@
-//! Stores [guesses](crate::access::guesses), and puts a record in doubt when one of its guesses is refuted.
+//! Stores [guesses](crate::access::records::guesses), and puts a record in doubt when one of its guesses is refuted.
 //!
 //! A *guess* is a conclusion from imports that two names mean the same computer. For example, a key of PC-1 is imported
 //! again under PC-2, so PC-1 is renamed. If either import is undone, the record may hold two computers.
 
 use super::freed_names::{change, settle};
 use super::labels;
-use crate::access::control::need::KeyPast;
-use crate::access::freed_name::{FREED_NAMES_MAX, Renames, is_same_id};
-use crate::access::guesses::{Evidence, Guess, just_before};
+use crate::access::computer::Computer;
+use crate::access::matching::sources::renames_of;
+use crate::access::names::is_same_id;
 use crate::access::names::{MachineName, domain_of, is_same_domain, resolve};
-use crate::access::rights::Rights;
-use crate::access::sources::renames_of;
-use crate::access::witnesses::{Witnesses, witnesses_of_id};
+use crate::access::records::guesses::{Evidence, Guess, just_before};
+use crate::access::records::key_past::KeyPast;
+use crate::access::records::renames::{FREED_NAMES_MAX, Renames};
+use crate::access::records::witnesses::{Witnesses, witnesses_of_id};
 use crate::apply::access::access_of;
 use crate::apply::control::leave::may_change;
 use crate::apply::{ApplyContext, ApplyError};
@@ -280,7 +281,7 @@ fn replace_doubts(renames: &mut Renames, guesses: &[Guess]) {
 }
 
 /// Whether nothing remains of the computer `guess.from` except keys that were also imported under `guess.to`.
-fn was_only_a_name<R: Rows>(rows: &R, rights: &Rights, guess: &Guess) -> Result<bool, StateError> {
+fn was_only_a_name<R: Rows>(rows: &R, rights: &Computer, guess: &Guess) -> Result<bool, StateError> {
     if resolve(rows, &guess.from, "")?.id() == rights.machine
         || rights
             .assignments

@@ -6,9 +6,9 @@
 //! record other keys. So does an import that lists the key under another computer.
 
 use super::imports;
-use crate::access::freed_name::is_in_doubt;
-use crate::access::releases::recorded_since;
-use crate::access::rights::Rights;
+use crate::access::computer::Computer;
+use crate::access::matching::mixed_records::is_in_doubt;
+use crate::access::records::releases::recorded_since;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
@@ -31,7 +31,7 @@ const OLD_KEY_MS: u64 = 30 * DAY_MS;
 const KEYS_IN_REFUSAL_MAX: usize = 8;
 
 /// Refuses the purge of a computer if one of its first `count` keys is held.
-pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, count: usize) -> Result<(), ApplyError> {
+pub(super) fn check<R: Rows>(rows: &R, rights: &Computer, count: usize) -> Result<(), ApplyError> {
     if legacy::PURGE_TAKES_ANY_KEY.holds(rows)? {
         return Ok(());
     }
@@ -69,7 +69,7 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Rights, count: usize) -> Result<
 }
 
 /// Whether `key` is not covered by the current retirement of its computer, or the computer is not retired.
-fn is_held<R: Rows>(rows: &R, rights: &Rights, key: &KeyRecord) -> Result<bool, StateError> {
+fn is_held<R: Rows>(rows: &R, rights: &Computer, key: &KeyRecord) -> Result<bool, StateError> {
     let (life, is_by_import) = (&rights.life, rights.is_retired_by_import(rows)?);
     let Some(since) = life.retirement().map(|retirement| retirement.since) else { return Ok(true) };
     let made_at = lookup::origin(rows, key.id)?.map(|origin| origin.made_at);
@@ -202,7 +202,7 @@ fn end_doubt<S: State>(
 /// computer.
 pub(super) fn note_merged<S: State>(
     context: &mut ApplyContext<'_, S>,
-    from: &Rights,
+    from: &Computer,
     key: &KeyRecord,
 ) -> Result<(), StateError> {
     // A record that is renamed back to one of its former ids is still not the computer that the lost changes meant.

@@ -2,10 +2,10 @@
 //! uses these records to take an import back.
 
 use super::{guesses, life};
-use crate::access::control::need::KeyPast;
-use crate::access::imports::ImportStatement;
-use crate::access::sources::{renames_of, source_ids_of};
-use crate::access::witnesses::forget_lost_undo;
+use crate::access::matching::sources::{renames_of, source_ids_of};
+use crate::access::records::imports::ImportStatement;
+use crate::access::records::key_past::KeyPast;
+use crate::access::records::undos::forget_lost_undo;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::control::leave;
 use crate::apply::keys::escrow::Offer;

@@ -5,8 +5,8 @@
 //! is not remembered.
 
 use super::{earlier, imports, machine};
-use crate::access::control;
-use crate::access::rights::Rights;
+use crate::access::approvals;
+use crate::access::computer::Computer;
 use crate::apply::access::AccessEdit;
 use crate::apply::control::names::{self, Naming};
 use crate::apply::{ApplyContext, ApplyError, check_count};
@@ -73,10 +73,10 @@ pub(super) fn note<S: State>(
 /// approval patterns may match the computer by its description.
 fn may_describe<S: State>(
     context: &mut ApplyContext<'_, S>,
-    access: &mut Rights,
+    access: &mut Computer,
     imported: &ImportedMachine,
 ) -> Result<bool, StateError> {
-    if !control::is_on(context.state)? {
+    if !approvals::is_on(context.state)? {
         return Ok(true);
     }
     let (id, new) = (&access.machine, &imported.description);

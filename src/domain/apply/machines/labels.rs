@@ -4,11 +4,13 @@
 //! key is sealed for. Repeating a label changes nothing.
 
 use super::{earlier, guesses, imports, machine, merge};
-use crate::access::guesses::Guess;
-use crate::access::labels::MachineLabel;
+use crate::access::MachineAccess;
 use crate::access::names::{MachineName, NamedMachine, domain_by, resolve, speaks_for};
-use crate::access::witnesses::{Witnesses, unit_awaits_undo};
-use crate::access::{FORMER_IDS_MAX, MachineAccess};
+use crate::access::records::guesses::Guess;
+use crate::access::records::labels::MachineLabel;
+use crate::access::records::machine_access::FORMER_IDS_MAX;
+use crate::access::records::undos::unit_awaits_undo;
+use crate::access::records::witnesses::Witnesses;
 use crate::apply::access::AccessEdit;
 use crate::apply::control::leave::is_importer;
 use crate::apply::control::names::{self, Naming};
@@ -85,7 +87,7 @@ pub(super) fn store<S: State>(
     }) {
         if let Some(old) = edit.access.serial.replace(serial.clone()) {
             serial_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
-            if edit.access.is_by_name {
+            if edit.access.is_level_12 {
                 earlier::replace_computer(context, &mut edit, existing.as_ref())?;
             }
         }
@@ -94,7 +96,7 @@ pub(super) fn store<S: State>(
         let resolved = resolve(context.state, serial, "")?;
         let is_name = is_import && matches!(resolved, NamedMachine::New(_));
         put_name(context, serial_rows(&id, serial).find(|row| row.is_told != is_name));
-        if !edit.access.is_by_name {
+        if !edit.access.is_level_12 {
             let renames = &mut edit.access.usage.renames;
             renames.guesses.retain(|guess| guess.is_used() || !guess.is_of_label(serial));
             if is_name {
@@ -116,7 +118,7 @@ pub(super) fn store<S: State>(
         && (existing.is_none() || names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
         edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
-        edit.access.usage.unit_import = context.import.filter(|_| !edit.access.is_by_name);
+        edit.access.usage.unit_import = context.import.filter(|_| !edit.access.is_level_12);
     }
     let confirms = context.import.is_some_and(|import| edit.access.is_news_for_guess(import, label));
     edit.finish(context)?;

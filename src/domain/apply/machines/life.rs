@@ -1,8 +1,8 @@
 //! Retires a computer, marks it as lost, and reactivates it.
 
 use super::machine;
-use crate::access::control::Deed;
-use crate::access::life::{Loss, RetiredBy};
+use crate::access::approvals::request::Deed;
+use crate::access::records::life::{Loss, RetiredBy};
 use crate::apply::access::AccessEdit;
 use crate::apply::control::{consent, endings};
 use crate::apply::{ApplyContext, ApplyError};

@@ -1,9 +1,10 @@
-//! Stores what imports say about [Entra devices](crate::access::listings): which computer name a device has, and which
+//! Stores what imports say about [Entra devices](crate::access::records::listings): which computer name a device has, and which
 //! keys belong to it. Storing the same fact twice changes nothing.
 
-use crate::access::control::{self, need::KeyPast};
-use crate::access::listings::{DeviceFact, Stated};
-use crate::access::rights::Rights;
+use crate::access::approvals;
+use crate::access::computer::Computer;
+use crate::access::records::key_past::KeyPast;
+use crate::access::records::listings::{DeviceFact, Stated};
 use crate::apply::ApplyContext;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::control::leave;
@@ -18,7 +19,7 @@ pub(super) fn store<S: State>(
     context: &mut ApplyContext<'_, S>,
     fact: &DeviceFact,
 ) -> Result<(), StateError> {
-    let (import, has_two_person_control) = (context.command.request, control::is_on(context.state)?);
+    let (import, has_two_person_control) = (context.command.request, approvals::is_on(context.state)?);
     // An export repeats the listing of a device in the row of each of its keys.
     if !fact.is_news(context.state, import)? {
         return Ok(());
@@ -64,8 +65,8 @@ pub(super) fn store<S: State>(
 fn takes_from_user<R: Rows>(
     rows: &R,
     key: &KeyRecord,
-    before: (&Rights, &KeyPast),
-    after: (&Rights, &KeyPast),
+    before: (&Computer, &KeyPast),
+    after: (&Computer, &KeyPast),
 ) -> Result<bool, StateError> {
     for assignment in before.0.current() {
         if after.0.is_of_other_device(rows, assignment, (key, after.1))?

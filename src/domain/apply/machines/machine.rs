@@ -5,7 +5,7 @@ use crate::access::MachineAccess;
 use crate::access::names::{
     MachineName, NamedMachine, machines_of_host, real_domain, reported_names, resolve,
 };
-use crate::access::usage::Usage;
+use crate::access::records::usage::Usage;
 use crate::apply::ApplyContext;
 use crate::apply::control::names::may_give_domain;
 use crate::legacy;

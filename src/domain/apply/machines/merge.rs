@@ -2,8 +2,8 @@
 //! entry, because each must be resealed. Everything else moves after the last key.
 
 use super::{freed_names, holds, labels, machine, review};
+use crate::access::matching::sources::has_no_device;
 use crate::access::names::MachineName;
-use crate::access::sources::has_no_device;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::control::need;
 use crate::apply::keys::{batch, copies, refile};

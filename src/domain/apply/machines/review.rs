@@ -10,9 +10,9 @@
 
 use super::{earlier, labels, machine};
 use crate::access::MachineAccess;
-use crate::access::control::Deed;
+use crate::access::approvals::request::Deed;
+use crate::access::computer::Computer;
 use crate::access::names::{self, MachineName};
-use crate::access::rights::Rights;
 use crate::apply::access::{AccessEdit, indexed_users};
 use crate::apply::control::{endings, need};
 use crate::apply::keys::{capacity, reseal};
@@ -152,11 +152,11 @@ pub(crate) fn join_rest<S: State>(
     let domain = delete_names(context, &from.id)?;
     let machine: MachineRecord = context.state.required(&into.row_key())?;
     let mut edit = AccessEdit::without_caller(context, &machine)?;
-    let mut from_record = Rights::read(context.state, &from, context.at)?;
+    let mut from_record = Computer::read(context.state, &from, context.at)?;
     // A record has only one serial number. If that of `from` differs and keeps resolving to the computer, keep it as a
     // former id, so that a release or a purge frees it.
     if let Some((into_serial, from_serial)) = edit.access.serial.as_ref().zip(from_record.serial.clone())
-        && !(edit.access.is_by_name
+        && !(edit.access.is_level_12
             || into_serial.has_host_of(&from_serial)
             || from.id.has_host_of(&from_serial))
         && names::resolve(context.state, &from_serial, "")?.id() == from.id
@@ -170,7 +170,7 @@ pub(crate) fn join_rest<S: State>(
     }
     let are_both_imported = !from_record.imports.is_empty() && !edit.access.imports.is_empty();
     edit.access.absorb(from_record);
-    if !edit.access.is_by_name {
+    if !edit.access.is_level_12 {
         if are_both_imported {
             let changes = edit.access.changes_of_owner();
             edit.access.close_keys_at(context.state, &changes)?;

@@ -1,20 +1,21 @@
-//! Matches imported keys to computers by [source id](crate::access::sources), the id that a computer has in Entra,
+//! Matches imported keys to computers by [source id](crate::access::matching::sources), the id that a computer has in Entra,
 //! Fleet or Jamf. A key that arrives without a computer name is stored under that id, and moves to its computer once a
 //! row links the id to a name. Repeating a command changes nothing.
 
 use uuid::Uuid;
 
 use super::{freed_names, guesses, imports, labels, listings, merge};
-use crate::access::FORMER_IDS_MAX;
-use crate::access::control::need::{Joined, KeyPast, Namesake};
-use crate::access::guesses::{Evidence, Guess};
-use crate::access::listings::{DeviceFact, Tie};
+use crate::access::matching::sources::LinkChange;
+use crate::access::matching::sources::facts::FACTS_PER_ROW_MAX;
+use crate::access::matching::sources::{SourceLink, renames_of, source_ids_of, stated_ids_of};
 use crate::access::names::MachineName;
-use crate::access::sources::{
-    FACTS_PER_ROW_MAX, LinkChange, SOURCE_IDS_MAX, SourceLink, renames_of, source_ids_of, stated_ids_of,
-};
-use crate::access::usage::Usage;
-use crate::access::witnesses::{Witnesses, witnesses_of_id};
+use crate::access::records::guesses::{Evidence, Guess};
+use crate::access::records::key_past::{Joined, KeyPast, Namesake};
+use crate::access::records::listings::{DeviceFact, Tie};
+use crate::access::records::machine_access::FORMER_IDS_MAX;
+use crate::access::records::source_ids::SOURCE_IDS_MAX;
+use crate::access::records::usage::Usage;
+use crate::access::records::witnesses::{Witnesses, witnesses_of_id};
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::control::leave::{Leave, is_importer, may_change};
 use crate::apply::keys::refile;

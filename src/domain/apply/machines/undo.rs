@@ -6,10 +6,10 @@
 //! disputed if its computer depends on imports that are no longer remembered, because those may be undone too.
 
 use super::{erase, freed_names, guesses, life, machine, sources};
-use crate::access::disclosure;
-use crate::access::guesses::Guess;
-use crate::access::life::RetiredBy;
-use crate::access::witnesses::after_lost_undos;
+use crate::access::approvals::need::needs_second_person;
+use crate::access::records::guesses::Guess;
+use crate::access::records::life::RetiredBy;
+use crate::access::records::undos::after_lost_undos;
 use crate::apply::access::{AccessEdit, access_of, edit_id};
 use crate::apply::control::leave::{self, Leave};
 use crate::apply::control::names;
@@ -88,7 +88,7 @@ fn check_still_requires_approval<S: State>(
     };
     if machines.iter().any(|machine| *machine != key.machine)
         && access_of(context, &key.machine)?.rests_on_imports(&key)
-        && disclosure::needs_second_person(context.state, &key, context.at)?
+        && needs_second_person(context.state, &key, context.at)?
     {
         let why = format!(
             "key {id} would leave {}, whose keys need an approval: an officer can undo this import",
@@ -309,7 +309,7 @@ fn undo_machine<S: State>(
         })?;
     }
     if !sources::undo(context, import, id)?
-        || !(record.is_named_by(import) || (!record.is_by_name && record.has_user_of(import)))
+        || !(record.is_named_by(import) || (!record.is_level_12 && record.has_user_of(import)))
     {
         return Ok(false);
     }

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use super::people::revoke;
-use crate::access::accounts::{ENDED_ACCOUNTS_MAX, Stakes};
-use crate::access::approval::{APPROVALS_MAX, Approval};
-use crate::access::leavers::{Disabled, FormerHolder, is_built_in, would_stop_staff};
+use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
+use crate::access::people::accounts::{ENDED_ACCOUNTS_MAX, Stakes};
+use crate::access::people::leavers::{Disabled, FormerHolder, is_built_in, would_stop_staff};
 use crate::access::people::{PERSON_NAMES_MAX, Person};
-use crate::access::releases::NameDigest;
+use crate::access::records::releases::NameDigest;
 use crate::apply::access::{invitations, leavers, people};
 use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError};

@@ -3,10 +3,10 @@
 
 use super::machines::find_machine;
 use crate::access::MachineAccess;
-use crate::access::assignments::{AssignedBy, Assignment, EndCause};
-use crate::access::control::need::Demands;
-use crate::access::releases::{FoundBy, found_at, released_at};
-use crate::access::rights::Rights;
+use crate::access::approvals::need::Demands;
+use crate::access::computer::Computer;
+use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
+use crate::access::records::releases::{FoundBy, found_at, released_at};
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::control::need;
@@ -34,7 +34,7 @@ pub(super) fn without_leaver<S: State>(
         if end > release && cause != EndCause::Released && (has_own_sid || !ended.source.is_import()) {
             return Ok(None);
         }
-        let is_of_leaver = |rights: &Rights, assignment: &Assignment, at| {
+        let is_of_leaver = |rights: &Computer, assignment: &Assignment, at| {
             // A late release spares the name's next holder if their SID differs.
             let is_spared = assignment.rights_from < at
                 && rights.sid_of(assignment).is_some_and(|sid| rights.sid_of(ended) != Some(sid));

@@ -2,13 +2,13 @@
 
 use super::accounts::{DisabledAccount, end_certificates};
 use super::{assignments, devices, machines, misfiled, past, people, policy, renames};
-use crate::access::assignments::EndCause;
-use crate::access::control::Control;
-use crate::access::freed_name::FreedName;
-use crate::access::leavers::FormerHolder;
-use crate::access::releases::NameDigest;
-use crate::access::revocation::ListRecord;
-use crate::access::witnesses::note_lost_undo;
+use crate::access::credentials::revocation::ListRecord;
+use crate::access::people::leavers::FormerHolder;
+use crate::access::records::assignments::EndCause;
+use crate::access::records::control::Control;
+use crate::access::records::releases::NameDigest;
+use crate::access::records::renames::FreedName;
+use crate::access::records::undos::note_lost_undo;
 use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
 use crate::apply::machines::{holds, undo};

@@ -6,8 +6,9 @@
 use data_encoding::HEXLOWER;
 
 use super::machines;
-use crate::access::devices::{TrustLevel, proofs_since};
-use crate::access::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
+use crate::access::credentials::enrolment::{DeviceRecord, EnrolmentKeyRecord, EnrolmentScope};
+use crate::access::records::devices::TrustLevel;
+use crate::access::updates::agent::devices::proofs_since;
 use crate::apply::access::enrolment::{self, namesakes, revoke_device};
 use crate::apply::access::machine_change;
 use crate::apply::{ApplyContext, ApplyError};

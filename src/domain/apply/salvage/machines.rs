@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use crate::access::MachineAccess;
-use crate::access::control::need::KeyPast;
-use crate::access::freed_name::{FreedName, UNKNOWN_AGE};
-use crate::access::life::{Loss, RetiredBy};
 use crate::access::names::{find_by_name, resolve};
+use crate::access::records::key_past::KeyPast;
+use crate::access::records::life::{Loss, RetiredBy};
+use crate::access::records::renames::{FreedName, UNKNOWN_AGE};
 use crate::apply::access::{AccessEdit, access_of, edit, edit_id};
 use crate::apply::keys::copies;
 use crate::apply::keys::refile::{self, Verdict};

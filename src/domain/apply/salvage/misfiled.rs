@@ -2,12 +2,13 @@
 //!
 //! Suppose that the cluster has a key of PC-2 under PC-1, because the move was lost. An import that lists the key under
 //! PC-2 then makes PC-1 look renamed. That record now holds two computers, as if a rename back had been
-//! [lost](crate::access::freed_name).
+//! [lost](crate::access::records::renames).
 
 use super::machines::{await_move, machines_once_called};
-use crate::access::freed_name::{FreedName, is_same_id};
-use crate::access::guesses::{Evidence, Guess};
-use crate::access::rights::Rights;
+use crate::access::computer::Computer;
+use crate::access::names::is_same_id;
+use crate::access::records::guesses::{Evidence, Guess};
+use crate::access::records::renames::FreedName;
 use crate::apply::ApplyContext;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::machines::freed_names;
@@ -55,7 +56,7 @@ pub(super) fn wrongly_renamed<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &Misfiled,
     at: Timestamp,
-) -> Result<Vec<(Rights, FreedName)>, StateError> {
+) -> Result<Vec<(Computer, FreedName)>, StateError> {
     let (mut ids, mut found) = (machines_once_called(context, &lost.from)?, Vec::new());
     ids.extend(lookup::key(context.state, lost.key_id)?.map(|key| key.machine));
     for id in ids {
@@ -80,7 +81,7 @@ pub(super) fn wrongly_renamed<S: State>(
 /// moved between.
 fn wrong_rename<'r>(
     domains: &Domains,
-    rights: &'r Rights,
+    rights: &'r Computer,
     lost: &Misfiled,
     at: Timestamp,
 ) -> Option<(&'r MachineId, &'r MachineId)> {

@@ -30,10 +30,10 @@ use super::keys::{capacity, copies, escrow, refile, rotation};
 use super::machines::{holds, machine};
 use super::{ApplyContext, ApplyError, check_count};
 use crate::access::MachineAccess;
-use crate::access::assignments::Assignment;
+use crate::access::matching::sources::renames_of;
 use crate::access::names::domain_by;
-use crate::access::sign_ins::{Call, Sighting};
-use crate::access::sources::renames_of;
+use crate::access::records::assignments::Assignment;
+use crate::access::updates::agent::sign_ins::{Call, Sighting};
 use crate::apply::machines::imports::claim_salvaged;
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -150,9 +150,9 @@ pub fn salvaged<R: Rows>(rows: &R, key: KeyRecord) -> Result<SalvagedKey, StateE
         // Salvaged users get all keys of the computer, so users who had only the keys of their own device are left out,
         // and must sign in again.
         let mut access = MachineAccess::read(rows, &machine, lookup::heads(rows)?.last_stamp)?;
-        let is_by_name = legacy::RIGHTS_BY_NAME.holds(rows)?;
+        let is_level_12 = legacy::RIGHTS_BY_NAME.holds(rows)?;
         let is_trusted = |assignment: &Assignment| {
-            assignment.source.device().is_none_or(|id| is_by_name && access.is_trusted(Some(id)))
+            assignment.source.device().is_none_or(|id| is_level_12 && access.is_trusted(Some(id)))
         };
         access.assignments =
             access.assignments.iter().filter(|assignment| is_trusted(assignment)).cloned().collect();
@@ -303,13 +303,13 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
     if is_new {
         note_domain(context, key)?;
     }
-    if !is_new && !edit.access.is_by_name {
+    if !is_new && !edit.access.is_level_12 {
         // The key's time does not show whether a lost rename moved it to this ID.
         edit.access.usage.renames.joined_at = Some(now);
     }
     edit.access.withhold(&[key.id]);
     // On an existing computer, the salvaged users would get its other keys too.
-    let takes_users = is_new || edit.access.is_by_name;
+    let takes_users = is_new || edit.access.is_level_12;
     for (user, at) in users_until(salvaged, now).filter(|_| takes_users) {
         let users = &[user];
         edit.access

@@ -1,14 +1,15 @@
-//! Stores the [users](crate::access::lost_users) that a computer had only in the source of a salvage. A computer that
+//! Stores the [users](crate::access::updates::salvage::lost_users) that a computer had only in the source of a salvage. A computer that
 //! the cluster lacks is stored too, so that its lost revocations still apply when an import or a device brings it back.
 
 use super::machines::find_machine;
 use super::people::machines_of;
-use crate::access::assignments::Assignment;
-use crate::access::lost_users::LostUser;
-use crate::access::releases::{NameDigest, released_at};
-use crate::access::rights::Rights;
-use crate::access::witnesses::witnesses_of_id;
-use crate::access::{FORMER_IDS_MAX, lookup};
+use crate::access::computer::Computer;
+use crate::access::lookup;
+use crate::access::records::assignments::Assignment;
+use crate::access::records::lost_users::LostUser;
+use crate::access::records::machine_access::FORMER_IDS_MAX;
+use crate::access::records::releases::{NameDigest, released_at};
+use crate::access::records::witnesses::witnesses_of_id;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError};
@@ -71,7 +72,7 @@ pub(super) fn end_leaver<S: State>(
 /// any.
 fn end_leavers<S: State>(
     context: &ApplyContext<'_, S>,
-    rights: &mut Rights,
+    rights: &mut Computer,
     releases: &[Timestamp],
 ) -> Result<bool, StateError> {
     rights.end_overlooked_leavers(
@@ -84,7 +85,7 @@ fn end_leavers<S: State>(
 /// The quota cost of `past`. It counts as removing access if it can take a key from a current user.
 pub(super) fn cost<S: State>(context: &ApplyContext<'_, S>, past: &MachinePast) -> Result<Cost, StateError> {
     for machine in records_of(context, past)? {
-        let rights = Rights::read(context.state, &machine, context.at)?;
+        let rights = Computer::read(context.state, &machine, context.at)?;
         let is_reinstalled =
             rights.usage.installations.iter().any(|installation| installation.began_at.is_some())
                 || past.users.iter().any(|user| user.later_device.is_some());
@@ -136,7 +137,7 @@ fn has_lost_external_id<S: State>(
 /// The users about whom `past` knows more than the computer's record does, except those who have been erased since.
 fn missing_users<S: State>(
     context: &ApplyContext<'_, S>,
-    rights: &Rights,
+    rights: &Computer,
     past: &MachinePast,
 ) -> Result<Vec<LostUser>, StateError> {
     let (known_users, mut missing) = (rights.all_users_ever(context.state, context.at)?, Vec::new());

@@ -1,14 +1,14 @@
 //! Salvages revocations of people and nodes. Each spares access that was granted after it.
 
 use crate::access::MachineAccess;
-use crate::access::control::second;
-use crate::access::credential::SessionGeneration;
-use crate::access::invitations::{
+use crate::access::credentials::invitations::{
     INVITATIONS_MAX, InvitationRecord, KnownAuthority, NodeKeyRecord, PROFILES_MAX, ProfileRecord, is_meant,
 };
+use crate::access::credentials::scope::Scope;
+use crate::access::credentials::setup::profiles_of_setup;
+use crate::access::credentials::source::SessionGeneration;
 use crate::access::people::{Person, UserNames};
-use crate::access::releases;
-use crate::access::scope::Scope;
+use crate::access::records::releases;
 use crate::apply::access::invitations::{self, end_access, is_token_of};
 use crate::apply::access::{leavers, people};
 use crate::apply::control::endings;
@@ -80,7 +80,7 @@ pub(super) fn reduce_profile<S: State>(
     endings::end_consents_of(context, &person_of(&reduced.name))?;
     // The profile that `setup` left must be revoked rather than deleted, so that its invitations end with it.
     if reduced.roles.is_empty()
-        && second::profiles_of_setup(context.state)?.iter().any(|profile| profile.id() == reduced.id())
+        && profiles_of_setup(context.state)?.iter().any(|profile| profile.id() == reduced.id())
     {
         end_access(context, &reduced.name, &|profile| profile.id() == reduced.id(), &|_| false)?;
     } else if reduced.roles.is_empty() {

@@ -1,7 +1,7 @@
 //! Salvages a lost policy. Only its restrictions are applied. The rest would give access, so an officer must set it
 //! again.
 
-use crate::access::control;
+use crate::access::approvals;
 use crate::apply::access::policy;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::latest::{CompliancePolicy, Policy};
@@ -43,7 +43,7 @@ pub(super) fn restrict<S: State>(
     }
     // An officer could forge a lost policy, and even restrictions can weaken two-person control: any daily limit
     // replaces the control's default, and with fewer domains, patterns match fewer people.
-    if control::is_on(context.state)? && context.by().role != Role::Node {
+    if approvals::is_on(context.state)? && context.by().role != Role::Node {
         let why = "with two-person control on, only root on a node brings a policy back: give --as-node";
         return Err(Refusal::Denied(why.to_owned()).into());
     }

@@ -1,12 +1,13 @@
-//! Stores a [lost rename](crate::access::freed_name) on the record that had the old ID at the time, whatever that
+//! Stores a [lost rename](crate::access::records::renames) on the record that had the old ID at the time, whatever that
 //! record is called now. The record is then *in doubt*: it may hold two computers.
 
 use super::machines::{find_machine, machines_once_called};
-use crate::access::freed_name::{FREED_NAMES_MAX, FreedName, NameUse, is_same_id};
-use crate::access::guesses::Guess;
-use crate::access::releases::recorded_since;
-use crate::access::rights::Rights;
-use crate::access::sources::renames_of;
+use crate::access::computer::Computer;
+use crate::access::matching::sources::renames_of;
+use crate::access::names::is_same_id;
+use crate::access::records::guesses::Guess;
+use crate::access::records::releases::recorded_since;
+use crate::access::records::renames::{FREED_NAMES_MAX, FreedName, NameUse};
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::{freed_names, guesses};
@@ -105,7 +106,7 @@ pub(super) fn is_open<S: State>(
 /// Whether the record may be the computer of `lost`, which the source first saw at `first_seen`.
 fn matches_first_seen(
     domains: &Domains,
-    (machine, rights): (&MachineRecord, &Rights),
+    (machine, rights): (&MachineRecord, &Computer),
     lost: &FreedName,
     first_seen: Timestamp,
 ) -> bool {
@@ -120,7 +121,7 @@ fn matches_first_seen(
 }
 
 /// The last use of the id `name`, in any spelling.
-fn last_use_of<'r>(domains: &Domains, rights: &'r Rights, name: &MachineId) -> Option<&'r NameUse> {
+fn last_use_of<'r>(domains: &Domains, rights: &'r Computer, name: &MachineId) -> Option<&'r NameUse> {
     let uses = rights.usage.renames.uses.iter().filter(|(id, _)| is_same_id(domains, id, name));
     uses.map(|(_, name_use)| name_use).max_by_key(|name_use| name_use.at)
 }
@@ -130,7 +131,7 @@ fn last_use_of<'r>(domains: &Domains, rights: &'r Rights, name: &MachineId) -> O
 fn remaining_doubt<S: State>(
     context: &ApplyContext<'_, S>,
     domains: &Domains,
-    rights: &Rights,
+    rights: &Computer,
     lost: &FreedName,
 ) -> Result<Option<FreedName>, StateError> {
     let renames = &rights.usage.renames;

@@ -10,7 +10,7 @@
 
 use super::many::is_marked;
 use super::{DegradedAsk, DegradedDecision, JournalEntry, JournalEvent};
-use crate::access::approval::Approval;
+use crate::access::approvals::reveal::Approval;
 use crate::audit::lookup;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{RequestId, Timestamp};

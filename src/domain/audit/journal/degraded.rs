@@ -6,14 +6,14 @@
 use super::approvals::{asked_for, open_approvals, open_requests};
 use super::many::{HeldLists, is_marked};
 use super::{DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, Knowledge};
-use crate::access::approval::{Approval, DecideApproval, gone};
-use crate::access::control::second;
-use crate::access::disclosure::denial::Denial;
+use crate::access::approvals::reveal::{Approval, DecideApproval, gone};
+use crate::access::approvals::second;
+use crate::access::credentials::latest::Source;
 use crate::access::disclosure::tallies::RevealTally;
 use crate::access::disclosure::{
     self, Disclosure, Granted, RepeatLimit, RevealGrounds, RevealRequest, approval_matches, limit_denials,
 };
-use crate::access::latest::Source;
+use crate::access::records::denial::Denial;
 use crate::access::{self};
 use crate::audit::lookup;
 use crate::policy::document::{Policy, WithoutQuorum};

@@ -1,4 +1,4 @@
-//! [Many keys with one approval](crate::access::control::many), at a node without a quorum.
+//! [Many keys with one approval](crate::access::approvals::many), at a node without a quorum.
 //!
 //! The entries are those of single reveals. The request is one [`DegradedAsk`] whose machine is a digest of the list, and each key
 //! is one [`DegradedReveal`]. The list itself is only in memory. After a restart the desk sends it again, and the grant holds.
@@ -15,8 +15,8 @@ use uuid::Uuid;
 use super::approvals::{asked_for, open_requests};
 use super::degraded::{Decision, DegradedOutcome, Grounds, PendingEntries, Situation};
 use super::{DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent};
-use crate::access::control::many::{self, AskMany, ManyRequest, RevealMany};
-use crate::access::control::{Deed, Request};
+use crate::access::approvals::many::{self, AskMany, ManyRequest, RevealMany};
+use crate::access::approvals::request::{Deed, Request};
 use crate::access::disclosure::{REPEAT_MAX_MS, RevealRequest};
 use crate::state::{Rows, StateError};
 use crate::values::digest::Canonical;

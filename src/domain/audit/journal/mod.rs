@@ -16,7 +16,7 @@ pub mod many;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::access::credential::Source;
+use crate::access::credentials::source::Source;
 use crate::state::LogPosition;
 use crate::state::rows::{joined, row};
 use crate::values::digest::Canonical;

@@ -3,7 +3,7 @@
 //! Every comparison with the time in [`JudgedMachine`](crate::reports::judged::JudgedMachine) needs a line here,
 //! whether it concerns the present or the past. An unnecessary time only costs one more verdict.
 
-use crate::access::counts_as_clone_until;
+use crate::access::computer::keys::counts_as_clone_until;
 use crate::compliance::latest::AgentRecord;
 use crate::compliance::{CompliancePolicy, Exemption};
 use crate::machines::reported::ComplianceChange;

@@ -6,7 +6,7 @@ use super::KeptCensus;
 use super::entry::{OTHER_NAMES, RowJoiner, TextKind, identity_cells};
 use super::segment::{Packed, Segment};
 use super::select::{admits, parsed};
-use crate::access::scope::Scope;
+use crate::access::credentials::scope::Scope;
 use crate::reports::latest::FindingKind;
 use crate::reports::{MachineQuery, ReportKind};
 

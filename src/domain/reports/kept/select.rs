@@ -10,7 +10,7 @@ use super::entry::{TextKind, day_of, identity_cells};
 use super::mark::{Mark, MarkFilter};
 use super::segment::{Segment, Texts};
 use super::totals::Counts;
-use crate::access::scope::Scope;
+use crate::access::credentials::scope::Scope;
 use crate::reports::enterprise::Overview;
 use crate::reports::latest::{Figures, FindingKind};
 use crate::reports::{Cell, MachineFilter};

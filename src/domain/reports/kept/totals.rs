@@ -1,4 +1,4 @@
-//! The figures of a census, for any [scope](crate::access::scope).
+//! The figures of a census, for any [scope](crate::access::credentials::scope).
 //!
 //! Groups may overlap. So machines are counted by the combination of groups that they are in, each once.
 
@@ -12,7 +12,7 @@ use super::KeptCensus;
 use super::entry::{Day, Entry, TextKind, day_of, past_marks};
 use super::mark::Mark;
 use super::select::Selection;
-use crate::access::scope::Scope;
+use crate::access::credentials::scope::Scope;
 use crate::compliance::{FindingKind, ReasonKind, Status};
 use crate::reports::census::{TREND_WEEKS, UNPROTECTED};
 use crate::reports::{MachineQuery, latest};

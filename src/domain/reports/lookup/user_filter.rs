@@ -2,8 +2,8 @@
 //! asks.
 
 use super::Query;
+use crate::access::computer::Computer;
 use crate::access::people::UserNames;
-use crate::access::rights::Rights;
 use crate::keys::rotation::MachineKeyState;
 use crate::legacy;
 use crate::machines::MachineRecord;
@@ -20,7 +20,7 @@ pub(super) struct UserFilter {
     /// The time of the search; `None` if assignments do not matter.
     at: Option<Timestamp>,
     /// The access of the machine whose keys are being read.
-    access: Option<Rights>,
+    access: Option<Computer>,
 }
 
 impl UserFilter {
@@ -54,7 +54,7 @@ impl UserFilter {
         let Some(at) = self.at else { return Ok(true) };
         let access = match self.access.take().filter(|access| access.machine == machine.id) {
             Some(access) => access,
-            None => Rights::read(rows, machine, at)?,
+            None => Computer::read(rows, machine, at)?,
         };
         let mut admits = true;
         for names in self.people() {

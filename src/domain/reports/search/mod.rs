@@ -23,10 +23,10 @@ use self::summary::{MachineSummary, NoKey};
 use self::term::{Field, Needle, Term};
 use super::kept::KeptCensus;
 use super::lookup::{self, FIND_LIMIT_MAX, FoundKey, LookupError, Query};
-use crate::access::names::renamed::SplitRecord;
+use crate::access::computer::Computer;
+use crate::access::matching::split_records::SplitRecord;
 use crate::access::names::{find_by_name, is_same_domain};
 use crate::access::people::{Person, UserNames};
-use crate::access::rights::Rights;
 use crate::keys::prefix::KeyIdPrefix;
 use crate::legacy;
 use crate::machines::{MachineRecord, UserMachine};
@@ -359,7 +359,7 @@ impl<S: Rows> Search<'_, S> {
         if legacy::NO_ASSIGNMENTS.holds(self.rows)? {
             return Ok(machine.users.iter().any(|user| names.contains(user)));
         }
-        Ok(Rights::read(self.rows, machine, self.at)?.has_user(names))
+        Ok(Computer::read(self.rows, machine, self.at)?.has_user(names))
     }
 
     fn keys_of(&self, id: &MachineId, user: Option<UserName>) -> Result<Vec<FoundKey>, LookupError> {

@@ -4,7 +4,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::access::scope::Scope;
+use crate::access::credentials::scope::Scope;
 use crate::audit::kind::EventKind;
 use crate::audit::latest::AuditRecord;
 use crate::audit::query::{Filter, Window};

@@ -1,7 +1,7 @@
 //! How assignments begin and end.
 
 use super::*;
-use crate::access::sign_ins::PEOPLE_MAX;
+use crate::access::records::usage::PEOPLE_MAX;
 use crate::command::Contact;
 use crate::command::filing::Correction;
 

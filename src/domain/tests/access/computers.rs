@@ -1,7 +1,7 @@
 //! Devices that enrol with a computer certificate.
 
 use super::*;
-use crate::access::enrolment::{ComputerCertificate, is_enrolled};
+use crate::access::credentials::enrolment::{ComputerCertificate, is_enrolled};
 
 const PC: &str = "pc-1.corp.example";
 

@@ -1,8 +1,8 @@
 //! Typed credentials and denials, and the step from level 12 to 13.
 
 use super::*;
+use crate::access::credentials::scope::Scope;
 use crate::access::disclosure::DenialCause;
-use crate::access::scope::Scope;
 use crate::latest::{self, Answer, AuditFields, AuditRecord, Credential, Denial, StoredCommand};
 use crate::state::LogPosition;
 use crate::state::growth::AddedRow as _;

@@ -1,7 +1,7 @@
 //! Devices that chose their own names.
 
 use super::*;
-use crate::access::devices::{DEVICES_MAX, TrustLevel};
+use crate::access::records::devices::{DEVICES_MAX, TrustLevel};
 use crate::state::State as _;
 use crate::state::features::FeatureLevelRecord;
 
@@ -85,7 +85,10 @@ fn a_name_that_was_taken_before_the_import_gets_no_imported_key() {
     fleet.change("PC-1", MachineChange::RejectDevice(device(1)));
     fleet.report(&thief, &[THIEF], &[2]);
     assert_eq!((fleet.gets(THIEF), fleet.gets(ADA), fleet.unproved("PC-1")), (vec![], vec![1], vec![]));
-    assert!(!crate::access::enrolment::is_enrolled(&fleet.replica.state, &id("PC-1"), &[1; 32]).unwrap());
+    assert!(
+        !crate::access::credentials::enrolment::is_enrolled(&fleet.replica.state, &id("PC-1"), &[1; 32])
+            .unwrap()
+    );
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Helpers that make a fleet lose a part of its history, and salvage it.
 
 use super::*;
-use crate::access::enrolment::is_enrolled;
-use crate::access::invitations::{InvitationAction, Invitee};
+use crate::access::credentials::enrolment::is_enrolled;
+use crate::access::credentials::invitations::{InvitationAction, Invitee};
 use crate::command::SalvageOutcome;
 use crate::command::filing::{Correction, Filing};
 use crate::latest::{self, AddedAction};

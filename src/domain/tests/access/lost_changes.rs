@@ -2,7 +2,7 @@
 
 use super::losing::*;
 use super::*;
-use crate::access::invitations::{InvitationAction, Invitee};
+use crate::access::credentials::invitations::{InvitationAction, Invitee};
 use crate::command::filing::Correction;
 use crate::latest::{AddedEvent, AuditRecord};
 use crate::salvage::Change;

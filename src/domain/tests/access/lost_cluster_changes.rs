@@ -2,8 +2,8 @@
 
 use super::losing::*;
 use super::*;
-use crate::access::control::need::KeyPast;
-use crate::access::revocation::{ListHeading, ListVersion, list_digest};
+use crate::access::credentials::revocation::{ListHeading, ListVersion, list_digest};
+use crate::access::records::key_past::KeyPast;
 use crate::command::filing::Correction;
 use crate::command::{SalvageOutcome, SalvagedKey};
 use crate::latest::AddedAction;

@@ -1,7 +1,7 @@
 //! The mode of each computer's agent, and the computers that wait for their OU.
 
 use super::*;
-use crate::access::labels::MachineLabel;
+use crate::access::records::labels::MachineLabel;
 use crate::compliance::{FindingKind, ReasonKind, Status};
 use crate::latest::{self, AgentMode, ModeDecision, ModeSubject};
 use crate::machines::reported::Code;

@@ -1,8 +1,8 @@
 //! Names and serial numbers of machines, and the patterns that match them.
 
 use super::*;
-use crate::access::labels::{MachineLabel, NAMES_MAX};
 use crate::access::names::{find_by_name, resolve};
+use crate::access::records::labels::{MachineLabel, NAMES_MAX};
 
 impl Fleet {
     /// Stores a label, and returns the machine that an importer means by it.

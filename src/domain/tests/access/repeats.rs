@@ -1,7 +1,7 @@
 //! How long a reveal may be repeated without a new record, with a quorum and without.
 
 use super::*;
-use crate::access::approval::DecideApproval;
+use crate::access::approvals::reveal::DecideApproval;
 use crate::access::disclosure::REPEAT_MAX_MS;
 use crate::audit::AuditEvent;
 use crate::audit::journal::degraded::{Circumstances, DegradedOutcome, PendingEntries, decide_reveal};

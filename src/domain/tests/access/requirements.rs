@@ -1,7 +1,7 @@
 //! What the compliance policy demands of each machine, and the verdicts that follow from it.
 
 use super::*;
-use crate::access::labels::MachineLabel;
+use crate::access::records::labels::MachineLabel;
 use crate::compliance::{CompliancePolicy, FindingKind, Requirements, Status};
 use crate::latest::{self, MayChange};
 use crate::machines::reported::DeviceError;

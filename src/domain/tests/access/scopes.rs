@@ -1,10 +1,10 @@
 //! Desks that are limited to groups, with a quorum and without.
 
 use super::*;
-use crate::access::approval::DecideApproval;
-use crate::access::invitations::{InvitationAction, Invitee};
-use crate::access::labels::MachineLabel;
-use crate::access::scope::{Members, Scope};
+use crate::access::approvals::reveal::DecideApproval;
+use crate::access::credentials::invitations::{InvitationAction, Invitee};
+use crate::access::credentials::scope::{Members, Scope};
+use crate::access::records::labels::MachineLabel;
 use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
 use crate::audit::journal::{JournalEntry, JournalEvent, JournalPlace};
 use crate::command::RequestExemption;

@@ -1,7 +1,7 @@
 //! The search finds what callers say, and tells no role more than it may know.
 
 use super::*;
-use crate::access::scope::{Members, Scope};
+use crate::access::credentials::scope::{Members, Scope};
 use crate::latest::SplitRecord;
 use crate::policy::must_name_user;
 use crate::reports::search::summary::NoKey;

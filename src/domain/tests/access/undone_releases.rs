@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::releases::LEVELS;
 use super::*;
-use crate::access::releases::released_at;
+use crate::access::records::releases::released_at;
 use crate::audit::AuditEvent;
 use crate::command::filing::Correction;
 use crate::latest::AuditRecord;
@@ -249,7 +249,8 @@ proptest! {
 #[test]
 fn raising_level_13_keeps_the_time_since_which_releases_are_recorded() {
     let mut fleet = Fleet::at_level(FeatureLevel::VERSION_0_3);
-    let since = |fleet: &Fleet| crate::access::releases::recorded_since(&fleet.replica.state).unwrap();
+    let since =
+        |fleet: &Fleet| crate::access::records::releases::recorded_since(&fleet.replica.state).unwrap();
     let before = since(&fleet);
     fleet.wait(1);
     fleet.upgrade_in_steps();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::properties::commands::commands;
-use crate::access::scope::Scope;
+use crate::access::credentials::scope::Scope;
 use crate::apply::apply;
 use crate::command::Action;
 use crate::compliance::ExemptionRuling;

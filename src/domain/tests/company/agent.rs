@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::node::{Caller, Node, id, key_id};
 use super::world::{Computer, Day, Person, Proof, STRANGER, System, Who, World};
-use crate::access::enrolment::{ComputerCertificate, EnrolmentAction, is_enrolled};
-use crate::access::labels::MachineLabel;
+use crate::access::credentials::enrolment::{ComputerCertificate, EnrolmentAction, is_enrolled};
+use crate::access::records::labels::MachineLabel;
 use crate::command::{Action, ConfirmKey, Escrow, Reply};
 use crate::keys::{KeyState, rotation};
 use crate::latest::Credential;

@@ -4,8 +4,8 @@ use goldenscript::ArgumentConsumer;
 use uuid::Uuid;
 
 use super::{BEGINNING_MS, Outcome, Script, full, id, identity, optional, or_none};
-use crate::access::approval::DecideApproval;
-use crate::access::credential::Source;
+use crate::access::approvals::reveal::DecideApproval;
+use crate::access::credentials::source::Source;
 use crate::access::disclosure::RevealRequest;
 use crate::audit::journal::approvals::open_approvals;
 use crate::audit::journal::degraded::{

@@ -4,7 +4,7 @@ use goldenscript::ArgumentConsumer;
 use uuid::Uuid;
 
 use super::{Outcome, optional, required};
-use crate::access::enrolment::{EnrolmentAction, EnrolmentScope, is_enrolled};
+use crate::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope, is_enrolled};
 use crate::command::Action;
 use crate::state::memory::Memory;
 use crate::values::ids::EnrolmentKeyId;

@@ -64,8 +64,8 @@ use goldenscript::ArgumentConsumer;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::access::approval::DecideApproval;
-use crate::access::credential::Source;
+use crate::access::approvals::reveal::DecideApproval;
+use crate::access::credentials::source::Source;
 use crate::apply::{apply, sealed_digest};
 use crate::audit::journal::{DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge};
 use crate::audit::line::render;

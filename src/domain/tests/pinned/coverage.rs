@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::replica::ByteReplica;
 use crate::access::changes::{AccessAction, MachineChange};
-use crate::access::credential::SignInWay;
-use crate::access::enrolment::{EnrolmentAction, EnrolmentScope};
-use crate::access::invitations::{InvitationAction, Invitee, Seat};
+use crate::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
+use crate::access::credentials::invitations::{InvitationAction, Invitee, Seat};
+use crate::access::credentials::source::SignInWay;
 use crate::audit::journal::JournalEvent;
 use crate::audit::notify::NotifyAction;
 use crate::cluster::recipients::RecipientChange;

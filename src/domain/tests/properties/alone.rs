@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use crate::access::approval::DecideApproval;
-use crate::access::credential::Source;
+use crate::access::approvals::reveal::DecideApproval;
+use crate::access::credentials::source::Source;
 use crate::access::disclosure::RevealRequest;
 use crate::audit::journal::degraded::{Circumstances, PendingEntries, decide_approval, decide_reveal};
 use crate::audit::journal::{DegradedAsk, DegradedReveal, JournalEntry, JournalEvent, JournalPlace};

@@ -5,8 +5,8 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::compliance;
-use crate::access::approval::DecideApproval;
-use crate::access::credential::Source;
+use crate::access::approvals::reveal::DecideApproval;
+use crate::access::credentials::source::Source;
 use crate::apply::{apply, sealed_digest};
 use crate::audit::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,

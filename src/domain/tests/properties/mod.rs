@@ -10,7 +10,7 @@ mod rotation;
 use self::commands::commands;
 use proptest::prelude::*;
 
-use crate::access::approval::{Approval, UsedApproval};
+use crate::access::approvals::reveal::{Approval, UsedApproval};
 use crate::access::disclosure::tallies::{DenialTally, RevealTally};
 use crate::apply::apply;
 use crate::audit::journal::ReconciledEntry;

@@ -33,7 +33,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use openraft::RaftMetrics;
 use openraft::async_runtime::WatchReceiver;
-use strongroom_domain::access::revocation::{ListHeading, ListPart, ListRecord};
+use strongroom_domain::access::credentials::revocation::{ListHeading, ListPart, ListRecord};
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::{AddedAction, AnyAction, Command, Source};
 use strongroom_domain::reports::lookup;

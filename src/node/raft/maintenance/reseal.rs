@@ -24,7 +24,7 @@
 
 use std::time::Duration;
 
-use strongroom_domain::access::invitations::InvitationAction;
+use strongroom_domain::access::credentials::invitations::InvitationAction;
 use strongroom_domain::apply::{RESEAL_ROWS_MAX, sealed_digest};
 use strongroom_domain::cluster::recipients::{OfflineRecipients, RecipientChange};
 use strongroom_domain::cluster::{KeyringRecord, ResealRecord};

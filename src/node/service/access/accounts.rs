@@ -1,7 +1,7 @@
 //! Imports the accounts of a directory. A timer repeats all of them, so each message is tried on the replica first, and
 //! committed only if it changes something.
 
-use strongroom_domain::access::accounts::{self, AccountStatus, ImportedAccount, Stakes};
+use strongroom_domain::access::people::accounts::{self, AccountStatus, ImportedAccount, Stakes};
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Answer, AnyAction, Command};

@@ -4,16 +4,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::assignments::{AssignedBy, Assignment, EndCause};
-use strongroom_domain::access::control;
-use strongroom_domain::access::control::request::purge_asked_by;
-use strongroom_domain::access::enrolment::devices_of;
-use strongroom_domain::access::leavers::Disabled;
+use strongroom_domain::access::approvals;
+use strongroom_domain::access::approvals::request::purge_asked_by;
+use strongroom_domain::access::credentials::enrolment::devices_of;
+use strongroom_domain::access::people::leavers::Disabled;
 use strongroom_domain::access::people::{Person, UserNames};
+use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyRecord, KeyState};
-use strongroom_domain::latest::{Reason, Rights, SplitRecord};
+use strongroom_domain::latest::{Computer, Reason, SplitRecord};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::document::Policy;
@@ -43,7 +43,7 @@ pub(in crate::service) fn machine<R: Rows>(
     at: Timestamp,
 ) -> Result<Option<MachineFacts>, StateError> {
     let Some(machine) = lookup::machine(rows, id)? else { return Ok(None) };
-    let (access, policy) = (Rights::read(rows, &machine, at)?, lookup::policy(rows)?);
+    let (access, policy) = (Computer::read(rows, &machine, at)?, lookup::policy(rows)?);
     let mut keys = recent_keys_of(rows, id)?;
     keys.order_by_key(|known| Reverse(known.key.position));
     let unproved = access.unproved_keys(&keys);
@@ -132,7 +132,7 @@ pub(in crate::service) fn departure<R: Rows>(
         loss_reason: loss.map(|loss| loss.reason.clone()).unwrap_or_default(),
         reported_at_ms: last_report.map(|(at, _)| at.0),
         was_encrypted: last_report.map(|(_, was_encrypted)| was_encrypted),
-        purge_at_ms: life.purge_from(control::purge_days(rows, policy)?).map(|from| from.0),
+        purge_at_ms: life.purge_from(approvals::purge_days(rows, policy)?).map(|from| from.0),
         purge_asked_by: purge_asked_by(rows, access, at)?.map(|by| by.to_string()).unwrap_or_default(),
     }))
 }
@@ -169,7 +169,7 @@ pub(super) fn person<R: Rows>(rows: &R, name: &UserName, at: Timestamp) -> Resul
     }
     let mut assignments = Vec::new();
     for id in machines.iter().take(LISTED_MAX) {
-        let rights = Rights::read(rows, &rows.required(&id.row_key())?, at)?;
+        let rights = Computer::read(rows, &rows.required(&id.row_key())?, at)?;
         if rights.has_user(&names) {
             assignments.extend(rights.current().filter(|own| names.have(own)).map(|own| assignment(id, own)));
         }
@@ -205,7 +205,7 @@ pub(super) fn lapsed<R: Rows>(
     let page: Vec<MachineRecord> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
     let (mut assignments, domains) = (Vec::new(), lookup::policy(rows)?.domains);
     for machine in page.iter().filter(|machine| !machine.users.is_empty()) {
-        let (rights, keys) = (Rights::read(rows, machine, at)?, keys_of(rows, machine)?);
+        let (rights, keys) = (Computer::read(rows, machine, at)?, keys_of(rows, machine)?);
         let keys = Vec::from_iter(rights.current_keys(&keys));
         for person in Assignee::all(&rights) {
             let mut own = Vec::from_iter(rights.assignments.iter().filter(|own| person.is_called(&own.user)));

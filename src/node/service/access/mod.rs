@@ -8,15 +8,15 @@ mod reasons;
 mod unassigned;
 
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
-use strongroom_domain::access::devices::TrustLevel;
+use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::access::people::{Person, UserNames};
-use strongroom_domain::access::releases::may_return;
-use strongroom_domain::access::scope::Members;
+use strongroom_domain::access::records::devices::TrustLevel;
+use strongroom_domain::access::records::releases::may_return;
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::latest::{Command, Reason, Rights};
+use strongroom_domain::latest::{Command, Computer, Reason};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
@@ -272,7 +272,7 @@ impl Service {
     ) -> Result<Option<DeviceId>, ServiceError> {
         let view = self.node.view()?;
         let known = lookup::machine(&view, machine)?;
-        let access = known.map(|known| Rights::read(&view, &known, now())).transpose()?;
+        let access = known.map(|known| Computer::read(&view, &known, now())).transpose()?;
         let devices = access.iter().flat_map(|access| &access.devices);
         let devices: Vec<_> = devices.map(|device| (device.id, device.standing)).collect();
         if typed.is_empty() {
@@ -351,7 +351,7 @@ fn only_unproved(
 
 /// Refuses to accept the unproved device `id` unnamed while a believed one is still in use. It may be a stranger's, and a
 /// repeated list would accept it unseen.
-fn check_has_no_rival(rights: &Rights, id: DeviceId) -> Result<(), ServiceError> {
+fn check_has_no_rival(rights: &Computer, id: DeviceId) -> Result<(), ServiceError> {
     let came_at = rights.device(id).map(|own| own.first_seen).unwrap_or_default();
     let since = rights.usage.installations.iter().filter(|own| own.heard_at >= came_at);
     let mut callers = since.filter_map(|own| rights.device(own.device?));

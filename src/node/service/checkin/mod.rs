@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use strongroom_config::CheckinSettings;
-use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;

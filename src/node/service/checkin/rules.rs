@@ -1,10 +1,10 @@
 //! The rules of a check-in: the changes that a sender may make to the keys of a machine.
 
-use strongroom_domain::access::enrolment::{DeviceRecord, devices_of};
-use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::access::credentials::enrolment::{DeviceRecord, devices_of};
+use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::keys::rotation::{MachineKeyState, all_keys_of};
 use strongroom_domain::keys::{KeyRecord, KeyState};
-use strongroom_domain::latest::Rights;
+use strongroom_domain::latest::Computer;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::machines::reported::contact::is_contact_due;
 use strongroom_domain::reports::lookup;
@@ -31,7 +31,7 @@ pub(super) struct MachineHoldings {
     pub keys: Vec<MachineKeyState>,
     last_contact: Option<Timestamp>,
     /// `None` for an unknown machine, and below the feature level of assignments.
-    access: Option<Rights>,
+    access: Option<Computer>,
     /// The sender, unless its certificate was issued by hand.
     device: Option<DeviceId>,
     /// The cluster is below feature level 13, where the keys of a weaker sender could reach the machine's users.
@@ -47,7 +47,7 @@ impl MachineHoldings {
         let (has_assignments, refuses_weaker_proofs) =
             (level >= FeatureLevel::VERSION_0_2, level < FeatureLevel::VERSION_0_3);
         let access =
-            machine.as_ref().filter(|_| has_assignments).map(|known| Rights::read(rows, known, now()));
+            machine.as_ref().filter(|_| has_assignments).map(|known| Computer::read(rows, known, now()));
         let devices: Vec<DeviceRecord> = match has_assignments {
             _ if !refuses_weaker_proofs => Vec::new(),
             true => devices_of(rows, id)?,
@@ -196,7 +196,7 @@ impl MachineHoldings {
 
     /// Whether to tell the cluster that `current` is in use although it is or was replaced. That is how it finds clones.
     pub fn is_used_again(&self, sender: &CheckinSender, current: &MachineKeyState, now: Timestamp) -> bool {
-        let is_of_clone = |access: &Rights| {
+        let is_of_clone = |access: &Computer| {
             access.used_again(now).any(|key| key == current.key.id) && is_contact_due(self.last_contact, now)
         };
         // Any laptop of a fleet may know an old key, and must not put it back into use.

@@ -7,7 +7,7 @@ mod requirements;
 mod round;
 mod upload;
 
-use strongroom_domain::access::scope::Members;
+use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::command::{Action, DecideExemption, Reply, RequestExemption, SetPolicy};
 use strongroom_domain::latest::CompliancePolicy;
 use strongroom_domain::machines::reported::StateAt;

@@ -6,9 +6,9 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use strongroom_domain::access::control;
-use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::access::approvals;
 use strongroom_domain::access::names::domain_by;
+use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::COMPLIANCE_BATCH_MAX;
 use strongroom_domain::command::{Action, Contact, Reply, UploadOutcome};
 use strongroom_domain::latest::{AddedAction, AgentRecord, AgentReport, AnyAction};
@@ -172,7 +172,7 @@ impl Service {
         let (is_single, is_importer) = (reports.len() == 1, caller.identity.role == Role::Importer);
         let compare = move |view: &View| {
             // The users of a stored report may have been left out, and a contact would not name them again.
-            let repeats_users = is_importer && control::is_on(view)?;
+            let repeats_users = is_importer && approvals::is_on(view)?;
             let contact = |report: &MachineReport| {
                 let (machine, digest) = (&report.machine, report.digest());
                 let stored = || AgentRecord::read(view, &machine.row_key());

@@ -1,4 +1,4 @@
-//! [Two-person control](strongroom_domain::access::control): its switch, its queue, and the lifting of blocks.
+//! [Two-person control](strongroom_domain::access::approvals): its switch, its queue, and the lifting of blocks.
 
 #[cfg(test)]
 mod classes;
@@ -7,9 +7,12 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use strongroom_domain::access::approval::DecideApproval;
-use strongroom_domain::access::control::{self, Control, Request, second};
-use strongroom_domain::access::invitations::InvitationRecord;
+use strongroom_domain::access::approvals::request::Request;
+use strongroom_domain::access::approvals::reveal::DecideApproval;
+use strongroom_domain::access::approvals::{self, second};
+use strongroom_domain::access::credentials::invitations::InvitationRecord;
+use strongroom_domain::access::credentials::setup::profiles_of_setup;
+use strongroom_domain::access::records::control::Control;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Policy};
 use strongroom_domain::order::Order as _;
@@ -116,7 +119,7 @@ impl Service {
         let id = RequestId(request.id.parse().ok().filter(|_| request.kind == "set-policy")?);
         let open = self.read_state(|view| Ok(Request::queue(view, now())?)).await.ok()?;
         match open.into_iter().find(|own| own.has_had_id(id))?.deed {
-            control::Deed::SetPolicy { policy, .. } => Some(policy),
+            approvals::Deed::SetPolicy { policy, .. } => Some(policy),
             _ => None,
         }
     }
@@ -182,7 +185,7 @@ impl Service {
             Ok((deed, is_invitation, queue::reply_to(view, request)?))
         });
         let (deed, is_invitation, earlier) = known.await?;
-        if deed.as_ref().is_some_and(control::Deed::is_many) {
+        if deed.as_ref().is_some_and(approvals::Deed::is_many) {
             return Ok(false);
         }
         // These are retries. What they have decided may have left the queue.
@@ -261,14 +264,14 @@ fn switch<R: Rows>(rows: &R) -> Result<TwoPersonControl, StateError> {
 
 fn advice<R: Rows>(rows: &R) -> Result<Vec<String>, StateError> {
     let mut advice = Vec::new();
-    if !control::is_on(rows)? {
+    if !approvals::is_on(rows)? {
         advice.push(
             "two-person control is off, so one officer alone can get every key: run `strongroom approval require on`"
                 .to_owned(),
         );
     }
     // A restore leaves a second profile of the same name.
-    let mut names = Vec::from_iter(second::profiles_of_setup(rows)?.into_iter().map(|profile| profile.name));
+    let mut names = Vec::from_iter(profiles_of_setup(rows)?.into_iter().map(|profile| profile.name));
     names.sort();
     names.dedup();
     advice.extend(names.into_iter().map(|name| {

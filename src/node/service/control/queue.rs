@@ -1,8 +1,9 @@
 //! The queue as a second person sees it: guarded commands, invitations and exemptions in one form.
 
-use strongroom_domain::access::control::request::key_fingerprint;
-use strongroom_domain::access::control::{Deed, Listed, Request, second};
-use strongroom_domain::access::invitations::{INVITATIONS_MAX, InvitationRecord, Invitee, Seat};
+use strongroom_domain::access::approvals::request::key_fingerprint;
+use strongroom_domain::access::approvals::request::{Deed, Listed, Request};
+use strongroom_domain::access::approvals::second;
+use strongroom_domain::access::credentials::invitations::{INVITATIONS_MAX, InvitationRecord, Invitee, Seat};
 use strongroom_domain::command::Reply;
 use strongroom_domain::command::requests::RequestRow;
 use strongroom_domain::keys::sources::ImportLog;

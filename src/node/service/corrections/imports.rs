@@ -1,6 +1,6 @@
 //! What surrounds the rows of an import: the ids of their source, and the counts of what they change.
 
-use strongroom_domain::access::labels::MachineLabel;
+use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{ForeseenRow, ImportChanges, MACHINES_PER_ENTRY_MAX};
 use strongroom_domain::command::Action;
 use strongroom_domain::keys::sources::ImportLog;

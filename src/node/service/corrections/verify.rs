@@ -4,7 +4,7 @@ use strongroom_domain::access::names::resolve;
 use strongroom_domain::command::deposit::ImportedDeposit;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::{IndexProgress, KeySources, SecretRecord};
-use strongroom_domain::latest::Rights;
+use strongroom_domain::latest::Computer;
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::rows::ONLY_ROW;
@@ -101,7 +101,7 @@ fn verify_one<R: Rows>(
             }
             () if key.machine.has_host_of(&deposit.machine) => {
                 let rights =
-                    Rights::read(rows, &rows.required::<MachineRecord>(&key.machine.row_key())?, now())?;
+                    Computer::read(rows, &rows.required::<MachineRecord>(&key.machine.row_key())?, now())?;
                 rights.reason_to_send(rows, &key)?.unwrap_or_default().to_owned()
             }
             () => String::new(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::journal::DegradedAsk;
 use strongroom_domain::command::{ApprovalAsked, Reply};

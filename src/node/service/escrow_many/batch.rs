@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::mem::take;
 use std::time::Duration;
 
-use strongroom_domain::access::labels::MachineLabel;
 use strongroom_domain::access::names::resolve;
+use strongroom_domain::access::records::labels::MachineLabel;
 use strongroom_domain::apply::{
     ESCROWS_PER_ENTRY_MAX, ESCROWS_PER_ENTRY_MAX_BYTES, SEALED_OVERHEAD_MAX_BYTES,
 };

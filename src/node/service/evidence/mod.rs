@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use futures_util::stream;
 use serde::{Deserialize, Serialize};
-use strongroom_domain::access::scope::{Members, Scope};
+use strongroom_domain::access::credentials::scope::{Members, Scope};
 use strongroom_domain::audit::context::PolicyVersion;
 use strongroom_domain::audit::evidence::{
     BoundedList, HeldExemption, LIST_ENTRIES_MAX, Period, PeriodRecords, TextTime,
@@ -120,7 +120,7 @@ impl Service {
         let chain = self.chain_state(caller, CheckpointsRequest {}).await?;
         let backups = backup_records(&self.node.view()?)?.into_iter();
         let last_backups = backups.filter_map(|of| Some((of.node, TextTime(of.verified?.at)))).collect();
-        let two_person_control = strongroom_domain::access::control::is_on(&self.node.view()?)?;
+        let two_person_control = strongroom_domain::access::records::control::is_on(&self.node.view()?)?;
         let made_for = caller.identity.to_string();
         let report = EvidenceReport {
             period,

@@ -1,13 +1,13 @@
-//! [Many keys with one approval](strongroom_domain::access::control::many): the request, and its pages.
+//! [Many keys with one approval](strongroom_domain::access::approvals::many): the request, and its pages.
 
 mod queue;
 mod select;
 mod wave;
 
-use strongroom_domain::access::control::many::{
+use strongroom_domain::access::approvals::many::{
     self, ASKED_PER_ENTRY_MAX, AskMany, ManyRequest, Omission, Page, RevealMany,
 };
-use strongroom_domain::access::control::need::Need;
+use strongroom_domain::access::approvals::need::Need;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Command};
 use strongroom_domain::policy::Operation;

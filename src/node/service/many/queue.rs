@@ -1,7 +1,7 @@
 //! Requests for many keys as their second persons see them. The approvers of reveals decide about them, within their scopes.
 
-use strongroom_domain::access::control::Request;
-use strongroom_domain::access::control::many::ManyRequest;
+use strongroom_domain::access::approvals::many::ManyRequest;
+use strongroom_domain::access::approvals::request::Request;
 use strongroom_domain::policy::{Operation, allows};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::StateError;

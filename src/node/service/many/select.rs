@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_domain::access::control::many::select::{self, Filter};
-use strongroom_domain::access::control::request::LISTED_MAX;
+use strongroom_domain::access::approvals::many::select::{self, Filter};
+use strongroom_domain::access::approvals::request::LISTED_MAX;
 use strongroom_domain::values::ids::{Invalid, MachineId, RequestId};
 use strongroom_protocol::proto::latest::AskManyRequest;
 

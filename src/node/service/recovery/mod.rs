@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use strongroom_domain::access::approval::Approval;
-use strongroom_domain::access::scope::Members;
+use strongroom_domain::access::approvals::reveal::Approval;
+use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::audit::journal::{DegradedAsk, JournalEntry, JournalEvent};
 use strongroom_domain::command::{Action, ApprovalAsked, Reply, Reveal};
 use strongroom_domain::keys::KeyRecord;

@@ -1,7 +1,7 @@
 //! Reveals through nodes of this process, whose state a test can damage.
 
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::command::{Command, Escrow};
 use strongroom_domain::state::features::FeatureLevel;

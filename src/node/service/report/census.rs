@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use strongroom_domain::access::scope::Members;
+use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::compliance::Status;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::latest::{
-    Bundle, CompliancePolicy, Figures, FindingKind, MachineLine, MachinePortrait, Rights,
+    Bundle, CompliancePolicy, Computer, Figures, FindingKind, MachineLine, MachinePortrait,
 };
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
@@ -205,7 +205,7 @@ impl Service {
 
     /// Whether the device that sent the last report of `machine` is revoked, so that no report follows.
     pub(crate) fn is_reporter_revoked(&self, machine: &MachineRecord) -> Result<bool, ServiceError> {
-        Ok(Rights::read(&self.node.view()?, machine, now())?.is_reporter_revoked())
+        Ok(Computer::read(&self.node.view()?, machine, now())?.is_reporter_revoked())
     }
 
     /// The node's census, as current as `effort` makes it.

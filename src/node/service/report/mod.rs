@@ -18,8 +18,8 @@ pub(super) mod upkeep;
 
 use std::sync::Arc;
 
+use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::access::names::find_by_name;
-use strongroom_domain::access::scope::Members;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::compliance::CompliancePolicy;
 use strongroom_domain::latest::Bundle;

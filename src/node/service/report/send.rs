@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use serde::Serialize;
-use strongroom_domain::access::scope::Members;
+use strongroom_domain::access::credentials::scope::Members;
 use strongroom_domain::audit::query::{Filter, Window};
 use strongroom_domain::reports::{AuditedRequest, Cell, RecoveryFilter, ReportBuilder, ReportKind, lookup};
 use strongroom_domain::values::ids::MachineId;

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use strongroom_config::{GROUP_PLACEHOLDER, OidcSettings};
-use strongroom_domain::access::credential::Subject;
+use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::Subject;
 use strongroom_domain::access::people::STATED_NAMES_MAX;
-use strongroom_domain::access::scope::Scope;
 use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, Role, UserName, with_domain_before};
 use strongroom_domain::values::typed::{composed, lower};
 

@@ -205,9 +205,9 @@ pub fn capitalised(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::access::assignments::EndCause;
-    use strongroom_domain::access::devices::TrustLevel;
     use strongroom_domain::access::people::NameSource;
+    use strongroom_domain::access::records::assignments::EndCause;
+    use strongroom_domain::access::records::devices::TrustLevel;
     use strongroom_domain::compliance::Status;
     use strongroom_domain::latest::{FindingKind, HardwareTest, MayChange, SecureBootBinding};
     use strongroom_domain::machines::reported::Code;

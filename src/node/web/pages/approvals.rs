@@ -3,7 +3,7 @@
 
 use askama::Template;
 use axum::response::Response;
-use strongroom_domain::access::control::need::Need;
+use strongroom_domain::access::approvals::need::Need;
 use strongroom_domain::audit::key_requests::{ApprovalSteps, KeyRequest, RequestState};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::latest::Denial;

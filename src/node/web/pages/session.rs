@@ -3,7 +3,7 @@
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use strongroom_config::WebSettings;
-use strongroom_domain::access::credential::SignInWay;
+use strongroom_domain::access::credentials::source::SignInWay;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::tls::PathSerials;
 use uuid::Uuid;

@@ -7,7 +7,7 @@ mod sheets;
 mod tests;
 
 use data_encoding::BASE64;
-use strongroom_domain::access::control::many::is_for_boot_media;
+use strongroom_domain::access::approvals::many::is_for_boot_media;
 use strongroom_domain::values::ids::KeyId;
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::SecretKind;

@@ -1,16 +1,16 @@
 //! Golden vectors of assignments, devices and people.
 
 use strongroom_domain::access::MachineAccess;
-use strongroom_domain::access::assignments::{AssignedBy, Assignment, EndCause};
 use strongroom_domain::access::changes::{AccessAction, MachineChange};
-use strongroom_domain::access::credential::Subject;
-use strongroom_domain::access::devices::{KnownDevice, TrustLevel};
+use strongroom_domain::access::credentials::source::Subject;
 use strongroom_domain::access::disclosure::RepeatLimit;
-use strongroom_domain::access::disks::{ClosedKey, SystemVolume};
-use strongroom_domain::access::imports::ImportStatement;
-use strongroom_domain::access::labels::MachineLabel;
-use strongroom_domain::access::life::{Loss, MachineLife, RetiredBy, Retirement};
 use strongroom_domain::access::people::{Binding, NameSource, Person, PersonName};
+use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, EndCause};
+use strongroom_domain::access::records::devices::{KnownDevice, TrustLevel};
+use strongroom_domain::access::records::drives::{ClosedKey, SystemVolume};
+use strongroom_domain::access::records::imports::ImportStatement;
+use strongroom_domain::access::records::labels::MachineLabel;
+use strongroom_domain::access::records::life::{Loss, MachineLife, RetiredBy, Retirement};
 use strongroom_domain::command::ImportOutcome;
 use strongroom_domain::machines::reported::words::TpmState;
 use strongroom_domain::values::ids::{DeviceId, PersonId, UserName};

@@ -1,6 +1,6 @@
 //! Golden vectors of corrections, imports and the sources of keys.
 
-use strongroom_domain::access::life::RetiredBy;
+use strongroom_domain::access::records::life::RetiredBy;
 use strongroom_domain::apply::unapplied::Unapplied;
 use strongroom_domain::command::filing::{
     Correction, Filing, Renaming, RowNotes, SealedCopy, SealingRequest,

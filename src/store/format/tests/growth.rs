@@ -1,7 +1,7 @@
 //! Golden vectors of what level 13 stores beside released values.
 
-use strongroom_domain::access::credential::Subject;
-use strongroom_domain::access::scope::Scope;
+use strongroom_domain::access::credentials::scope::Scope;
+use strongroom_domain::access::credentials::source::Subject;
 use strongroom_domain::latest::{self, Answer, AuditFields, Credential, Denial, LevelFields, RequestFields};
 use strongroom_domain::salvage::{
     Change, Decision, HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, LostChange,
@@ -54,14 +54,14 @@ fn the_facts_about_devices_keep_their_bytes() {
         Grown::Added(latest::AddedAction::JoinSources { links: Vec::new(), facts, sealings: Vec::new() });
     let devices = vec![Stated { fact: device, imports: vec![RequestId(Uuid::max())], waits_since: at }];
     let mut written = Written(Vec::new());
-    strongroom_domain::access::control::need::KeyPast { devices, ..Default::default() }
+    strongroom_domain::access::records::key_past::KeyPast { devices, ..Default::default() }
         .put(&mut written, &[1]);
     check("facts about devices", &(action, written.0));
 }
 
 #[test]
 fn the_sources_and_the_counts_of_imports_keep_their_bytes() {
-    let label = strongroom_domain::access::labels::MachineLabel::read(machine(), "a", "b", "SN-1");
+    let label = strongroom_domain::access::records::labels::MachineLabel::read(machine(), "a", "b", "SN-1");
     let links = vec![latest::SourceLink {
         source: "host-fleet-7".parse().unwrap(),
         label,
@@ -89,12 +89,16 @@ fn denials_and_added_rows_keep_their_bytes() {
 
 #[test]
 fn two_person_control_keeps_its_bytes() {
-    use strongroom_domain::access::approval::Overruled;
-    use strongroom_domain::access::assignments::EndCause;
-    use strongroom_domain::access::control::need::{FormerLinks, FormerUser, KeyPast};
-    use strongroom_domain::access::control::request::UserChange;
-    use strongroom_domain::access::control::{Control, Deed, Listed, Request, UserChanges};
-    use strongroom_domain::access::invitations::{Invitee, Seat};
+    use strongroom_domain::access::approvals::UserChanges;
+    use strongroom_domain::access::approvals::need::FormerLinks;
+    use strongroom_domain::access::approvals::request::UserChange;
+    use strongroom_domain::access::approvals::request::{Deed, Listed, Request};
+    use strongroom_domain::access::approvals::reveal::Overruled;
+    use strongroom_domain::access::credentials::invitations::{Invitee, Seat};
+    use strongroom_domain::access::records::assignments::EndCause;
+    use strongroom_domain::access::records::control::Control;
+    use strongroom_domain::access::records::key_past::KeyPast;
+    use strongroom_domain::access::records::usage::FormerUser;
     use strongroom_domain::latest::{AddedAction, AddedEvent};
     use strongroom_domain::values::tally::Slots;
 
@@ -175,9 +179,9 @@ fn two_person_control_keeps_its_bytes() {
 
 #[test]
 fn requests_for_many_keys_keep_their_bytes() {
-    use strongroom_domain::access::control::Request;
-    use strongroom_domain::access::control::many::wave::Wave;
-    use strongroom_domain::access::control::many::{AskMany, RevealMany};
+    use strongroom_domain::access::approvals::many::{AskMany, RevealMany};
+    use strongroom_domain::access::approvals::request::Request;
+    use strongroom_domain::access::disclosure::wave::Wave;
     use strongroom_domain::latest::AddedAction;
     use strongroom_domain::values::tally::Slots;
 
@@ -266,7 +270,7 @@ fn the_reports_and_recoveries_of_agents_keep_their_bytes() {
 
 #[test]
 fn the_reasons_of_denials_keep_their_bytes() {
-    use strongroom_domain::access::assignments::EndCause;
+    use strongroom_domain::access::records::assignments::EndCause;
 
     let ended = latest::Reason::Ended(EndCause::Removed, Timestamp(3));
     let denials =
@@ -337,8 +341,10 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
 
 #[test]
 fn the_accounts_of_a_directory_keep_their_bytes() {
-    use strongroom_domain::access::accounts::{AccountStatus, DirectoryRun, EndedAccount, ImportedAccount};
-    use strongroom_domain::access::leavers::{Disabled, FormerHolder};
+    use strongroom_domain::access::people::accounts::{
+        AccountStatus, DirectoryRun, EndedAccount, ImportedAccount,
+    };
+    use strongroom_domain::access::people::leavers::{Disabled, FormerHolder};
     use strongroom_domain::values::ids::UserName;
 
     let name: UserName = r"CORP\ada".parse().unwrap();
@@ -368,7 +374,7 @@ fn the_accounts_of_a_directory_keep_their_bytes() {
 
 #[test]
 fn a_renamed_account_keeps_its_bytes() {
-    use strongroom_domain::access::accounts::{AccountStatus, ImportedAccount};
+    use strongroom_domain::access::people::accounts::{AccountStatus, ImportedAccount};
 
     let (names, status) = (vec![r"CORP\ada".parse().unwrap()], AccountStatus::DISABLED);
     let accounts = vec![ImportedAccount { names, status, is_of_directory: false, is_renamed: true }];
@@ -378,7 +384,7 @@ fn a_renamed_account_keeps_its_bytes() {
 
 #[test]
 fn a_revoking_list_keeps_its_bytes() {
-    use strongroom_domain::access::revocation::{ListHeading, ListPart, ListVersion};
+    use strongroom_domain::access::credentials::revocation::{ListHeading, ListPart, ListVersion};
 
     let version = ListVersion { number: None, made_at: Timestamp(3) };
     let list =

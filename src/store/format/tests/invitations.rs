@@ -1,6 +1,6 @@
 //! Golden vectors of invitations.
 
-use strongroom_domain::access::invitations::{
+use strongroom_domain::access::credentials::invitations::{
     InvitationAction, InvitationRecord, Invitee, Joining, KnownAuthority, NodeKeyRecord, ProfileRecord, Seat,
 };
 use strongroom_domain::values::ids::{DeviceId, Role};
@@ -62,7 +62,7 @@ fn invitations_keep_decoding() {
         public_key,
         name: name(),
         roles: vec![Role::Officer],
-        groups: strongroom_domain::access::scope::Scope::new(["berlin"]).unwrap(),
+        groups: strongroom_domain::access::credentials::scope::Scope::new(["berlin"]).unwrap(),
         invitation: id,
         invited_by: by(),
         since: at,

@@ -19,12 +19,12 @@ mod revocation;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use strongroom_domain::access::approval::{Approval, DecideApproval, UsedApproval};
-use strongroom_domain::access::credential::{SessionGeneration, Source};
-use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
-use strongroom_domain::access::enrolment::{
+use strongroom_domain::access::approvals::reveal::{Approval, DecideApproval, UsedApproval};
+use strongroom_domain::access::credentials::enrolment::{
     DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope,
 };
+use strongroom_domain::access::credentials::source::{SessionGeneration, Source};
+use strongroom_domain::access::disclosure::tallies::{DenialTally, RevealTally};
 use strongroom_domain::access::names::MachineName;
 use strongroom_domain::audit::journal::{
     DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent, JournalPlace, Knowledge,

@@ -1,6 +1,6 @@
 //! Golden vectors of receivers and sign-ins.
 
-use strongroom_domain::access::credential::SignInWay;
+use strongroom_domain::access::credentials::source::SignInWay;
 use strongroom_domain::audit::notify::{GivenUp, NotifyAction, ReceiverRecord};
 use strongroom_domain::command::NoteSignIn;
 use strongroom_domain::values::ids::Role;

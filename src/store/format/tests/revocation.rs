@@ -1,7 +1,9 @@
 //! Golden vectors of revocation lists and computer certificates.
 
-use strongroom_domain::access::enrolment::{ComputerCertificate, UsedCertificates};
-use strongroom_domain::access::revocation::{ArrivingList, ListHeading, ListPart, ListRecord, ListVersion};
+use strongroom_domain::access::credentials::enrolment::{ComputerCertificate, UsedCertificates};
+use strongroom_domain::access::credentials::revocation::{
+    ArrivingList, ListHeading, ListPart, ListRecord, ListVersion,
+};
 use strongroom_domain::values::ids::DeviceId;
 
 use super::*;

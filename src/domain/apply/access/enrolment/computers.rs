@@ -4,7 +4,7 @@
 use data_encoding::HEXLOWER;
 
 use super::{REVOKED_PAIR, level_12, namesakes, store};
-use crate::access::enrolment::{
+use crate::access::credentials::enrolment::{
     ComputerCertificate, DeviceRecord, PublicKeyHash, UsedCertificates, is_enrolled,
 };
 use crate::access::names::{domain_of, is_same_domain, resolve};

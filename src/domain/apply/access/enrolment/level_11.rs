@@ -3,7 +3,7 @@
 
 use super::level_12::{check_enrolment, device_to_revoke};
 use super::{find_enrolment_key, mark_revoked, register, same_name_devices_by_host};
-use crate::access::enrolment::{DeviceRecord, PublicKeyHash, is_enrolled};
+use crate::access::credentials::enrolment::{DeviceRecord, PublicKeyHash, is_enrolled};
 use crate::access::names::{CALLED_MAX, resolve};
 use crate::apply::machines::earlier::forget_users;
 use crate::apply::{ApplyContext, ApplyError};

@@ -5,12 +5,12 @@ use data_encoding::HEXLOWER;
 
 use super::computers::former_devices;
 use super::{event_or_refusal, find_enrolment_key, level_11, machine_of, namesakes, register, revoke_device};
-use crate::access::devices::TrustLevel;
-use crate::access::enrolment::{
+use crate::access::credentials::enrolment::{
     ComputerCertificate, DeviceRecord, EnrolmentKeyRecord, EnrolmentScope, PublicKeyHash, UsedCertificates,
     is_enrolled,
 };
 use crate::access::names::{NamedMachine, resolve};
+use crate::access::records::devices::TrustLevel;
 use crate::apply::access::{denials, edit};
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;

@@ -1,4 +1,4 @@
-//! Creates and revokes enrolment keys, and enrols and revokes devices. [`enrolment`](crate::access::enrolment) explains
+//! Creates and revokes enrolment keys, and enrols and revokes devices. [`enrolment`](crate::access::credentials::enrolment) explains
 //! the reasons for the rules.
 
 pub(in crate::apply) mod computers;
@@ -8,12 +8,12 @@ mod level_12;
 use data_encoding::HEXLOWER;
 
 use super::{denials, edit};
-use crate::access::assignments::EndCause;
-use crate::access::enrolment::{
+use crate::access::credentials::enrolment::{
     DEVICES_PER_KEY_MAX, DeviceRecord, EnrolmentAction, EnrolmentKeyRecord, EnrolmentScope, KEY_DAYS_MAX,
     PublicKeyHash, devices_of, is_enrolled,
 };
 use crate::access::names::{CALLED_MAX, NamedMachine, is_same_domain, resolve};
+use crate::access::records::assignments::EndCause;
 use crate::apply::compliance::agents;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;

@@ -18,8 +18,8 @@
 
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
-use crate::access::freed_name::may_mix_two;
-use crate::access::{MachineAccess, control};
+use crate::access::matching::mixed_records::may_mix_two;
+use crate::access::{MachineAccess, approvals};
 use crate::apply::access::access_of;
 use crate::apply::control::leave::Leave;
 use crate::apply::keys::copies;
@@ -433,7 +433,7 @@ pub(super) fn overruled_by<S: State>(
     context: &ApplyContext<'_, S>,
     offer: &Offer<'_>,
 ) -> Result<Vec<KeyRecord>, StateError> {
-    if !offer.notes.overrules || !control::is_on(context.state)? {
+    if !offer.notes.overrules || !approvals::is_on(context.state)? {
         return Ok(Vec::new());
     }
     let (escrow, mut overruled) = (offer.escrow, Vec::<KeyRecord>::new());

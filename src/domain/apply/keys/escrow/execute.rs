@@ -3,7 +3,7 @@
 use super::classify::{self, Case, differences, has_package, sealed_with_old_key};
 use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
 use super::{DISPUTED_MAX, Offer, store};
-use crate::access::guesses::Evidence;
+use crate::access::records::guesses::Evidence;
 use crate::apply::access::{AccessEdit, access_of, denials};
 use crate::apply::control::leave::Leave;
 use crate::apply::keys::refile::{self, Verdict};

@@ -1,7 +1,7 @@
 //! Writes the rows of an escrowed key, and updates its computer from the escrow.
 
 use super::Offer;
-use crate::access::sign_ins::Call;
+use crate::access::updates::agent::sign_ins::Call;
 use crate::apply::access::AccessEdit;
 use crate::apply::keys::{capacity, copies};
 use crate::apply::machines::{imports, life, machine};

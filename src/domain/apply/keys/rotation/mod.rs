@@ -3,8 +3,8 @@
 
 pub(in crate::apply) mod earlier;
 
-use crate::access::drives::History;
 use crate::access::names::speaks_for;
+use crate::access::updates::agent::drives::History;
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError, requests};
@@ -100,7 +100,7 @@ fn must_prove<S: State>(
     edit: &AccessEdit,
     key: &KeyRecord,
 ) -> Result<bool, StateError> {
-    if edit.access.is_by_name || may_retire(Some(edit), key) || edit.access.is_rejected(edit.device) {
+    if edit.access.is_level_12 || may_retire(Some(edit), key) || edit.access.is_rejected(edit.device) {
         return Ok(false);
     }
     // The secret that the caller has sent for this id may be stored as disputed.

@@ -1,7 +1,7 @@
 //! Limits that ask, refusals that become requests, and blocks that are lifted.
 
 use super::*;
-use crate::access::control::REVEALS_PER_DAY;
+use crate::access::approvals::REVEALS_PER_DAY;
 use crate::access::disclosure::DENIALS_PER_HOUR_MAX;
 use crate::latest::Reason;
 

@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use super::*;
-use crate::access::control::USER_CHANGES_PER_DAY;
-use crate::access::labels::MachineLabel;
+use crate::access::approvals::USER_CHANGES_PER_DAY;
+use crate::access::records::labels::MachineLabel;
 use crate::command::EscrowAnswer;
 use crate::command::filing::{Renaming, RowNotes};
 
@@ -61,7 +61,7 @@ fn an_import_changes_many_users_only_with_a_second_person() {
     let listed = fleet.queue()[0].listed(&fleet.replica.state, None, 99).unwrap();
     assert_eq!(listed.len() as u64, 130 - USER_CHANGES_PER_DAY);
     let (added, ended) = ([user(r"CORP\new-100")].into(), [user(r"CORP\old-100")].into());
-    assert_eq!(listed[0].users, control::request::UserChange { added, ended, other: [].into() });
+    assert_eq!(listed[0].users, approvals::request::UserChange { added, ended, other: [].into() });
 
     fleet.does(&bob(), grant(request));
     assert!(request_in(&fleet.import_owners(100..101, "eve").1).is_some(), "Bob has seen another user");
@@ -452,7 +452,7 @@ fn an_import_changes_the_links_of_many_users_only_with_a_second_person() {
 
 #[test]
 fn an_import_takes_many_machines_from_a_group_only_with_a_second_person() {
-    use crate::access::labels::MachineLabel;
+    use crate::access::records::labels::MachineLabel;
 
     let by_unit = |place: &str| {
         let label = |number| {

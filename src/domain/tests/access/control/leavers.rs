@@ -1,10 +1,10 @@
 //! Accounts that an import calls disabled.
 
 use super::*;
-use crate::access::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes, enabled_in};
+use crate::access::credentials::invitations::ProfileRecord;
 use crate::access::disclosure::reason_for;
-use crate::access::invitations::ProfileRecord;
-use crate::access::leavers::{Disabled, FormerHolder, stops_caller, stops_sign_in, stops_staff};
+use crate::access::people::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes, enabled_in};
+use crate::access::people::leavers::{Disabled, FormerHolder, stops_caller, stops_sign_in, stops_staff};
 use crate::latest::Reason;
 use crate::state::growth::AddedRow as _;
 

@@ -3,9 +3,9 @@
 use super::imports::{importer, migrated};
 use super::sources::{joining, link};
 use super::*;
-use crate::access::listings::{DeviceFact, LISTINGS_MAX};
-use crate::access::sources::RowDetails;
-use crate::access::usage::Usage;
+use crate::access::matching::sources::RowDetails;
+use crate::access::records::listings::{DeviceFact, LISTINGS_MAX};
+use crate::access::records::usage::Usage;
 use crate::state::growth::AddedRow as _;
 
 const KIM: &str = r"CORP\kim";

@@ -2,8 +2,8 @@
 
 use super::leavers::{SID, UPN, directory, import_of, row, with_ada};
 use super::*;
-use crate::access::accounts::AccountStatus;
-use crate::access::leavers::{FormerHolder, stops_sign_in, stops_staff};
+use crate::access::people::accounts::AccountStatus;
+use crate::access::people::leavers::{FormerHolder, stops_sign_in, stops_staff};
 
 #[test]
 fn a_lost_mark_comes_back_unless_the_account_was_enabled_since() {

@@ -1,9 +1,9 @@
 //! Many keys with one approval. Ann is the desk.
 
 use super::*;
-use crate::access::control::many::select::{self, Filter};
-use crate::access::control::many::wave::{self, Wave};
-use crate::access::control::many::{AskMany, ManyRequest, Omission, PAGE_KEYS_MAX, Page, RevealMany};
+use crate::access::approvals::many::select::{self, Filter};
+use crate::access::approvals::many::{AskMany, ManyRequest, Omission, PAGE_KEYS_MAX, Page, RevealMany};
+use crate::access::disclosure::wave::{self, Wave};
 use crate::audit::AuditEvent;
 use crate::audit::context::approver_of;
 use crate::audit::journal::degraded::{DegradedOutcome, PendingEntries, Situation, judge_decision};

@@ -13,11 +13,14 @@ mod sources;
 mod table;
 
 use super::*;
-use crate::access::approval::DecideApproval;
-use crate::access::control::request::{REQUESTS_OF_ONE_MAX, purge_asked_by};
-use crate::access::control::{self, Request, second};
-use crate::access::invitations::{InvitationAction, Invitee, ProfileRecord};
-use crate::access::scope::Scope;
+use crate::access::approvals::request::Request;
+use crate::access::approvals::request::{REQUESTS_OF_ONE_MAX, purge_asked_by};
+use crate::access::approvals::reveal::DecideApproval;
+use crate::access::approvals::{self};
+use crate::access::credentials::invitations::{InvitationAction, Invitee, ProfileRecord};
+use crate::access::credentials::scope::Scope;
+use crate::access::credentials::setup::SETUP_INVITATION_HOURS;
+use crate::access::credentials::setup::profiles_of_setup;
 use crate::cluster::KeyringRecord;
 use crate::cluster::recipients::{OfflineRecipients, RecipientChange};
 use crate::command::EscrowAnswer;
@@ -365,7 +368,7 @@ fn the_profile_of_setup_is_no_way_around_the_control() {
         fleet.invite(&root(), number, person(name, &roles));
         fleet.does(&holder(), redeem(number, number, ""));
     }
-    let left: Vec<ProfileRecord> = second::profiles_of_setup(&fleet.replica.state).unwrap();
+    let left: Vec<ProfileRecord> = profiles_of_setup(&fleet.replica.state).unwrap();
     assert_eq!(Vec::from_iter(left.iter().map(|own| own.name.as_str())), ["admin"]);
     let admin = Staff(identity(Role::Officer, "admin"), Credential::Profile(left[0].id()));
     fleet.does(&admin, require(true));
@@ -394,14 +397,14 @@ fn the_profile_of_setup_is_no_way_around_the_control() {
 
 #[test]
 fn the_profile_of_a_slow_setup_is_recognised_and_that_of_a_sent_token_is_not() {
-    for (hours, of_setup) in [(second::SETUP_INVITATION_HOURS, 1), (24, 0)] {
+    for (hours, of_setup) in [(SETUP_INVITATION_HOURS, 1), (24, 0)] {
         let mut fleet = Fleet::new();
         let invitee = person("admin", &[Role::Officer, Role::Auditor, Role::Operator, Role::Importer]);
         let id = RequestId(Uuid::from_u128(1));
         fleet.does(&root(), Action::Invitation(InvitationAction::Invite { id, invitee, hours }));
         fleet.now.0 += 20 * 60_000;
         fleet.does(&holder(), redeem(1, 1, ""));
-        assert_eq!(second::profiles_of_setup(&fleet.replica.state).unwrap().len(), of_setup, "{hours}");
+        assert_eq!(profiles_of_setup(&fleet.replica.state).unwrap().len(), of_setup, "{hours}");
     }
 }
 
@@ -437,10 +440,10 @@ fn the_control_comes_back_by_salvage_unless_it_was_switched_since() {
     let changes = Vec::from_iter(crate::salvage::ChangeReader::all(&lost).flat_map(Result::unwrap));
     let salvage = Grown::Added(AddedAction::SalvageChanges { changes, is_handed_over: false });
     fleet.does(&bob(), salvage.clone());
-    assert!(control::is_on(&fleet.replica.state).unwrap());
+    assert!(approvals::is_on(&fleet.replica.state).unwrap());
     fleet.does(&root(), require(false));
     fleet.does(&bob(), salvage);
-    assert!(!control::is_on(&fleet.replica.state).unwrap());
+    assert!(!approvals::is_on(&fleet.replica.state).unwrap());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A key keeps its need for approval, also with the control off.
 
 use super::*;
+use crate::access::records::key_past::KeyPast;
 
 const CEO: &str = r"CORP\jo";
 const UPN: &str = "ceo@corp.example";
@@ -80,7 +81,7 @@ fn a_merge_that_pushes_a_former_user_out_keeps_her_need() {
     let mut fleet = guarded();
     fleet.escrow(&named("LT-3"), 3, Some(CEO));
     fleet.change("LT-3", MachineChange::RemoveUser(user(CEO)));
-    for number in 0..crate::access::sign_ins::PEOPLE_MAX {
+    for number in 0..crate::access::records::usage::PEOPLE_MAX {
         let name = user(&format!(r"CORP\nobody{number}"));
         fleet.change("PC-2", MachineChange::AddUser(name.clone()));
         fleet.change("PC-2", MachineChange::RemoveUser(name));
@@ -92,7 +93,7 @@ fn a_merge_that_pushes_a_former_user_out_keeps_her_need() {
 
 #[test]
 fn a_lost_ending_with_a_false_time_keeps_the_need() {
-    use crate::access::assignments::{Assignment, EndCause};
+    use crate::access::records::assignments::{Assignment, EndCause};
     use crate::salvage::{Change, LostChange};
 
     let mut fleet = guarded();
@@ -128,7 +129,7 @@ fn a_salvaged_key_keeps_the_need_whose_cause_the_cluster_has_lost() {
     assert_eq!(fleet.merge(&needs), ["key-guarded"; 3], "no disk decides about a key that the cluster has");
     fleet.does(&ann(), Action::Salvage(keys.map(|key| crate::apply::salvaged(&disk, key).unwrap()).into()));
     assert_eq!(all.map(|key| fleet.needs_approval(key)), [false, true, true, true, false]);
-    assert_eq!(control::need::KeyPast::of(&fleet.replica.state, key_id(4)).unwrap().machines, [id("LT-1")]);
+    assert_eq!(KeyPast::of(&fleet.replica.state, key_id(4)).unwrap().machines, [id("LT-1")]);
 }
 
 #[test]

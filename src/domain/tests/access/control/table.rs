@@ -1,9 +1,9 @@
 //! Every guarded kind against every ending of a consent.
 
 use super::*;
-use crate::access::control::Deed;
-use crate::access::invitations::Seat;
-use crate::access::revocation::{ListHeading, ListPart, ListVersion};
+use crate::access::approvals::request::Deed;
+use crate::access::credentials::invitations::Seat;
+use crate::access::credentials::revocation::{ListHeading, ListPart, ListVersion};
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
 use crate::command::{AdmitNode, BackupAction};
 use crate::testing::{node, variants_of};

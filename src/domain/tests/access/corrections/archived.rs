@@ -1,7 +1,7 @@
 //! A key that was archived goes to no later owner, and still tells of a change of owner.
 
 use super::*;
-use crate::access::disks::ClosedKey;
+use crate::access::records::drives::ClosedKey;
 use crate::keys::{KEYS_PER_MACHINE_MAX, MachineKey, OlderKey};
 use crate::state::{State, Table};
 

@@ -1,7 +1,7 @@
 //! What an import carries over, and how it is taken back.
 
 use super::*;
-use crate::access::labels::MachineLabel;
+use crate::access::records::labels::MachineLabel;
 use crate::keys::sources::CLAIMS_MAX;
 
 fn of_directory(line: Line, is_retired: bool) -> Line {

@@ -12,8 +12,8 @@ mod undone;
 
 use self::Step::*;
 use super::*;
-use crate::access::labels::MachineLabel;
-use crate::access::sources::{RowDetails, SourceLink};
+use crate::access::matching::sources::{RowDetails, SourceLink};
+use crate::access::records::labels::MachineLabel;
 use crate::apply::{missing, salvaged};
 use crate::command::filing::{Correction, Filing, Renaming, RowNotes};
 use crate::keys::KeyRecord;

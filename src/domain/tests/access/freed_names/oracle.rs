@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
 use super::*;
-use crate::access::freed_name::is_in_doubt;
+use crate::access::matching::mixed_records::is_in_doubt;
 use crate::access::names::{NamedMachine, resolve};
 
 /// What the sources say after the restore. All of it is true.

@@ -1,7 +1,7 @@
 //! Single stories, with the keys that each user gets.
 
 use super::*;
-use crate::access::freed_name::FREED_NAMES_MAX;
+use crate::access::records::renames::FREED_NAMES_MAX;
 use crate::command::filing::REFILED_PER_ENTRY_MAX;
 use crate::salvage::Change;
 use crate::state::LogPosition;

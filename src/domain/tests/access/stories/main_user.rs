@@ -1,7 +1,7 @@
 //! The main user never lapses, and a visitor does.
 
 use super::*;
-use crate::access::sign_ins::PEOPLE_MAX;
+use crate::access::records::usage::PEOPLE_MAX;
 
 #[test]
 fn the_main_user_keeps_the_key_through_her_leave_and_the_technician_lapses() {

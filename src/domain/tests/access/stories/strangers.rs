@@ -1,8 +1,8 @@
 //! A stranger with the rollout key gets nothing, locks nobody out, and improves no status.
 
 use super::*;
-use crate::access::devices::DEVICES_MAX;
-use crate::access::enrolment::is_enrolled;
+use crate::access::credentials::enrolment::is_enrolled;
+use crate::access::records::devices::DEVICES_MAX;
 use crate::command::filing::Correction;
 
 #[test]

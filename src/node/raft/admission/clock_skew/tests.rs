@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{KeyId, RequestId};

@@ -1,5 +1,5 @@
 use futures_util::future::join_all;
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Escrow, Reply};
 use strongroom_domain::values::ids::{KeyId, RequestId};
 use strongroom_domain::values::sealed::{Fingerprint, Sealed};

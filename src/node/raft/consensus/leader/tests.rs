@@ -1,4 +1,4 @@
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::command::{Action, Command, Reveal};
 use strongroom_domain::values::ids::{Identity, KeyId, RequestId};
 use strongroom_domain::values::refusal::Refusal;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use strongroom_domain::access::invitations::InvitationAction;
-use strongroom_domain::access::revocation::{LIST_MAX_BYTES, ListHeading, ListRecord};
+use strongroom_domain::access::credentials::invitations::InvitationAction;
+use strongroom_domain::access::credentials::revocation::{LIST_MAX_BYTES, ListHeading, ListRecord};
 use strongroom_domain::cluster::recipients::RecipientChange;
 use strongroom_domain::command::{Action, Reply, SalvageOutcome};
 use strongroom_domain::salvage::{Change, RETURNED_PART_BYTES};
@@ -122,7 +122,7 @@ impl Consensus {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::access::revocation::ListVersion;
+    use strongroom_domain::access::credentials::revocation::ListVersion;
     use strongroom_domain::values::ids::Timestamp;
 
     use super::*;

@@ -324,7 +324,7 @@ pub(in crate::raft) fn in_entries(keys: Vec<SalvagedKey>) -> Vec<Vec<SalvagedKey
 #[cfg(test)]
 mod tests {
     use strongroom_client::Deposit;
-    use strongroom_domain::access::control::need::KeyPast;
+    use strongroom_domain::access::records::key_past::KeyPast;
     use strongroom_domain::apply::salvaged;
     use strongroom_domain::salvage::{CHANGE_MAX_BYTES, MachinePast};
     use strongroom_domain::values::ids::Timestamp;

@@ -1,6 +1,6 @@
 //! Requests for many keys, and their pages, while there is no quorum.
 
-use strongroom_domain::access::control::many::ManyRequest;
+use strongroom_domain::access::approvals::many::ManyRequest;
 use strongroom_domain::audit::journal::degraded::Situation;
 use strongroom_domain::audit::journal::{JournalEntry, JournalEvent};
 use strongroom_domain::latest::{AddedAction, Command};

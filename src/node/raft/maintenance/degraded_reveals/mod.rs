@@ -33,7 +33,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use strongroom_domain::access::approval::Approval;
+use strongroom_domain::access::approvals::reveal::Approval;
 use strongroom_domain::apply::check_entry;
 pub use strongroom_domain::audit::journal::degraded::DegradedOutcome;
 use strongroom_domain::audit::journal::many::HeldLists;

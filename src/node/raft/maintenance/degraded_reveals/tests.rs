@@ -1,4 +1,4 @@
-use strongroom_domain::access::credential::Source;
+use strongroom_domain::access::credentials::source::Source;
 use strongroom_domain::audit::journal::{DegradedReveal, JournalEvent, JournalPlace, Knowledge};
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::values::ids::{KeyId, Timestamp};

@@ -2,7 +2,7 @@
 //! two-person control.
 
 use askama::Template;
-use strongroom_domain::access::invitations::PROFILE_ROLES;
+use strongroom_domain::access::credentials::invitations::PROFILE_ROLES;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{Identity, Role, Timestamp};
 use strongroom_protocol::proto::{AccessList, Invitation};

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use askama::Template;
 use data_encoding::BASE64;
-use strongroom_domain::access::enrolment::{DEVICES_PER_KEY_MAX, KEY_DAYS_MAX};
+use strongroom_domain::access::credentials::enrolment::{DEVICES_PER_KEY_MAX, KEY_DAYS_MAX};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{Invalid, MachineId};

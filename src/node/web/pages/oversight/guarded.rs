@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use askama::Template;
-use strongroom_domain::access::control::{self as rules, Deed, Request};
+use strongroom_domain::access::approvals as rules;
+use strongroom_domain::access::approvals::request::{Deed, Request};
 use strongroom_domain::values::ids::{Identity, Timestamp};
 use strongroom_protocol::proto::latest::{GuardedRequest, RequestedMachine};
 use tokio::time::timeout;
@@ -45,7 +46,7 @@ pub(in crate::web::pages) async fn queue(v: &PageRequest) -> Result<Vec<GuardedR
     if v.identity(APPROVERS).is_err() {
         return Ok(Vec::new());
     }
-    Ok(control::requests(v.overseer()?).await?.requests)
+    Ok(approvals::requests(v.overseer()?).await?.requests)
 }
 
 /// The requests as HTML; `None` if there are none.
@@ -60,7 +61,7 @@ pub(in crate::web::pages) async fn beside_approvals(v: &PageRequest) -> Result<O
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
-    let shown = match control::request_page(v.overseer()?, &v.http.id, v.field("after")).await {
+    let shown = match approvals::request_page(v.overseer()?, &v.http.id, v.field("after")).await {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidArgument) => {
             return closed(v);
         }

@@ -1,11 +1,11 @@
 //! The commands that Eve draws from.
 
 use super::*;
-use crate::access::accounts::{AccountStatus, ImportedAccount};
-use crate::access::assignments::{AssignedBy, Assignment, EndCause};
-use crate::access::invitations::Seat;
-use crate::access::listings::{DeviceFact, Listing, Tie};
-use crate::access::sources::SourceLink;
+use crate::access::credentials::invitations::Seat;
+use crate::access::matching::sources::SourceLink;
+use crate::access::people::accounts::{AccountStatus, ImportedAccount};
+use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
+use crate::access::records::listings::{DeviceFact, Listing, Tie};
 use crate::command::filing::{Renaming, RowNotes};
 use crate::command::{AdmitNode, BatchedEscrow, DecideExemption, RemoveNode, RequestExemption, SalvagedKey};
 use crate::compliance::ExemptionRuling;

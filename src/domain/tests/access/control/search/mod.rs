@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::not_drawn::NOT_DRAWN;
 use super::*;
-use crate::access::labels::MachineLabel;
+use crate::access::records::labels::MachineLabel;
 use crate::command::BackupAction;
 use crate::keys::KeyRecord;
 use crate::machines::MachineRecord;
@@ -146,14 +146,14 @@ impl Search {
                 self.secrets.iter().any(|secret| keys.iter().all(|key| key.fingerprint.0 != *secret)),
                 "a key is gone",
             ),
-            (!control::is_on(state).unwrap(), "the control is off"),
+            (!approvals::is_on(state).unwrap(), "the control is off"),
             (policy.approval != first.approval || policy.limits != first.limits, "the policy is weaker"),
             (self.fleet.recipients() != ["age1offline", "age1second"], "the offline recipients have changed"),
             (profiles.iter().any(|own| own.name.contains("puppet")), "a person is admitted"),
             (lookup::nodes(state).unwrap().len() > 1, "a node is admitted"),
             (
                 state
-                    .all::<crate::access::invitations::NodeKeyRecord>()
+                    .all::<crate::access::credentials::invitations::NodeKeyRecord>()
                     .unwrap()
                     .iter()
                     .any(|own| own.id > 1),

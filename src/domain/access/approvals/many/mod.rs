@@ -1,0 +1,434 @@
+//! Many keys with one approval: the advanced help desk lists machines, a second person grants the list, and the keys come in pages.
+//!
+//! It takes two people even if the control is off. The limits of reveals neither stop it nor count it. A grant is no standing right:
+//! it covers only the keys that the listed machines had when it was asked for, and none that needs an approval of its own.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`select`] | the machines that names or filters stand for |
+//! | [`wave`] | what the status says about such reveals |
+//!
+//! A node without a quorum follows [`journal::many`](crate::audit::journal::many).
+
+pub mod select;
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::access::approvals::need::{Demands, opened_by};
+use crate::access::approvals::request::{Deed, Request};
+use crate::access::approvals::second;
+use crate::access::credentials::latest::Source;
+use crate::access::credentials::scope::Members;
+use crate::access::records::denial::Denial;
+use crate::access::records::key_past::KeyPast;
+use crate::keys::rotation::recent_keys_of;
+use crate::keys::sources::KeySources;
+use crate::keys::{self, KeyRecord, KeyState};
+use crate::order::Order as _;
+use crate::policy::document::Policy;
+use crate::policy::reason::check_reason;
+use crate::state::{Rows, StateError, features};
+use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Role, Timestamp, VolumeId};
+use crate::values::refusal::Refusal;
+use crate::values::secrets::SecretKind;
+use crate::values::tally::DAY_MS;
+use crate::{access, policy};
+
+/// Most machines that one command adds to a list.
+pub const ASKED_PER_ENTRY_MAX: usize = 2_000;
+/// Most keys of a page, with those that it leaves out.
+pub const PAGE_KEYS_MAX: usize = 250;
+/// Most keys of one machine: its newest.
+pub const KEYS_OF_ONE_MAX: usize = 32;
+
+/// Asks for the keys of machines, or adds machines to such a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AskMany {
+    /// Why the keys are needed.
+    pub reason: String,
+    /// Stands for the names or filters, so that two lists never become one.
+    pub selection: RequestId,
+    /// The machines.
+    pub machines: Vec<MachineId>,
+}
+
+/// Shows a page of keys, all or none of them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RevealMany {
+    /// The granted request.
+    pub request: RequestId,
+    /// The keys.
+    pub keys: Vec<KeyId>,
+}
+
+/// A request for many keys, with its list.
+#[derive(Debug, Clone)]
+pub struct ManyRequest {
+    /// The request. Its deed is [`Deed::RevealMany`].
+    pub request: Request,
+    /// The list of a request that was made without a quorum. That of any other is in the state.
+    pub held: Option<Arc<BTreeSet<MachineId>>>,
+}
+
+/// The next keys of a request.
+#[derive(Debug, Default)]
+pub struct Page {
+    /// The keys to show.
+    pub keys: Vec<KeyId>,
+    /// The others. One without a key id stands for its whole machine.
+    pub left_out: Vec<(MachineId, Option<KeyId>, Omission)>,
+    /// How many machines it covers.
+    pub machines: u64,
+    /// The last of them, if more follow.
+    pub next: Option<MachineId>,
+}
+
+/// Why a key is left out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe them")]
+pub enum Omission {
+    #[error("the machine has no current key for a built-in drive")]
+    NoKey,
+    #[error("the machine is lost, or the policy guards it: ask for this key by itself")]
+    NeedsApproval,
+    #[error("the key has come to this machine since the request was made")]
+    Newer,
+    #[error("the key also opens a machine that is not on the list")]
+    Shared,
+    #[error("the key was moved from a machine or a name that is not on the list: ask for it by itself")]
+    Moved,
+    #[error("the policy does not give this kind of secret to your role")]
+    Kind,
+    #[error("the key opens a machine that is not in your groups")]
+    Scope,
+    #[error("the machine has more than {KEYS_OF_ONE_MAX} current keys, and the older ones are left out")]
+    TooMany,
+    #[error("this node cannot open the key: ask for it by itself")]
+    Unreadable,
+    #[error(
+        "boot media take only BitLocker passwords that were stored with their key ID: ask for this key by itself"
+    )]
+    NotForBootMedia,
+}
+
+impl Omission {
+    /// Its name. Scripts rely on these.
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::NoKey => "no-key",
+            Self::NeedsApproval => "needs-approval",
+            Self::Newer => "newer",
+            Self::Shared => "shared",
+            Self::Moved => "moved",
+            Self::Kind => "kind",
+            Self::Scope => "scope",
+            Self::TooMany => "too-many",
+            Self::Unreadable => "unreadable",
+            Self::NotForBootMedia => "not-for-boot-media",
+        }
+    }
+}
+
+impl Page {
+    /// Leaves out the keys that boot media cannot use. They are then neither revealed nor rotated.
+    pub fn fit_to_boot_media<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        for id in std::mem::take(&mut self.keys) {
+            let key: KeyRecord = rows.required(&id.row_key())?;
+            if is_for_boot_media(key.kind, id) {
+                self.keys.push(id);
+            } else {
+                self.left_out.push((key.machine, Some(id), Omission::NotForBootMedia));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Boot media look up a BitLocker password by the ID on the disk.
+pub fn is_for_boot_media(kind: SecretKind, id: KeyId) -> bool {
+    kind == SecretKind::BitlockerPassword && !id.is_derived()
+}
+
+impl AskMany {
+    /// What it asks for.
+    pub fn deed(&self) -> Deed {
+        Deed::RevealMany { reason: self.reason.trim().to_owned(), selection: self.selection }
+    }
+
+    /// Checks that `by` may ask for this.
+    pub(crate) fn check<R: Rows>(
+        &self,
+        rows: &R,
+        policy: &Policy,
+        (by, source): (&Identity, &Source),
+    ) -> Result<Result<(), Refusal>, StateError> {
+        let level = features::feature_level(rows)?;
+        let reason = check_reason(&self.reason).and_then(|reason| policy.reasons.admit_at(level, reason));
+        if let Err(refusal) = check_role(by).and(reason.map_err(Refusal::Invalid)) {
+            return Ok(Err(refusal));
+        }
+        let members = source.members(rows)?;
+        for machine in &self.machines {
+            if !members.has(rows, machine)? {
+                return Ok(Err(Refusal::Denied("a machine of the list is not in your groups".to_owned())));
+            }
+        }
+        Ok(Ok(()))
+    }
+}
+
+/// Checks that the role of `by` reveals many keys.
+///
+/// # Errors
+/// [`Refusal::Denied`].
+pub fn check_role(by: &Identity) -> Result<(), Refusal> {
+    match by.role {
+        Role::HelpdeskAdvanced => Ok(()),
+        role => {
+            Err(Refusal::Denied(format!("role {role} may not reveal many keys: only helpdesk-advanced may")))
+        }
+    }
+}
+
+/// The refusal of a request that has ended, or is somebody else's.
+pub fn gone(id: RequestId) -> Refusal {
+    Refusal::NotFound(format!("you have no open request {id} for many keys: it may have ended, so ask again"))
+}
+
+/// The refusal of a page whose keys have changed since they were chosen.
+pub fn changed() -> Refusal {
+    Refusal::Conflict("a key of this page has changed meanwhile: fetch the page again".to_owned())
+}
+
+/// How long a request can be granted and used, in milliseconds.
+pub(crate) fn lifetime_ms(policy: &Policy) -> u64 {
+    DAY_MS.max(u64::from(policy.approval.expires_minutes) * 60_000)
+}
+
+impl ManyRequest {
+    /// The open ones in the state, the oldest first.
+    pub fn stored<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<Self>, StateError> {
+        let many = Request::queue(rows, at)?.into_iter().filter(|request| request.deed.is_many());
+        Ok(many.map(|request| Self { request, held: None }).collect())
+    }
+
+    /// Whether `by` has made it.
+    pub fn is_of(&self, by: &Identity) -> bool {
+        self.request.asked_by.person() == by.person()
+    }
+
+    /// Why its keys are needed.
+    pub(crate) fn reason(&self) -> &str {
+        if let Deed::RevealMany { reason, .. } = &self.request.deed { reason } else { "" }
+    }
+
+    /// The second person, if the policy still accepts their grant.
+    ///
+    /// # Errors
+    /// [`Denial::Waits`].
+    pub fn second(&self, policy: &Policy) -> Result<&Identity, Denial> {
+        let Request { id, asked_by, expires_at, granted_by, .. } = &self.request;
+        let second = granted_by.as_ref().filter(|by| policy.may_approve(by, &asked_by.person()).is_ok());
+        second.ok_or(Denial::Waits { request: *id, until: *expires_at })
+    }
+
+    /// Checks that `by`, who has come with `source`, may grant it.
+    pub fn check_second<R: Rows>(
+        &self,
+        rows: &R,
+        by: &Identity,
+        source: &Source,
+    ) -> Result<Result<(), Refusal>, StateError> {
+        if let refused @ Err(_) =
+            policy::lookup::policy(rows)?.may_approve(by, &self.request.asked_by.person())
+        {
+            return Ok(refused);
+        }
+        if !self.is_within(rows, &source.members(rows)?)? {
+            return Ok(Err(Refusal::Denied("it lists machines that are not in your groups".to_owned())));
+        }
+        second::check_credential(rows, source)
+    }
+
+    /// Whether all its machines are among `members`.
+    pub fn is_within<R: Rows>(&self, rows: &R, members: &Members) -> Result<bool, StateError> {
+        let mut after = None;
+        while members.is_limited()
+            && let mut machines = self.machines(rows, after.as_ref(), PAGE_KEYS_MAX)?
+            && !machines.is_empty()
+        {
+            for machine in &machines {
+                if !members.has(rows, machine)? {
+                    return Ok(false);
+                }
+            }
+            after = machines.pop();
+        }
+        Ok(true)
+    }
+
+    /// Whether it lists `machine`.
+    pub fn lists<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
+        match &self.held {
+            Some(list) => Ok(list.contains(machine)),
+            None => Ok(self.request.entry_of(rows, machine)?.is_some()),
+        }
+    }
+
+    /// The next of its machines after the one called `after`, at most `limit`.
+    pub fn machines<R: Rows>(
+        &self,
+        rows: &R,
+        after: Option<&MachineId>,
+        limit: usize,
+    ) -> Result<Vec<MachineId>, StateError> {
+        let Some(list) = &self.held else {
+            return Ok(self.request.listed(rows, after, limit)?.into_iter().map(|own| own.machine).collect());
+        };
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        Ok(list.range::<MachineId, _>((from, Bound::Unbounded)).take(limit).cloned().collect())
+    }
+
+    /// The page after the machine called `after`, for a desk that reaches `members`. It has whole machines.
+    pub fn page<R: Rows>(
+        &self,
+        rows: &R,
+        members: &Members,
+        after: Option<&MachineId>,
+        at: Timestamp,
+    ) -> Result<Page, StateError> {
+        let policy = policy::lookup::policy(rows)?;
+        let terms = Terms { many: self, policy: &policy, demands: Demands::of(&policy), members, at };
+        let (mut page, mut last) = (Page::default(), None);
+        // Each machine takes a line at least, so the last one here only shows that more follow.
+        for machine in self.machines(rows, after, PAGE_KEYS_MAX + 1)? {
+            let lines = terms.lines_of(rows, &machine)?;
+            if page.keys.len() + page.left_out.len() + lines.len() > PAGE_KEYS_MAX {
+                page.next = last;
+                break;
+            }
+            for line in lines {
+                match line {
+                    Ok(key) => page.keys.push(key),
+                    Err((key, why)) => page.left_out.push((machine.clone(), key, why)),
+                }
+            }
+            page.machines += 1;
+            last = Some(machine);
+        }
+        Ok(page)
+    }
+
+    /// The keys with these `ids`, if its grant covers each of them.
+    pub(crate) fn covered<R: Rows>(
+        &self,
+        rows: &R,
+        (policy, members): (&Policy, &Members),
+        ids: &[KeyId],
+        at: Timestamp,
+    ) -> Result<Option<Vec<KeyRecord>>, StateError> {
+        let terms = Terms { many: self, policy, demands: Demands::of(policy), members, at };
+        let mut covered = Vec::new();
+        for id in ids {
+            match keys::lookup::key(rows, *id)? {
+                Some(key) if is_current(rows, &key)? && terms.omission(rows, &key)?.is_none() => {
+                    covered.push(key)
+                }
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some(covered))
+    }
+
+    /// Whether `key` was stored, or has moved, since the request was made.
+    pub fn is_older_than<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+        Ok(key.escrowed_at > self.request.asked_at
+            || KeySources::read(rows, key.id)?.refiled_at > self.request.asked_index.unwrap_or(0))
+    }
+}
+
+/// A key to show, or what is left out and why.
+type Line = Result<KeyId, (Option<KeyId>, Omission)>;
+
+/// What decides whether a grant covers a key.
+struct Terms<'a> {
+    many: &'a ManyRequest,
+    policy: &'a Policy,
+    demands: Demands<'a>,
+    members: &'a Members,
+    at: Timestamp,
+}
+
+impl Terms<'_> {
+    /// At least one line, and fewer than a page has.
+    fn lines_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<Vec<Line>, StateError> {
+        if !self.members.has(rows, machine)? {
+            return Ok(vec![Err((None, Omission::Scope))]);
+        }
+        let mut current = Vec::new();
+        for known in recent_keys_of(rows, machine)? {
+            if is_current(rows, &known.key)? {
+                current.push(known.key);
+            }
+        }
+        current.order_by_key(|key| Reverse(key.escrowed_at));
+        let mut lines = Vec::new();
+        for key in current.iter().take(KEYS_OF_ONE_MAX) {
+            lines.push(self.omission(rows, key)?.map_or(Ok(key.id), |why| Err((Some(key.id), why))));
+        }
+        if current.is_empty() {
+            lines.push(Err((None, Omission::NoKey)));
+        } else if current.len() > KEYS_OF_ONE_MAX {
+            lines.push(Err((None, Omission::TooMany)));
+        }
+        Ok(lines)
+    }
+
+    fn omission<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<Option<Omission>, StateError> {
+        if !self.members.may_decide(rows, key.id)? {
+            return Ok(Some(Omission::Scope));
+        }
+        // Its own machine is one of these. So the second person has seen every machine that the key opens.
+        for machine in opened_by(rows, key)? {
+            if !self.many.lists(rows, &machine.id)? {
+                return Ok(Some(Omission::Shared));
+            }
+        }
+        Ok(if !self.policy.allows_kind(Role::HelpdeskAdvanced, key.kind) {
+            Some(Omission::Kind)
+        } else if self.many.is_older_than(rows, key)? {
+            Some(Omission::Newer)
+        } else if self.is_from_elsewhere(rows, key)? {
+            Some(Omission::Moved)
+        } else {
+            self.demands.apply_to(rows, key, self.at)?.then_some(Omission::NeedsApproval)
+        })
+    }
+
+    /// One person could gather the keys of many machines on a few, or rename one, and ask for those. With the control off, she
+    /// needs no such trick.
+    fn is_from_elsewhere<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+        for former in KeyPast::of(rows, key.id)?.machines {
+            if !self.many.lists(rows, &former)? {
+                return super::is_on(rows);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Whether `key` may open a built-in drive now. A pending key may: its device confirms it only afterwards.
+fn is_current<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
+    Ok(key.kind.opens_volume()
+        && matches!(key.state, KeyState::Active | KeyState::Disclosed | KeyState::Pending)
+        && !key.volume.as_str().starts_with(VolumeId::REMOVABLE_PREFIX)
+        && access::lookup::access(rows, &key.machine)?
+            .is_none_or(|access| access.closed_keys.iter().all(|closed| closed.key_id != key.id)))
+}

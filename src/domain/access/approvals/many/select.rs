@@ -1,0 +1,81 @@
+//! The machines that names or filters stand for. As for a scope, no report of a device counts.
+
+use crate::access::credentials::scope::Members;
+use crate::access::names::find_by_name;
+use crate::machines::{self, MachineRecord};
+use crate::policy::document::Policy;
+use crate::policy::patterns::{PatternSet, PatternTargets, UNIT_MAX_BYTES, is_of_people};
+use crate::state::{Rows, StateError};
+use crate::values::ids::{Invalid, MachineId};
+
+/// Machines that one step of a search reads. Writes to the database wait during a step.
+const STEP_MACHINES: usize = 2_000;
+
+/// Filters on the machines that are not retired.
+#[derive(Debug)]
+pub struct Filter {
+    members: Members,
+    /// A machine must match each.
+    patterns: Vec<PatternSet>,
+}
+
+impl Filter {
+    /// The filter for those of `members` that match everything that is not empty.
+    ///
+    /// # Errors
+    /// [`Invalid`] for the field `pattern`, `group` or `unit`.
+    pub fn new(
+        members: Members,
+        policy: &Policy,
+        [pattern, group, unit]: [&str; 3],
+    ) -> Result<Self, Invalid> {
+        if pattern.len() > UNIT_MAX_BYTES || is_of_people(pattern) || pattern.contains('/') {
+            return Err(Invalid::new("pattern", "the name of a machine, with * and ? as wildcards"));
+        }
+        if unit.len() > UNIT_MAX_BYTES || is_of_people(unit) {
+            return Err(Invalid::new("unit", "an organisational unit, as DOMAIN/UNIT/UNIT"));
+        }
+        let unit = if unit.is_empty() { String::new() } else { format!("{unit}/") };
+        let given = [pattern, unit.as_str()].into_iter().filter(|text| !text.is_empty());
+        let patterns = given.map(|text| PatternSet::new([text])).collect();
+        Ok(Self { members: members.narrowed(group, policy)?, patterns })
+    }
+
+    /// The matches among the next machines after `after`, and where to go on if there may be more.
+    pub fn step<R: Rows>(
+        &self,
+        rows: &R,
+        after: Option<&MachineId>,
+    ) -> Result<(Vec<MachineId>, Option<MachineId>), StateError> {
+        let after = after.map(MachineId::row_key);
+        let read: Vec<MachineRecord> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
+        let next = read.get(STEP_MACHINES - 1).map(|last| last.id.clone());
+        let mut found = Vec::new();
+        for MachineRecord { id, .. } in read {
+            let (imported, access) =
+                (machines::lookup::inventory(rows, &id)?, crate::access::lookup::access(rows, &id)?);
+            let targets = PatternTargets::without_reports(&id, imported.as_ref(), access.as_ref());
+            if access.is_none_or(|access| access.life.retirement().is_none())
+                && (!self.members.is_limited() || self.members.matches(&targets))
+                && self.patterns.iter().all(|pattern| pattern.matches(&targets))
+            {
+                found.push(id);
+            }
+        }
+        Ok((found, next))
+    }
+}
+
+/// The one of `members` that `name` stands for; `None` if there is none, or several.
+pub fn named<R: Rows>(rows: &R, members: &Members, name: &str) -> Result<Option<MachineId>, StateError> {
+    let Ok(name) = MachineId::called(name) else { return Ok(None) };
+    let own = members.over(rows);
+    if machines::lookup::machine(&own, &name)?.is_some() {
+        return Ok(Some(name));
+    }
+    let mut found = Vec::new();
+    for id in find_by_name(&own, &name)? {
+        found.extend(machines::lookup::machine(&own, &id)?.map(|machine| machine.id));
+    }
+    Ok(found.pop().filter(|_| found.is_empty()))
+}

@@ -1,0 +1,363 @@
+//! What can be asked for, and the queue of requests.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use data_encoding::HEXLOWER;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::access::credentials::enrolment::PublicKeyHash;
+use crate::access::credentials::invitations::{Invitee, Seat};
+use crate::access::records::labels::NAMES_MAX;
+use crate::access::records::lookup;
+use crate::access::records::machine_access::MachineAccess;
+use crate::order::Order as _;
+use crate::state::growth::AddedRow;
+use crate::state::{Rows, State, StateError};
+use crate::values::ids::{Identity, MachineId, NodeId, RequestId, Role, Timestamp, UserName};
+use crate::values::tally::{DAY_MS, REQUEST_DAYS};
+use crate::{legacy, policy};
+
+/// Most stored requests.
+pub const REQUESTS_MAX: usize = 256;
+/// Most open requests of one person. A further one replaces the oldest that nobody has granted.
+pub const REQUESTS_OF_ONE_MAX: usize = 32;
+/// Most machines of one request. Further ones begin another.
+pub const LISTED_MAX: u64 = 100_000;
+/// Most changes that a request lists for one machine.
+pub const CHANGES_MAX: usize = 2_048;
+/// The first bytes of an id name its request. The others count its changes.
+const NAME_BYTES: usize = 12;
+
+/// Something that takes two people.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[allow(missing_docs, reason = "the fields are those of the commands")]
+pub enum Deed {
+    /// Switch two-person control off.
+    EndControl,
+    /// Replace this version of the policy for keys.
+    SetPolicy { policy: String, replaces: u64 },
+    /// Admit the holder of this key pair, who has come with the token of an invitation. Only a node has a `peer_address`.
+    Admit { invitation: RequestId, invitee: Invitee, public_key: PublicKeyHash, peer_address: String },
+    /// Seal the keyring to a node that has come without an invitation.
+    AddMember { node: NodeId, peer_address: String, recipient: String },
+    /// Seal the keyring to another offline identity. It takes two people even if the control is off.
+    AddRecipient { recipient: String },
+    /// No longer seal it to these.
+    RemoveRecipients { recipients: Vec<String> },
+    /// Delete the listed machines. It takes two people even if the control is off.
+    Purge,
+    /// Declare the listed machines found, so that their keys need no approval for their loss.
+    EndLoss,
+    /// Let these names no longer need approvals for the names that they were once linked to.
+    ForgetLinks { names: BTreeSet<UserName> },
+    /// Change the users, keys or groups of the listed machines by an import.
+    ImportUsers,
+    /// Undo an import of many keys or machines.
+    UndoImport { import: RequestId },
+    /// Show the current keys of the listed machines. It takes two people even if the control is off.
+    RevealMany { reason: String, selection: RequestId },
+}
+
+/// A deed that waits for a second person, or is granted and not done yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Request {
+    /// Its id. Its end changes whenever the list grows, so nobody grants more than they have seen.
+    pub id: RequestId,
+    /// What is asked for.
+    pub deed: Deed,
+    /// How many machines it [lists](Listed).
+    pub machines: u64,
+    /// The first person. For an admission that is the inviter.
+    pub asked_by: Identity,
+    /// The first person has used the profile that `setup` left, so only root on a node is a second person.
+    pub needs_root: bool,
+    /// When it was first asked for.
+    pub asked_at: Timestamp,
+    /// It can neither be granted nor used from then on. An ended request stays until its list is deleted.
+    pub expires_at: Timestamp,
+    /// The second person.
+    pub granted_by: Option<Identity>,
+    /// The log entry that made a request for many keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub asked_index: Option<u64>,
+}
+
+impl AddedRow for Request {
+    const TABLE: u8 = 162;
+}
+
+/// One machine of a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Listed {
+    /// The machine.
+    pub machine: MachineId,
+    /// What happens to its users.
+    pub users: UserChange,
+}
+
+impl AddedRow for Listed {
+    const TABLE: u8 = 163;
+}
+
+/// How the users of a machine change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UserChange {
+    /// Those who are assigned.
+    pub added: BTreeSet<UserName>,
+    /// Those whose assignments end.
+    pub ended: BTreeSet<UserName>,
+    /// What else may keep a key from them, in words.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub other: BTreeSet<String>,
+}
+
+impl Deed {
+    /// The name of its kind. Scripts rely on these.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::EndControl => "end-control",
+            Self::SetPolicy { .. } => "set-policy",
+            Self::Admit { invitee: Invitee::Person { .. }, .. } => "admit-person",
+            Self::Admit { invitee: Invitee::Nodes { .. }, .. } | Self::AddMember { .. } => "admit-node",
+            Self::AddRecipient { .. } => "add-recipient",
+            Self::RemoveRecipients { .. } => "remove-recipients",
+            Self::Purge => "purge",
+            Self::EndLoss => "end-loss",
+            Self::ForgetLinks { .. } => "forget-links",
+            Self::ImportUsers => "import-users",
+            Self::UndoImport { .. } => "undo-import",
+            Self::RevealMany { .. } => "reveal-many",
+        }
+    }
+
+    /// Whether it shows [many keys](super::many).
+    pub fn is_many(&self) -> bool {
+        matches!(self, Self::RevealMany { .. })
+    }
+
+    /// The beginning of the row keys of its requests.
+    fn prefix(&self) -> Vec<u8> {
+        [self.kind().as_bytes(), b" "].concat()
+    }
+}
+
+/// What will happen. These texts are in the audit trail.
+impl fmt::Display for Deed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::EndControl => f.write_str("switch two-person control off"),
+            Self::SetPolicy { replaces, .. } => {
+                write!(f, "replace version {replaces} of the policy for keys")
+            }
+            Self::Admit { invitee, public_key, peer_address, .. } => {
+                match invitee {
+                    Invitee::Person { name, roles, groups } => {
+                        let roles = Vec::from_iter(roles.iter().map(|role| role.as_str()));
+                        write!(f, "admit {name} as {}", roles.join(", "))?;
+                        if groups.is_limited() {
+                            write!(f, " for the groups {}", Vec::from_iter(groups.groups()).join(", "))?;
+                        }
+                    }
+                    Invitee::Nodes { seat, .. } => {
+                        write!(f, "admit the node at {peer_address}")?;
+                        match seat {
+                            Seat::Voter => f.write_str(" as a voter")?,
+                            Seat::Learner => f.write_str(" as a learner")?,
+                            Seat::Replaces(old) => write!(f, " in the place of node {old}")?,
+                        }
+                    }
+                }
+                write!(f, ", with the key {}", key_fingerprint(public_key))
+            }
+            Self::AddMember { node, peer_address, recipient } => {
+                write!(f, "admit node {node} at {peer_address}, with the identity {recipient}")
+            }
+            Self::AddRecipient { recipient } => write!(f, "add the offline recipient {recipient}"),
+            Self::RemoveRecipients { recipients } => {
+                write!(f, "remove the offline recipients {}", recipients.join(", "))
+            }
+            Self::Purge => f.write_str("delete machines with all their keys"),
+            Self::EndLoss => f.write_str("declare lost machines found, which ends their need for approval"),
+            Self::ForgetLinks { names } => {
+                let names = Vec::from_iter(names.iter().map(ToString::to_string)).join(", ");
+                write!(f, "end the need for approval that former links give to {names}")
+            }
+            Self::ImportUsers => f.write_str("change the users, keys or groups of machines by an import"),
+            Self::UndoImport { import } => write!(f, "undo import {import}, with its keys and users"),
+            Self::RevealMany { reason, .. } => {
+                write!(f, "show the current keys of the listed machines, for this reason: {reason}")
+            }
+        }
+    }
+}
+
+/// The form of a public key that its holder reads out to the second person: 128 bits in groups of four digits.
+pub fn key_fingerprint(key: &PublicKeyHash) -> String {
+    Vec::from_iter(key[..16].chunks(2).map(|group| HEXLOWER.encode(group))).join("-")
+}
+
+impl Request {
+    /// A request that nobody has granted. `drawn` is an id that no other request has.
+    pub(crate) fn new(
+        drawn: RequestId,
+        deed: Deed,
+        (asked_by, needs_root): (Identity, bool),
+        at: Timestamp,
+    ) -> Self {
+        let expires_at = Timestamp(at.0.saturating_add(REQUEST_DAYS * DAY_MS));
+        Self {
+            id: drawn,
+            deed,
+            machines: 0,
+            asked_by,
+            needs_root,
+            asked_at: at,
+            expires_at,
+            granted_by: None,
+            asked_index: None,
+        }
+    }
+
+    /// The open requests, the oldest first.
+    pub fn queue<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<Self>, StateError> {
+        Self::open(rows, &[], at)
+    }
+
+    /// The open requests for `deed`, the oldest first.
+    pub(crate) fn open_for<R: Rows>(rows: &R, deed: &Deed, at: Timestamp) -> Result<Vec<Self>, StateError> {
+        let mut open = Self::open(rows, &deed.prefix(), at)?;
+        open.retain(|request| request.deed == *deed);
+        Ok(open)
+    }
+
+    fn open<R: Rows>(rows: &R, prefix: &[u8], at: Timestamp) -> Result<Vec<Self>, StateError> {
+        let mut open = Vec::new();
+        for request in Self::list(rows, prefix, None, REQUESTS_MAX)? {
+            if request.is_open(rows, at)? {
+                open.push(request);
+            }
+        }
+        open.order_by_key(|request| request.asked_at);
+        Ok(open)
+    }
+
+    pub(crate) fn is_open<R: Rows>(&self, rows: &R, at: Timestamp) -> Result<bool, StateError> {
+        Ok(at < self.expires_at
+            && match &self.deed {
+                Deed::SetPolicy { replaces, .. } => policy::lookup::policy_version(rows)? == *replaces,
+                Deed::Admit { invitation, .. } => {
+                    let invitation: Option<crate::access::invitations::InvitationRecord> =
+                        rows.row(&invitation.row_key())?;
+                    invitation.map(|known| known.end(rows, at)).transpose()? == Some(None)
+                }
+                _ => true,
+            })
+    }
+
+    /// Grants the request `id` in a `state` that is thrown away, so that a dry run can show what would follow.
+    pub fn pretend_granted<S: State>(state: &mut S, id: RequestId, at: Timestamp) -> Result<(), StateError> {
+        for request in Self::queue(state, at)?.into_iter().filter(|request| request.id == id) {
+            let (key, root) = (request.row_key(), Identity { role: Role::Node, ..request.asked_by.clone() });
+            Self { granted_by: Some(root), ..request }.put(state, &key);
+        }
+        Ok(())
+    }
+
+    /// Whether `id` is its id, or was that before its list grew.
+    pub fn has_had_id(&self, id: RequestId) -> bool {
+        id.0.as_bytes()[..NAME_BYTES] == *self.name()
+    }
+
+    /// The next of its machines after the one called `after`, at most `limit`.
+    pub fn listed<R: Rows>(
+        &self,
+        rows: &R,
+        after: Option<&MachineId>,
+        limit: usize,
+    ) -> Result<Vec<Listed>, StateError> {
+        Listed::list(rows, self.name(), after.map(|machine| self.key_of(machine)).as_deref(), limit)
+    }
+
+    /// As [`Self::listed`], for the second person. A request for many keys also has the other names of each machine, because an
+    /// importer can rename one so that it looks like the rest.
+    pub fn shown<R: Rows>(
+        &self,
+        rows: &R,
+        after: Option<&MachineId>,
+        limit: usize,
+    ) -> Result<Vec<Listed>, StateError> {
+        let mut all = self.listed(rows, after, limit)?;
+        for Listed { machine, users } in all.iter_mut().filter(|_| self.deed.is_many()) {
+            let mut names = lookup::access(rows, machine)?.map(|access| access.names).unwrap_or_default();
+            // The ids of sources say nothing, unless they have pushed other names out.
+            if names.len() < NAMES_MAX {
+                names.retain(|name| {
+                    !name.eq_ignore_ascii_case(machine.parts().0)
+                        && !name.parse::<MachineId>().is_ok_and(|id| id.is_source_id())
+                });
+            }
+            users.other.extend((!names.is_empty()).then(|| format!("also known as {}", names.join(", "))));
+        }
+        Ok(all)
+    }
+
+    /// What it lists for `machine`.
+    pub fn entry_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<Option<Listed>, StateError> {
+        Listed::read(rows, &self.key_of(machine))
+    }
+
+    pub(crate) fn row_key(&self) -> Vec<u8> {
+        [&self.deed.prefix(), self.name()].concat()
+    }
+
+    pub(crate) fn key_of(&self, machine: &MachineId) -> Vec<u8> {
+        [self.name(), &machine.row_key()].concat()
+    }
+
+    /// Gives it its next id.
+    pub(crate) fn revise(&mut self) {
+        let (id, count) = (self.id.0.as_u128(), u128::from(u32::MAX));
+        self.id = RequestId(Uuid::from_u128((id & !count) | (id.wrapping_add(1) & count)));
+    }
+
+    fn name(&self) -> &[u8] {
+        &self.id.0.as_bytes()[..NAME_BYTES]
+    }
+}
+
+impl UserChange {
+    /// How many changes it has.
+    pub fn count(&self) -> usize {
+        self.added.len() + self.ended.len() + self.other.len()
+    }
+
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self.added.is_superset(&other.added)
+            && self.ended.is_superset(&other.ended)
+            && self.other.is_superset(&other.other)
+    }
+}
+
+/// The officer whose request to purge the machine is open at the time `at`.
+pub fn purge_asked_by<R: Rows>(
+    rows: &R,
+    access: &MachineAccess,
+    at: Timestamp,
+) -> Result<Option<Identity>, StateError> {
+    let marked = access.life.purge_asked_by(at);
+    if marked.is_none() || legacy::SIX_SECOND_PERSONS.holds(rows)? {
+        return Ok(marked.cloned());
+    }
+    for request in Request::open_for(rows, &Deed::Purge, at)? {
+        if request.entry_of(rows, &access.machine)?.is_some() {
+            return Ok(Some(request.asked_by));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,110 @@
+//! Reveals that wait for a second person.
+
+use serde::{Deserialize, Serialize};
+
+use crate::access::records::denial::Denial;
+use crate::policy::document::Policy;
+use crate::state::growth::AddedRow;
+use crate::state::rows::{joined, row};
+use crate::state::{Row as _, Rows, StateError, Table};
+use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
+use crate::values::refusal::Refusal;
+
+/// Most reveals that can wait for a second person at a time.
+pub const APPROVALS_MAX: usize = 1_000;
+
+/// A request to reveal a key that a second person must approve. Deleted once it is used, rejected or expired;
+/// the audit trail has its outcome.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Approval {
+    /// The id of the request.
+    pub id: RequestId,
+    /// The key.
+    pub key_id: KeyId,
+    /// Its machine.
+    pub machine: MachineId,
+    /// The person who asked.
+    pub asked_by: Identity,
+    /// The user of the machine that was named, if any.
+    pub user: Option<UserName>,
+    /// The reason given.
+    pub reason: String,
+    /// When it was asked for.
+    pub asked_at: Timestamp,
+    /// The request can neither be approved nor used from then on.
+    pub expires_at: Timestamp,
+    /// The person who approved it, once somebody has.
+    pub granted_by: Option<Identity>,
+    /// How often the request was repeated while it waited.
+    pub asked_again: u64,
+}
+
+impl Approval {
+    /// The row key of a request by `person`, who can have one at a time for each key.
+    pub fn row_key(key_id: KeyId, person: &str) -> Vec<u8> {
+        joined(key_id.row_key(), person.as_bytes())
+    }
+
+    /// The denial that the second person overrules, if there is one.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    #[doc(hidden)]
+    pub fn overrules<R: Rows>(&self, rows: &R) -> Result<Option<Denial>, StateError> {
+        let is_stored = rows.row::<Self>(&self.key())?.is_some_and(|stored| stored.id == self.id);
+        Ok(Overruled::read(rows, &self.key())?.filter(|_| is_stored).map(|fields| fields.denial))
+    }
+}
+
+/// The added fields of an [`Approval`] that overrules a denial.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[doc(hidden)]
+pub struct Overruled {
+    /// Why the key is not shown without a second person.
+    pub denial: Denial,
+}
+
+impl AddedRow for Overruled {
+    const TABLE: u8 = Table::Approval as u8;
+}
+
+/// An approval that was used. Kept even after its audit record has expired: a node that was cut off may have used the
+/// same approval and report that at any time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsedApproval {
+    /// The approval.
+    pub approval: RequestId,
+    /// The audit record of its first use.
+    pub audit_sequence: u64,
+}
+
+/// The decision of a second person about a reveal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DecideApproval {
+    /// The request for approval that the person looked at. A later request by the same caller is not decided
+    /// by this.
+    pub approval: RequestId,
+    /// Whether the key may be revealed.
+    pub granted: bool,
+}
+
+impl Policy {
+    /// Whether `approval` was granted by somebody whom this policy allows to grant it. The policy may have changed
+    /// since.
+    pub fn grants(&self, approval: &Approval) -> bool {
+        let person = approval.asked_by.person();
+        approval.granted_by.as_ref().is_some_and(|by| self.may_approve(by, &person).is_ok())
+    }
+}
+
+/// The refusal of a decision about a request that is unknown or no longer open.
+pub fn gone(approval: RequestId) -> Refusal {
+    Refusal::NotFound(format!(
+        "no reveal {approval} waits for approval: it was decided, used, asked for anew, or has expired"
+    ))
+}
+
+row!(Approval, Approval, |approval| Self::row_key(approval.key_id, &approval.asked_by.person()), of machine);
+
+row!(UsedApproval, UsedApproval, |used| used.approval.row_key());

@@ -1,0 +1,59 @@
+//! Who is a second person: anybody but the first, and root on a node, who can read every key anyway.
+//!
+//! `setup` leaves a profile on the first host, and anybody who has worked there may have a copy beside their own. So with the
+//! control on, that profile is no second person, and only root is one for it.
+
+use super::many::ManyRequest;
+use super::request::{Deed, Request};
+use crate::access::credentials::invitations::ProfileRecord;
+use crate::access::credentials::latest::Source;
+use crate::access::credentials::setup::is_left_by_setup;
+use crate::mutation::Mutation;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{Identity, Role};
+use crate::values::refusal::Refusal;
+
+/// The refusal of a caller whose credential makes nobody a second person.
+pub fn check_credential<R: Rows>(rows: &R, source: &Source) -> Result<Result<(), Refusal>, StateError> {
+    if !is_by_setup(rows, source)? {
+        return Ok(Ok(()));
+    }
+    let why =
+        "the profile that `setup` has left is no second person: use a profile of your own, or give --as-node";
+    Ok(Err(Refusal::Denied(why.to_owned())))
+}
+
+impl Request {
+    /// Checks that `by`, who has come with `source`, may grant it.
+    pub fn check_second<R: Rows>(
+        &self,
+        rows: &R,
+        by: &Identity,
+        source: &Source,
+    ) -> Result<Result<(), Refusal>, StateError> {
+        if self.deed.is_many() {
+            return ManyRequest { request: self.clone(), held: None }.check_second(rows, by, source);
+        }
+        let is_for_them = matches!(&self.deed, Deed::Admit { invitee, .. } if invitee.is_person(&by.name));
+        let why = match by.role {
+            Role::Node => return Ok(Ok(())),
+            Role::Officer if !by.is_second_to(&self.asked_by.person()) => {
+                "nobody approves what they asked for themselves: ask another officer, or give --as-node as root on a node"
+            }
+            Role::Officer if is_for_them => "nobody approves their own admission",
+            Role::Officer if self.needs_root => {
+                "the profile that `setup` has left asked for this, so only root on a node approves it: give --as-node"
+            }
+            Role::Officer => return check_credential(rows, source),
+            _ => "only an officer, or root on a node, approves this",
+        };
+        Ok(Err(Refusal::Denied(why.to_owned())))
+    }
+}
+
+/// Whether the control is on, and the caller uses a profile that `setup` has left.
+pub(crate) fn is_by_setup<R: Rows>(rows: &R, source: &Source) -> Result<bool, StateError> {
+    let Some(id) = source.profile() else { return Ok(false) };
+    let profile = ProfileRecord::read(rows, id)?.filter(|_| !Mutation::CountSetupsProfile.is_active());
+    Ok(super::is_on(rows)? && profile.map_or(Ok(false), |profile| is_left_by_setup(rows, &profile))?)
+}

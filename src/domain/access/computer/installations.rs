@@ -1,0 +1,141 @@
+//! Several devices under one name: a reinstallation, another computer, or a stranger.
+//!
+//! A name ends no device. Each keeps its own keys and users, and the cluster only notes how they are related:
+//!
+//! - A device that sends a key of a silent one is its *successor*: it has that drive now.
+//! - A silent device is *replaced* by a later one that is vouched for, or by a believed successor.
+//! - A computer that has been renamed is not replaced by one that takes its old name. That is a *second computer*.
+
+use super::Computer;
+use crate::access::records::devices::{DEVICES_MAX, KnownDevice, TrustLevel};
+use crate::access::records::usage::{Installation, host_of};
+use crate::mutation::Mutation;
+use crate::values::ids::{DeviceId, MachineId, Timestamp};
+use crate::values::typed::lower;
+
+impl Computer {
+    /// Whether another agent than `id` may still be the machine.
+    pub(crate) fn has_other_device(&self, id: DeviceId) -> bool {
+        let mut others = self.devices.iter().filter(|other| other.id != id && !other.is_fleet());
+        others.any(|other| self.is_in_use(Some(other.id)))
+    }
+
+    /// Whether `device` is neither rejected, revoked nor replaced.
+    pub(crate) fn is_in_use(&self, device: Option<DeviceId>) -> bool {
+        self.usage.of(device).is_some_and(|own| !own.is_revoked)
+            && !self.is_rejected(device)
+            && self.replacement_of(device).is_none()
+    }
+
+    /// Whether more than its own word says that `device` is this machine.
+    pub(crate) fn is_vouched_for(&self, device: Option<DeviceId>) -> bool {
+        matches!(self.trust_level(device), TrustLevel::Proved | TrustLevel::Accepted)
+    }
+
+    pub(crate) fn is_fleet(&self, id: DeviceId) -> bool {
+        self.device(id).is_some_and(KnownDevice::is_fleet)
+    }
+
+    /// The first call of `device`.
+    pub(crate) fn came_at(&self, device: Option<DeviceId>) -> Timestamp {
+        device.and_then(|id| self.device(id)).map(|known| known.first_seen).unwrap_or_default()
+    }
+
+    pub(crate) fn heard_at(&self, device: Option<DeviceId>) -> Timestamp {
+        self.usage.of(device).map(|own| own.heard_at).unwrap_or_default()
+    }
+
+    /// Whether `earlier` has not called since `later` came, and may have been the same computer.
+    fn has_given_way(&self, earlier: &Installation, later: &Installation) -> bool {
+        self.is_silent_since(earlier, later) && !self.is_second_computer(later, earlier)
+    }
+
+    pub(crate) fn is_silent_since(&self, earlier: &Installation, later: &Installation) -> bool {
+        earlier.device.is_some() && earlier.heard_at < self.came_at(later.device)
+    }
+
+    /// The first installation that has replaced `device`.
+    pub(crate) fn replacement_of(&self, device: Option<DeviceId>) -> Option<&Installation> {
+        let own = self.usage.of(device)?;
+        let is_believed = |later: &Installation| {
+            self.is_vouched_for(later.device)
+                || (own.successor == later.device && self.is_authoritative(later.device))
+                || Mutation::LetStrangersReplace.is_active()
+        };
+        self.usage.installations.iter().find(|later| self.has_given_way(own, later) && is_believed(later))
+    }
+
+    /// Since when `device` is replaced, if none of its drives is known to be still there.
+    pub(crate) fn gone_since(&self, device: Option<DeviceId>) -> Option<Timestamp> {
+        let later = self.replacement_of(device)?;
+        let has_drive = self.usage.of(device)?.successor.is_some()
+            || self.usage.locked.iter().any(|locked| self.has_proved(device, locked.key_id));
+        (!has_drive).then(|| self.came_at(later.device))
+    }
+
+    /// Whether `later` has the name of its certificate, which `earlier` has given up, and other hardware.
+    pub(crate) fn is_second_computer(&self, later: &Installation, earlier: &Installation) -> bool {
+        let Some(known) = later.device.and_then(|id| self.device(id)).filter(|known| !known.is_fleet())
+        else {
+            return false;
+        };
+        let name = host_of(&known.identity.name);
+        (later.name.is_empty() || later.name == name)
+            && !(earlier.name.is_empty() || earlier.name == name)
+            && (later.serial.is_none() || later.serial != earlier.serial)
+            && self.came_at(earlier.device) < known.first_seen
+            && !self.leads_to(earlier, later.device)
+    }
+
+    /// The installations that have taken the old name of a renamed computer.
+    pub(crate) fn second_computers(&self) -> impl Iterator<Item = &Installation> {
+        let all =
+            || self.usage.installations.iter().filter(|own| !own.is_revoked && !self.is_rejected(own.device));
+        all().filter(move |later| {
+            all().any(|earlier| {
+                self.is_second_computer(later, earlier) && self.gone_since(earlier.device).is_none()
+            })
+        })
+    }
+
+    /// Whether `name` is the present name or the serial number of the computer with this installation.
+    pub(crate) fn is_known_as(&self, installation: &Installation, name: &MachineId) -> bool {
+        let enrolled_as =
+            || installation.device.and_then(|id| self.device(id)).map(|own| host_of(&own.identity.name));
+        let own = Some(installation.name.clone()).filter(|own| !own.is_empty()).or_else(enrolled_as);
+        own == Some(host_of(name.as_str()))
+            || installation
+                .serial
+                .as_ref()
+                .is_some_and(|serial| lower(serial.as_str()) == lower(name.as_str()))
+    }
+
+    /// Whether a believed device calls its computer `name`.
+    pub(crate) fn is_called(&self, name: &str) -> bool {
+        let (name, mut all) = (host_of(name), self.usage.installations.iter());
+        all.any(|own| own.name == name && self.is_authoritative(own.device) && self.is_in_use(own.device))
+    }
+
+    /// `installation`, and those whose sign-ins were on one of its drives.
+    pub(super) fn sharing_drives_of<'a>(&'a self, installation: &'a Installation) -> Vec<&'a Installation> {
+        let is_sharing = |other: &&Installation| {
+            other.device == installation.device
+                || (installation.device.is_none() && self.is_authoritative(other.device))
+                || self.leads_to(installation, other.device)
+                || (self.leads_to(other, installation.device) && other.began_at == installation.began_at)
+        };
+        self.usage.installations.iter().filter(is_sharing).collect()
+    }
+
+    /// Whether `device` is the successor of `earlier`, or one of its successor's.
+    pub(crate) fn leads_to(&self, earlier: &Installation, device: Option<DeviceId>) -> bool {
+        let next = |id: &DeviceId| self.usage.of(Some(*id))?.successor;
+        std::iter::successors(earlier.successor, next).take(DEVICES_MAX).any(|id| Some(id) == device)
+    }
+
+    /// Whether the device that sent the stored report has been revoked since.
+    #[doc(hidden)]
+    pub fn is_reporter_revoked(&self) -> bool {
+        self.reporter.and_then(|(device, _)| self.usage.of(device)).is_some_and(|own| own.is_revoked)
+    }
+}

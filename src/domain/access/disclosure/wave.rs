@@ -1,0 +1,109 @@
+//! What the status says about reveals of many keys.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::tallies::RevealTally;
+use super::{RevealGrounds, check_limits};
+use crate::access::approvals;
+use crate::access::credentials::scope::Members;
+use crate::access::records::denial::{Denial, Limit};
+use crate::machines::MachineRecord;
+use crate::policy;
+use crate::state::growth::AddedRow;
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows, StateError, features};
+use crate::values::ids::{Identity, MachineId, RequestId, Timestamp};
+use crate::values::tally::{DAY_MS, Slots};
+
+/// Most grants that are remembered.
+pub(crate) const GRANTS_MAX: usize = 64;
+/// For so many days after its last key, the rotations of a wave are counted.
+const FOLLOWED_DAYS: u64 = 7;
+/// Most people whose limits are looked at.
+const PEOPLE_MAX: usize = 10_000;
+/// Machines that one step of a count reads.
+pub const STEP_MACHINES: usize = 10_000;
+
+/// The recent reveals of many keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Wave {
+    /// One count for each key.
+    pub shown: Slots,
+    /// When the last one was shown.
+    pub last_at: Option<Timestamp>,
+    /// The newest grants, with their second persons. A key from a journal may go on record after its request has ended.
+    pub grants: Vec<(RequestId, Identity)>,
+}
+
+impl AddedRow for Wave {
+    const TABLE: u8 = 165;
+}
+
+impl Wave {
+    /// That of the cluster, which may be empty.
+    pub fn of<R: Rows>(rows: &R) -> Result<Self, StateError> {
+        Ok(Self::read(rows, ONLY_ROW)?.unwrap_or_default())
+    }
+
+    /// How many keys were shown within the last day.
+    pub fn keys_shown(&self, at: Timestamp) -> u64 {
+        self.shown.within(DAY_MS, at)
+    }
+
+    /// Whether its rotations are still worth counting.
+    pub fn is_recent(&self, at: Timestamp) -> bool {
+        self.last_at.is_some_and(|last| at.0 < last.0.saturating_add(FOLLOWED_DAYS * DAY_MS))
+    }
+}
+
+/// How many of the next machines after `after` are due for a rotation, and where to go on if there may be more.
+pub fn count_rotations<R: Rows>(
+    rows: &R,
+    after: Option<&MachineId>,
+) -> Result<(u64, Option<MachineId>), StateError> {
+    let after = after.map(MachineId::row_key);
+    let read: Vec<MachineRecord> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
+    let due = read.iter().filter(|machine| machine.rotation_owed_since.is_some()).count();
+    Ok((due as u64, read.get(STEP_MACHINES - 1).map(|last| last.id.clone())))
+}
+
+/// The limits of reveals that are reached at the time `at`, a sentence each. They name nobody.
+pub fn limits_reached<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<String>, StateError> {
+    let (policy, is_controlled) = (policy::lookup::policy(rows)?, approvals::is_on(rows)?);
+    let level = features::feature_level(rows)?;
+    let reached = |person, cluster| {
+        let members = Members::default();
+        let grounds =
+            RevealGrounds { policy: &policy, members, person, cluster, always_approve: false, level };
+        let Err(Denial::Limit { which, limit, again }) = check_limits(&grounds, is_controlled, at) else {
+            return None;
+        };
+        let period = match which {
+            Limit::PersonPerHour | Limit::ClusterPerHour => "an hour",
+            Limit::PersonPerDay | Limit::ClusterPerDay => "a day",
+        };
+        Some((format!("{limit} keys {period}"), again))
+    };
+    let none = || RevealTally::none(None);
+    let of_all =
+        reached(none(), rows.row(&RevealTally::row_key(None))?.unwrap_or_else(|| RevealTally::none(None)));
+    let mut sentences = Vec::from_iter(of_all.map(|(limit, again)| {
+        format!("the limit of {limit} for everybody together is reached, until {again}")
+    }));
+    if is_controlled || policy.limits.person_per_hour.or(policy.limits.person_per_day).is_some() {
+        let mut people: BTreeMap<String, u64> = BTreeMap::new();
+        let tallies: Vec<RevealTally> = rows.rows(&[], None, PEOPLE_MAX)?;
+        let own = tallies.into_iter().filter(|tally| tally.person.is_some());
+        for (limit, _) in own.filter_map(|tally| reached(tally, none())) {
+            *people.entry(limit).or_default() += 1;
+        }
+        sentences.extend(people.into_iter().map(|(limit, count)| match count {
+            1 => format!("one person has reached the limit of {limit}"),
+            _ => format!("{count} people have reached the limit of {limit}"),
+        }));
+    }
+    Ok(sentences)
+}

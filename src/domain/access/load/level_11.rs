@@ -1,0 +1,67 @@
+//! The users that releases before 0.2.0 stored, as assignments. A machine is converted whenever it is read, until its
+//! first change stores the result. So the upgrade needs no pass over the machines.
+//!
+//! Those releases stored the time at which a user was last seen, but not who said so. That is inferred.
+
+use crate::access::credentials::enrolment::devices_of;
+use crate::access::records::assignments::{AssignedBy, Assignment};
+use crate::access::records::drives::{SystemVolume, system_volume_of};
+use crate::access::records::machine_access::MachineAccess;
+use crate::cluster;
+use crate::keys::rotation::keys_of;
+use crate::keys::sources::UNRECORDED;
+use crate::machines::{MachineRecord, lookup};
+use crate::state::{Rows, StateError};
+use crate::values::ids::{Identity, Role, Timestamp};
+
+/// The time that older releases gave to the users in a table of machines.
+const NEVER_SEEN: Timestamp = Timestamp(0);
+
+pub(super) fn convert<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<MachineAccess, StateError> {
+    let mut access = MachineAccess::none(machine.id.clone());
+    let reported = lookup::compliance(rows, &machine.id)?;
+    if let Some(imported) = lookup::inventory(rows, &machine.id)? {
+        access.note_name(&imported.description.name);
+    }
+    if let Some(record) = &reported {
+        access.note_name(&record.report.name);
+        access.system_volume = system_volume_of(&record.report).map(|system| SystemVolume {
+            volume: system.volume.clone(),
+            keys: system.recovery_keys.clone().unwrap_or_default(),
+            is_checked: false,
+            doubted_since: None,
+        });
+    }
+    if machine.users.is_empty() {
+        return Ok(access);
+    }
+    let (keys, contact) = (keys_of(rows, machine)?, lookup::last_contact(rows, &machine.id)?);
+    let enrolled = devices_of(rows, &machine.id)?.into_iter().find(|device| !device.is_revoked);
+    if let Some((device, cluster)) = enrolled.as_ref().zip(cluster::lookup::cluster(rows)?) {
+        let identity =
+            Identity { cluster: cluster.name, role: Role::Agent, name: device.machine.to_string() };
+        access.add_device_by_name(rows, (device.id(), &identity), &keys, device.enrolled_at)?;
+    }
+    for (user, &seen) in machine.users.iter().zip(&machine.users_seen_at) {
+        let reported_at =
+            reported.as_ref().filter(|record| record.report.users.contains(user)).map(|record| record.at);
+        // A direct escrow updates the last contact; an import does not.
+        let is_imported = reported_at.is_none()
+            && (seen == NEVER_SEEN || contact.as_ref().is_none_or(|contact| contact.at < seen));
+        let came_with_import = reported_at.is_none()
+            && keys
+                .iter()
+                .any(|known| known.key.escrowed_by.role == Role::Importer && known.key.escrowed_at == seen);
+        let source = match &enrolled {
+            _ if is_imported || came_with_import => AssignedBy::Import { run: UNRECORDED, is_dated: false },
+            Some(device) if device.enrolled_at <= reported_at.map_or(seen, |at| at.max(seen)) => {
+                AssignedBy::Device(Some(device.id()))
+            }
+            _ => AssignedBy::Device(None),
+        };
+        let seen = if seen == NEVER_SEEN { machine.first_seen } else { seen };
+        let last = reported_at.map_or(seen, |at| at.max(seen));
+        access.assignments.push(Assignment { last, ..Assignment::new(user.clone(), source, seen, seen) });
+    }
+    Ok(access)
+}

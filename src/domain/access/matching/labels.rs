@@ -1,0 +1,106 @@
+//! TODO
+
+use crate::access::computer::Computer;
+use crate::access::credentials::enrolment::devices_of;
+use crate::access::names::{CALLED_MAX, MachineName, NamedMachine, domain_of, is_same_domain, resolve};
+use crate::access::records::labels::{MachineLabel, is_same};
+use crate::access::records::lookup;
+use crate::access::records::usage::Usage;
+use crate::keys::rotation::first_keys_of;
+use crate::machines;
+use crate::mutation::Mutation;
+use crate::state::growth::AddedRow as _;
+use crate::state::{Rows, StateError};
+use crate::values::ids::MachineId;
+
+impl MachineLabel {
+    /// This label, with the leading zeros that a spreadsheet has dropped from its serial number. It would make a second machine.
+    #[doc(hidden)]
+    pub fn with_lost_zeros<R: Rows>(self, rows: &R) -> Result<Self, StateError> {
+        let is_number = |serial: &&MachineId| serial.as_str().bytes().all(|byte| byte.is_ascii_digit());
+        let Some(stated) = self.serial.as_ref().filter(is_number) else { return Ok(self) };
+        let id = resolve(rows, &self.machine, &self.domain)?.id();
+        let known = lookup::access(rows, &id)?.and_then(|access| access.serial);
+        let known = known.filter(|known| {
+            known.as_str().trim_start_matches('0') == stated.as_str().trim_start_matches('0')
+        });
+        Ok(Self { serial: known.or(self.serial), ..self })
+    }
+
+    /// The machine that an importer means by this label. If the name is that of a machine with another serial number,
+    /// it is a second machine, whose id is its serial number.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn place<R: Rows>(&self, rows: &R) -> Result<NamedMachine, StateError> {
+        let named = resolve(rows, &self.machine, &self.domain)?;
+        let Some(serial) = self.serial.as_ref().filter(|_| !Mutation::IgnoreSerials.is_active()) else {
+            return Ok(named);
+        };
+        let is_new = matches!(named, NamedMachine::New(_));
+        if let Some(renamed) = self.renamed_machine(rows)? {
+            return Ok(NamedMachine::Known(renamed));
+        }
+        if !is_new {
+            let id = named.clone().id();
+            let known = lookup::access(rows, &id)?.and_then(|access| access.serial);
+            let listed = || {
+                Ok::<_, StateError>(Usage::read(rows, &id.row_key())?.and_then(|usage| usage.listed_serial))
+            };
+            if known.is_none_or(|known| is_same(&known, serial))
+                || listed()?.is_some_and(|old| is_same(&old, serial))
+            {
+                return Ok(named);
+            }
+        }
+        match resolve(rows, serial, "")? {
+            NamedMachine::Known(id) if is_same(&id, serial) => Ok(NamedMachine::Known(id)),
+            _ if is_new => Ok(named),
+            free @ NamedMachine::New(_) => Ok(free),
+            // A machine of another name has this serial number too.
+            _ => resolve(rows, &serial.joined_to(self.machine.parts().0), ""),
+        }
+    }
+
+    /// The machine whose believed device has taken this label's name, if it has this serial number too. A serial number that the
+    /// device has changed does not count: with both, any device could draw the keys of a computer that is not imported yet.
+    ///
+    /// The name must mean no other machine, or one that an import has made before the device told of its new name.
+    pub(crate) fn renamed_machine<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
+        let (host, domain) = self.machine.parts();
+        let domain = if domain.is_empty() { &self.domain } else { domain };
+        let told: Vec<MachineName> = rows.rows(&MachineName::prefix(host, true), None, CALLED_MAX)?;
+        for id in told.into_iter().map(|row| row.machine) {
+            let Some((access, usage)) = lookup::access(rows, &id)?.zip(Usage::read(rows, &id.row_key())?)
+            else {
+                continue;
+            };
+            let rights = Computer::of(rows, access, Some(usage))?;
+            let serials =
+                rights.usage.listed_serial.as_ref().or(rights.serial.as_ref()).zip(self.serial.as_ref());
+            let own = domain_of(rows, &id)?;
+            if serials.is_some_and(|(known, stated)| is_same(known, stated))
+                && rights.is_called(host)
+                && (own.is_empty()
+                    || domain.is_empty()
+                    || is_same_domain(&crate::policy::lookup::policy(rows)?.domains, &own, domain))
+                && !Mutation::SplitRenamedMachines.is_active()
+                && self.is_unused(rows, &id)?
+            {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the name means no machine, or an empty record of this computer beside `renamed`.
+    fn is_unused<R: Rows>(&self, rows: &R, renamed: &MachineId) -> Result<bool, StateError> {
+        let id = resolve(rows, &self.machine, &self.domain)?.id();
+        let serial = lookup::access(rows, &id)?.and_then(|access| access.serial);
+        Ok(id != *renamed
+            && serial.zip(self.serial.as_ref()).is_none_or(|(known, stated)| is_same(&known, stated))
+            && machines::lookup::last_contact(rows, &id)?.is_none()
+            && first_keys_of(rows, &id, 1)?.is_empty()
+            && devices_of(rows, &id)?.is_empty())
+    }
+}

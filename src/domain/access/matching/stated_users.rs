@@ -1,0 +1,61 @@
+//! The users in an imported row that would only take the computer from its real user.
+//!
+//! A row with users ends the users of earlier imports. So the service leaves these users out before it commits the row.
+
+use crate::access::people::Person;
+use crate::access::records::labels::MachineLabel;
+use crate::access::records::lookup;
+use crate::policy::document::UserRules;
+use crate::policy::patterns::PatternSet;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{LOCAL_DOMAIN, UserName};
+
+/// Decides whether the users in a row count. It holds a part of the policy, so that a batch of rows reads that once.
+#[derive(Debug)]
+pub struct StatedUsers {
+    never: PatternSet,
+}
+
+impl StatedUsers {
+    /// By the policy in force.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails; the same holds below.
+    pub fn read<R: Rows>(rows: &R) -> Result<Self, StateError> {
+        Ok(Self { never: UserRules::in_force(rows)?.never() })
+    }
+
+    /// Whether the `users` in the row with this `label` count. They do not if the policy's `users.never` lists all of them, or if
+    /// local accounts would replace a domain user: those are usually names without their domain. A row that `overrules` earlier
+    /// imports may do the latter.
+    pub fn count<R: Rows>(
+        &self,
+        rows: &R,
+        label: &MachineLabel,
+        users: &[UserName],
+        overrules: bool,
+    ) -> Result<bool, StateError> {
+        let mut possible = Vec::new();
+        for user in users {
+            possible.extend((!self.is_never_user(rows, user)?).then_some(user));
+        }
+        let is_local = |user: &UserName| user.domain() == LOCAL_DOMAIN;
+        if possible.is_empty() || overrules || !possible.iter().copied().all(is_local) {
+            return Ok(!possible.is_empty());
+        }
+        let access = lookup::access(rows, &label.place(rows)?.id())?;
+        Ok(!access
+            .iter()
+            .flat_map(|own| own.current())
+            .any(|own| own.source.is_import() && !is_local(&own.user)))
+    }
+
+    fn is_never_user<R: Rows>(&self, rows: &R, user: &UserName) -> Result<bool, StateError> {
+        if self.never.is_empty() {
+            return Ok(false);
+        }
+        let linked = Person::named(rows, user)?.map(|person| person.names).unwrap_or_default();
+        let present = linked.iter().filter(|own| own.until.is_none()).map(|own| &own.name);
+        Ok(present.chain([user]).any(|name| self.never.matches_user(name)))
+    }
+}

@@ -1,0 +1,41 @@
+//! TODO
+
+use super::real_domain;
+use crate::access::records::lookup;
+use crate::access::records::machine_access::MachineAccess;
+use crate::machines;
+use crate::machines::inventory::InventoryRecord;
+use crate::policy::patterns::{PatternTargets, folded, forms, units};
+use crate::state::{Rows, StateError};
+use crate::values::ids::MachineId;
+
+impl PatternTargets {
+    /// The targets that no report of a device can change: the id, the domain and the name in the inventory, and the
+    /// unit.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn read_without_reports<R: Rows>(rows: &R, machine: &MachineId) -> Result<Self, StateError> {
+        let (imported, access) =
+            (machines::lookup::inventory(rows, machine)?, lookup::access(rows, machine)?);
+        Ok(Self::without_reports(machine, imported.as_ref(), access.as_ref()))
+    }
+
+    /// As [`PatternTargets::read_without_reports`], from rows that were read.
+    pub(crate) fn without_reports(
+        machine: &MachineId,
+        imported: Option<&InventoryRecord>,
+        access: Option<&MachineAccess>,
+    ) -> Self {
+        let (host, own_domain) = machine.parts();
+        let mut machine_names = vec![folded(machine.as_str()), folded(host)];
+        if let Some(InventoryRecord { description, .. }) = imported {
+            if own_domain.is_empty() && !real_domain(&description.domain).is_empty() {
+                machine_names.push(folded(&format!("{host}.{}", description.domain)));
+            }
+            machine_names.extend(forms(&description.name).filter(|name| !name.is_empty()));
+        }
+        machine_names.dedup();
+        Self { machine_names, user_names: Vec::new(), units: units(access.map_or("", |access| &access.unit)) }
+    }
+}

@@ -1,0 +1,414 @@
+//! People: the names that belong to one person, and that person's account at the identity provider.
+//!
+//! A name has one holder. It passes to another account once an officer has released it, or its holder was renamed. Most users need
+//! no row here: they have one name, and never sign in.
+//!
+//! A device cannot link names. Otherwise it could declare that its own user is any other person.
+
+#[doc(hidden)]
+pub mod accounts;
+#[doc(hidden)]
+pub mod leavers;
+mod renames;
+
+use serde::{Deserialize, Serialize};
+
+use self::accounts::ImportedAccount;
+use self::leavers::Disabled;
+use crate::access::credentials::source::Subject;
+use crate::access::records::assignments::Assignment;
+use crate::legacy;
+use crate::mutation::Mutation;
+use crate::policy::Domains;
+use crate::state::rows::row;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{Invalid, PersonId, RequestId, Timestamp, UserName};
+use crate::values::named::named;
+use crate::values::refusal::Refusal;
+use crate::values::typed::lower;
+
+/// Most names of a person. Former ones are dropped first.
+pub const PERSON_NAMES_MAX: usize = 16;
+/// Most names in one sign-in, or in one row of a table.
+pub const STATED_NAMES_MAX: usize = 8;
+/// The beginning of the index keys of accounts.
+const SUBJECT_PREFIX: &str = "subject\0";
+
+/// A person.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Person {
+    /// The id, which only the [index](PersonIndex) uses.
+    pub id: PersonId,
+    /// The account, once the person has signed in.
+    pub binding: Option<Binding>,
+    /// The names, the oldest first.
+    pub names: Vec<PersonName>,
+}
+
+/// The account of a person at the identity provider.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Binding {
+    /// The account.
+    pub subject: Subject,
+    /// The name at the first sign-in. The person acts under it even after a rename, so that limits and the rule of two
+    /// persons hold.
+    pub name: UserName,
+    /// When it was bound.
+    pub at: Timestamp,
+}
+
+/// One name of a person.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PersonName {
+    /// The name.
+    pub name: UserName,
+    /// Where it comes from.
+    pub source: NameSource,
+    /// When the provider replaced it by another. Later assignments under it may be those of a successor.
+    pub until: Option<Timestamp>,
+}
+
+/// Where a name comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NameSource {
+    /// The person has signed in with it.
+    SignIn,
+    /// A further claim of the provider.
+    Claim,
+    /// An imported table.
+    Import,
+}
+
+named!(NameSource:
+    SignIn = "sign-in",
+    Claim = "claim",
+    Import = "import",
+);
+
+/// Index row: a person by a name or by an account.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PersonIndex {
+    /// The row key. For a name it begins with the part after the domain, by which staff are known.
+    pub key: String,
+    /// The person.
+    pub person: PersonId,
+}
+
+/// The names under which assignments belong to one person.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UserNames(Vec<(UserName, Option<Timestamp>)>);
+
+impl UserNames {
+    /// The names of the person who is called `user`: those that are linked to it, and their forms in the other names
+    /// of their `domains`.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails; the same holds for all functions below.
+    pub fn of<R: Rows>(rows: &R, domains: &Domains, user: &UserName) -> Result<Self, StateError> {
+        let mut names = match Person::named(rows, user)? {
+            Some(person) => person.names.into_iter().map(|own| (own.name, own.until)).collect(),
+            None => vec![(user.clone(), None)],
+        };
+        let known = names.clone();
+        for (name, until) in known.clone() {
+            for guess in domains.names_of(&name).into_iter().skip(1) {
+                // The policy's list of domains only suggests that the account has the same name in both. Known names
+                // overrule that guess.
+                let is_refuted = known.iter().any(|(own, _)| is_in_domain_of(own, &guess))
+                    || Person::named(rows, &guess)?
+                        .is_some_and(|other| other.names.iter().any(|own| is_in_domain_of(&own.name, &name)));
+                if !is_refuted || Mutation::GuessKnownNames.is_active() {
+                    names.push((guess, until));
+                }
+            }
+        }
+        Ok(Self(names))
+    }
+
+    /// As [`UserNames::of`], with the domains of the stored policy.
+    #[doc(hidden)]
+    pub fn in_force<R: Rows>(rows: &R, user: &UserName) -> Result<Self, StateError> {
+        Self::of(rows, &crate::policy::lookup::policy(rows)?.domains, user)
+    }
+
+    /// The names, former ones included.
+    pub fn iter(&self) -> impl Iterator<Item = &UserName> {
+        self.0.iter().map(|(name, _)| name)
+    }
+
+    /// The names that the person still has.
+    pub fn current(&self) -> impl Iterator<Item = &UserName> {
+        self.0.iter().filter(|(_, until)| until.is_none()).map(|(name, _)| name)
+    }
+
+    /// Whether `user` is one of them.
+    pub fn contains(&self, user: &UserName) -> bool {
+        self.iter().any(|name| name == user)
+    }
+
+    /// Whether the person is known not to have `sid`: they have another one of the same domain.
+    pub(crate) fn lack_sid(&self, sid: &UserName) -> bool {
+        let is_of_same_domain = |own: &UserName| own.is_sid() && own.sid_domain() == sid.sid_domain();
+        self.iter().any(is_of_same_domain) && !self.contains(sid)
+    }
+
+    /// Whether `assignment` is this person's.
+    pub fn have(&self, assignment: &Assignment) -> bool {
+        self.0.iter().any(|(name, until)| {
+            *name == assignment.user && until.is_none_or(|until| assignment.rights_from <= until)
+        })
+    }
+}
+
+impl Person {
+    /// The holder of `name`.
+    pub fn named<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Self>, StateError> {
+        Self::indexed(rows, &name_key(name))
+    }
+
+    /// The person with this account.
+    pub fn of_subject<R: Rows>(rows: &R, subject: &Subject) -> Result<Option<Self>, StateError> {
+        Self::indexed(rows, &subject_key(subject))
+    }
+
+    /// Whether somebody had signed in with an account before the time `at`. It looks at a sample of the accounts.
+    #[doc(hidden)]
+    pub fn any_signed_in_before<R: Rows>(rows: &R, at: Timestamp) -> Result<bool, StateError> {
+        const SAMPLE: usize = 100;
+        for PersonIndex { person, .. } in rows.rows(SUBJECT_PREFIX.as_bytes(), None, SAMPLE)? {
+            if rows.required::<Self>(person.0.as_bytes())?.binding.is_some_and(|binding| binding.at < at) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The known names that have `account` after their domain; at most [`PERSON_NAMES_MAX`].
+    pub fn names_like<R: Rows>(rows: &R, account: &str) -> Result<Vec<UserName>, StateError> {
+        Self::first_names_like(rows, account, PERSON_NAMES_MAX)
+    }
+
+    fn first_names_like<R: Rows>(rows: &R, account: &str, max: usize) -> Result<Vec<UserName>, StateError> {
+        let found: Vec<PersonIndex> = rows.rows(account_prefix(account).as_bytes(), None, max)?;
+        let mut names = Vec::new();
+        for PersonIndex { key, person } in found {
+            let person: Self = rows.required(person.0.as_bytes())?;
+            names.extend(person.names.into_iter().map(|own| own.name).find(|name| name_key(name) == key));
+        }
+        Ok(names)
+    }
+
+    /// The first known name after `after` that begins as a SID of the domain with the SID `domain` does, and its holder.
+    fn next_sid<R: Rows>(
+        rows: &R,
+        domain: &str,
+        after: Option<&UserName>,
+    ) -> Result<Option<(UserName, Self)>, StateError> {
+        let (prefix, after) = (format!("name\0{}-", lower(domain)), after.map(name_key));
+        let next = rows.rows::<PersonIndex>(prefix.as_bytes(), after.as_deref().map(str::as_bytes), 1)?.pop();
+        let Some(PersonIndex { key, person }) = next else { return Ok(None) };
+        let person: Self = rows.required(person.0.as_bytes())?;
+        let name = person.names.iter().map(|own| &own.name).find(|name| name_key(name) == key).cloned();
+        Ok(name.map(|name| (name, person)))
+    }
+
+    fn indexed<R: Rows>(rows: &R, key: &str) -> Result<Option<Self>, StateError> {
+        let index: Option<PersonIndex> = rows.row(key.as_bytes())?;
+        index.map(|index| rows.required(index.person.0.as_bytes())).transpose()
+    }
+
+    /// The rows by which the person is found.
+    pub fn index(&self) -> Vec<PersonIndex> {
+        let names = self.names.iter().map(|own| name_key(&own.name));
+        let keys = names.chain(self.binding.iter().map(|binding| subject_key(&binding.subject)));
+        keys.map(|key| PersonIndex { key, person: self.id }).collect()
+    }
+
+    /// The people that a sign-in changes, in their new state. The person who signs in comes last, and is left out if
+    /// unchanged. The inner error says that `name` belongs to another account.
+    pub fn after_sign_in<R: Rows>(
+        rows: &R,
+        (subject, name, claimed): (&Subject, &UserName, &[UserName]),
+        at: Timestamp,
+    ) -> Result<Result<Vec<Self>, Refusal>, StateError> {
+        let (own, holder) = (Self::of_subject(rows, subject)?, Self::named(rows, name)?);
+        let is_of_another = |other: &Self| {
+            other.binding.as_ref().map_or(other.has_other_sid(claimed), |bound| bound.subject != *subject)
+        };
+        if holder.as_ref().is_some_and(is_of_another) && !Mutation::IgnoreSubjects.is_active() {
+            return Ok(Err(taken(name)));
+        }
+        let before = own.or(holder);
+        let mut person = before.clone().unwrap_or_else(|| Self::new(name, at));
+        person.binding.get_or_insert_with(|| Binding { subject: subject.clone(), name: name.clone(), at });
+        let mut changed: Vec<Self> = Vec::new();
+        let stated = claimed.iter().filter(|other| *other != name).map(|other| (other, NameSource::Claim));
+        for (stated, source) in stated.chain([(name, NameSource::SignIn)]) {
+            if let Some(other) = Self::named(rows, stated)?.filter(|other| other.id != person.id) {
+                if is_of_another(&other) {
+                    continue;
+                }
+                // The identity provider overrules an imported table.
+                let place = changed.iter().position(|known| known.id == other.id);
+                let mut other = place.map_or(other, |place| changed.remove(place));
+                other.names.retain(|own| own.name != *stated);
+                changed.push(other);
+            }
+            let is_replaced = |old: &&mut PersonName| match source {
+                NameSource::SignIn => old.source == source && !claimed.contains(&old.name),
+                _ => {
+                    old.source != NameSource::SignIn
+                        && is_in_domain_of(&old.name, stated)
+                        && !claimed.contains(&old.name)
+                }
+            };
+            for old in person
+                .names
+                .iter_mut()
+                .filter(|old| old.name != *stated && old.name != *name)
+                .filter(is_replaced)
+            {
+                old.until.get_or_insert(at);
+            }
+            person.add(stated, source);
+        }
+        if before.as_ref() != Some(&person) {
+            changed.push(person);
+        }
+        Ok(Ok(changed))
+    }
+
+    /// The new state of the person whom a row of a table describes, if it changes. Also returns a refusal if a name
+    /// belongs to another person. The row replaces earlier rows about this person.
+    pub fn after_import<R: Rows>(
+        rows: &R,
+        names: &[UserName],
+        at: Timestamp,
+    ) -> Result<(Option<Self>, Option<Refusal>), StateError> {
+        Self::after_row(rows, names, None, at)
+    }
+
+    /// As [`Person::after_import`], if the row may be that of an `account`. A disabled account gives up no name, because leavers are often renamed, and their
+    /// machines still have the old one.
+    pub(crate) fn after_row<R: Rows>(
+        rows: &R,
+        names: &[UserName],
+        account: Option<&ImportedAccount>,
+        at: Timestamp,
+    ) -> Result<(Option<Self>, Option<Refusal>), StateError> {
+        let Some(first) = names.first().filter(|_| names.len() <= STATED_NAMES_MAX) else {
+            return Ok((
+                None,
+                Some(Invalid::new("names", format!("1 to {STATED_NAMES_MAX} of them")).into()),
+            ));
+        };
+        let before = Self::described_by(rows, names)?;
+        if before.as_ref().is_some_and(|known| known.has_other_sid(names)) {
+            return Ok((None, Some(taken(first))));
+        }
+        let mut person = before.clone().unwrap_or_else(|| Self::new(first, at));
+        let is_enabled =
+            account.is_none_or(|own| !own.status.has_ended()) && Disabled::of(rows, &person)?.is_none();
+        let is_of_directory = account.is_some_and(|own| own.is_of_directory);
+        let is_renamed = account.is_some_and(|own| own.is_renamed);
+        if is_of_directory || is_renamed {
+            // After a rename, machines still have the old name, and a successor may get it.
+            let new =
+                Vec::from_iter(names.iter().filter(|name| person.names.iter().all(|own| own.name != **name)));
+            for own in person.names.iter_mut().filter(|own| own.source == NameSource::Import) {
+                if names.contains(&own.name) {
+                    own.until = None;
+                } else if (is_enabled || is_renamed)
+                    && new.iter().any(|name| is_in_domain_of(name, &own.name))
+                {
+                    own.until.get_or_insert(at);
+                }
+            }
+        }
+        if is_enabled && !is_of_directory {
+            // A report with one name for each person says nothing about their other names.
+            let spares = !legacy::ROWS_REPLACE_ALL_NAMES.holds(rows)?;
+            let is_spared = |own: &PersonName| spares && (names.len() == 1 || own.until.is_some());
+            person.names.retain(|own| {
+                own.source != NameSource::Import || names.contains(&own.name) || is_spared(own)
+            });
+        }
+        let mut refusal = None;
+        for name in names {
+            match Self::named(rows, name)? {
+                None => person.add(name, NameSource::Import),
+                Some(holder) if holder.id != person.id => refusal = Some(taken(name)),
+                Some(_) => {}
+            }
+        }
+        Ok((Some(person).filter(|person| before.as_ref() != Some(person)), refusal))
+    }
+
+    /// The person whom a valid row of a table means: the holder of its SID, which outlasts a rename, or else of its first name.
+    pub(crate) fn described_by<R: Rows>(rows: &R, names: &[UserName]) -> Result<Option<Self>, StateError> {
+        let Some(first) = names.first().filter(|_| names.len() <= STATED_NAMES_MAX) else { return Ok(None) };
+        let by_sid = names.iter().find(|name| name.is_sid()).map(|sid| Self::named(rows, sid)).transpose()?;
+        by_sid.flatten().map_or_else(|| Self::named(rows, first), |known| Ok(Some(known)))
+    }
+
+    /// A person with these `names`, which nobody holds. `None` if there are none.
+    pub(crate) fn with_names(names: &[UserName], at: Timestamp) -> Option<Self> {
+        let mut person = Self::new(names.first()?, at);
+        names.iter().for_each(|name| person.add(name, NameSource::Import));
+        Some(person)
+    }
+
+    fn new(name: &UserName, at: Timestamp) -> Self {
+        let id = PersonId(RequestId::derived(&[name.folded().as_bytes(), &at.0.to_be_bytes()]).0);
+        Self { id, binding: None, names: Vec::new() }
+    }
+
+    fn add(&mut self, name: &UserName, source: NameSource) {
+        match self.names.iter_mut().find(|own| own.name == *name) {
+            Some(own) if own.source == NameSource::SignIn => own.until = None,
+            Some(own) => (own.source, own.until) = (source, None),
+            None => self.names.push(PersonName { name: name.clone(), source, until: None }),
+        }
+        if self.names.len() > PERSON_NAMES_MAX {
+            let is_bound =
+                |own: &PersonName| self.binding.as_ref().is_some_and(|bound| bound.name == own.name);
+            let all = self.names.iter().enumerate();
+            let least =
+                all.min_by_key(|(_, own)| (is_bound(own), own.until.is_none())).map(|(place, _)| place);
+            self.names.remove(least.unwrap_or_default());
+        }
+    }
+
+    /// Whether `names` are of another Windows account than this person, although they may share a name.
+    pub(crate) fn has_other_sid(&self, names: &[UserName]) -> bool {
+        let own = || self.names.iter().map(|own| &own.name).filter(|name| name.is_sid());
+        own().next().is_some() && names.iter().any(UserName::is_sid) && !own().any(|sid| names.contains(sid))
+    }
+}
+
+/// The refusal of a name that another person holds.
+pub fn taken(name: &UserName) -> Refusal {
+    Refusal::Denied(format!(
+        "the name {name} belongs to another account: an officer can free it with `strongroom person release`"
+    ))
+}
+
+fn is_in_domain_of(one: &UserName, other: &UserName) -> bool {
+    lower(one.domain()) == lower(other.domain())
+}
+
+fn account_prefix(account: &str) -> String {
+    format!("name\0{}\0", lower(account))
+}
+
+fn name_key(name: &UserName) -> String {
+    account_prefix(name.name()) + &lower(name.domain())
+}
+
+fn subject_key(subject: &Subject) -> String {
+    format!("{SUBJECT_PREFIX}{subject}")
+}
+
+row!(Person, Person, |person| person.id.0.as_bytes().to_vec());
+
+row!(PersonIndex, PersonIndex, |row| row.key.as_bytes().to_vec());

@@ -1,0 +1,97 @@
+//! TODO
+
+use serde::{Deserialize, Serialize};
+
+use super::machine_access::MachineAccess;
+use crate::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
+use crate::machines::reported::words::TpmState;
+use crate::policy::patterns;
+use crate::state::growth::AddedRow as _;
+use crate::values::ids::{Invalid, MachineId};
+use crate::values::secrets::check_is_none;
+use crate::values::typed::lower;
+
+/// Most names that are kept of a machine. A name that the policy matches is the last to be dropped.
+pub const NAMES_MAX: usize = 32;
+
+/// The name, serial number and other details that a device or an importer gives for a machine.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineLabel {
+    /// The machine, as the caller names it.
+    pub machine: MachineId,
+    /// Its domain, if that is given apart from the name; otherwise empty.
+    pub domain: String,
+    /// The name that its users know; empty if there is no other.
+    pub name: String,
+    /// Its serial number.
+    pub serial: Option<MachineId>,
+    /// The state of its TPM.
+    pub tpm: TpmState,
+    /// Its organisational unit; may be empty. It counts only from an importer.
+    pub unit: String,
+}
+
+impl MachineLabel {
+    /// Reads a label. A bad label must not cause a key to be refused, so a placeholder serial number and an unusable
+    /// name are left out.
+    pub fn read(machine: MachineId, domain: &str, name: &str, serial: &str) -> Self {
+        let is_usable = check_text("name", name, TEXT_MAX_BYTES).and(check_is_none("name", name)).is_ok();
+        let name = if is_usable { name.trim() } else { "" };
+        Self {
+            machine,
+            domain: domain.to_owned(),
+            name: name.to_owned(),
+            serial: MachineId::of_serial(serial),
+            tpm: TpmState::Unknown,
+            unit: String::new(),
+        }
+    }
+
+    /// This label, with the path of an organisational unit.
+    #[must_use]
+    pub fn in_unit(self, path: &str) -> Self {
+        Self { unit: usable_unit(path).to_owned(), ..self }
+    }
+
+    /// Whether it says nothing beyond the machine's id.
+    pub fn is_blank(&self) -> bool {
+        self.name.is_empty() && self.unit.is_empty() && self.serial.is_none() && self.tpm == TpmState::Unknown
+    }
+
+    /// Checks the bounds.
+    ///
+    /// # Errors
+    /// [`Invalid`] naming the field.
+    pub fn check(&self) -> Result<(), Invalid> {
+        check_text("unit", &self.unit, patterns::UNIT_MAX_BYTES)?;
+        check_text("domain", &self.domain, TEXT_MAX_BYTES).and(check_text("name", &self.name, TEXT_MAX_BYTES))
+    }
+}
+
+impl MachineAccess {
+    /// The name of the TPM's state, if a device has reported it.
+    pub fn known_tpm(&self) -> Option<&'static str> {
+        (self.tpm != TpmState::Unknown).then(|| self.tpm.as_str())
+    }
+}
+
+/// The path of a unit. If the path is too long or cannot be stored, this returns the nearest parent that can.
+pub fn usable_unit(path: &str) -> &str {
+    let mut unit = path.trim().trim_matches('/');
+    if unit.len() > patterns::UNIT_MAX_BYTES {
+        let last = unit.as_bytes()[..=patterns::UNIT_MAX_BYTES].iter().rposition(|byte| *byte == b'/');
+        unit = &unit[..last.unwrap_or(0)];
+    }
+    while check_text("unit", unit, patterns::UNIT_MAX_BYTES).and(check_is_none("unit", unit)).is_err() {
+        unit = unit.rsplit_once('/').map_or("", |(above, _)| above);
+    }
+    unit
+}
+
+pub(crate) fn has(names: &[String], name: &str) -> bool {
+    names.iter().any(|known| lower(known) == lower(name))
+}
+
+pub(crate) fn is_same(one: &MachineId, other: &MachineId) -> bool {
+    lower(one.as_str()) == lower(other.as_str())
+}

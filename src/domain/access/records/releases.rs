@@ -1,0 +1,179 @@
+//! When an officer has released a name for its next holder.
+//!
+//! A release finds only the current assignments of the name. An ended one may come back: by an undo, with a retired machine, or from
+//! a stale source. So the time is stored, and each machine applies it when that happens.
+
+use serde::{Deserialize, Serialize};
+
+use super::assignments::Assignment;
+use crate::state::decision::Decision;
+use crate::state::features::FeatureLevelRecord;
+use crate::state::growth::AddedRow as _;
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows, State, StateError};
+use crate::values::ids::{Timestamp, UserName};
+
+/// The kinds of [`Decision`] about a name.
+const RELEASED: u64 = 12;
+const FORMER_USER: u64 = 13;
+const ERASED: u64 = 17;
+/// One row for each release or erasure, with its time at the end of the key.
+const FREED: u64 = 18;
+/// The leaver was rehired, which ends every earlier release of the name.
+const REHIRED: u64 = 25;
+
+/// What has found a release that the cluster had not stored. Each is a further kind of [`Decision`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum FoundBy {
+    Salvage = 14,
+    Upgrade = 15,
+}
+
+fn row_key(kind: u64, name: &UserName) -> [u8; 32] {
+    Decision::key_of_kind(kind).text(&name.folded()).sha256()
+}
+
+/// Finds the release of a name without showing the name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NameDigest(#[serde(with = "serde_bytes")] [u8; 32]);
+
+impl NameDigest {
+    /// That of `name`, in any case of its letters.
+    pub fn of(name: &UserName) -> Self {
+        Self(row_key(RELEASED, name))
+    }
+
+    pub(crate) fn released_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+        let Some(Decision { at }) = Decision::read(rows, &self.0)? else { return Ok(None) };
+        Ok((self.rehired_at(rows)? <= Some(at)).then_some(at))
+    }
+
+    pub(crate) fn rehired_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+        Ok(Decision::read(rows, &self.row_key(REHIRED))?.map(|own| own.at))
+    }
+
+    /// Ends the release of this name, because the same account is in use again.
+    pub(crate) fn note_rehired<S: State>(self, state: &mut S, at: Timestamp) {
+        Decision { at }.put(state, &self.row_key(REHIRED));
+    }
+
+    /// Notes that this user has had a machine at the time `at`, and [may return](may_return).
+    pub(crate) fn note_former_user<S: State>(self, state: &mut S, at: Timestamp) -> Result<(), StateError> {
+        Decision::advance(state, &self.row_key(FORMER_USER), at).map(drop)
+    }
+
+    pub(crate) fn erased_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
+        Ok(Decision::read(rows, &self.row_key(ERASED))?.map(|own| own.at))
+    }
+
+    /// The first known release or erasure of any kind after the time `after`.
+    pub(crate) fn freed_after<R: Rows>(
+        self,
+        rows: &R,
+        after: Timestamp,
+    ) -> Result<Option<Timestamp>, StateError> {
+        Ok(Decision::list(rows, &self.row_key(FREED), Some(&self.freed_key(after)), 1)?
+            .pop()
+            .map(|own| own.at))
+    }
+
+    fn freed_key(self, at: Timestamp) -> Vec<u8> {
+        [&self.row_key(FREED)[..], &at.0.to_be_bytes()].concat()
+    }
+
+    fn row_key(self, kind: u64) -> [u8; 32] {
+        Decision::key_of_kind(kind).bytes(&self.0).sha256()
+    }
+}
+
+/// The last release of `name`. Names that were released together have the same time.
+pub(crate) fn released_at<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Timestamp>, StateError> {
+    NameDigest::of(name).released_at(rows)
+}
+
+/// A time since which every release is known to be stored.
+pub(crate) fn recorded_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
+    Ok(rows.row::<FeatureLevelRecord>(ONLY_ROW)?.map(|level| level.raised_at).unwrap_or_default())
+}
+
+/// Stores that `names` were released at the time `at`. Returns whether that is news.
+pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -> Result<bool, StateError> {
+    let mut is_news = false;
+    for name in names {
+        is_news |= Decision::advance(state, &row_key(RELEASED, name), at)?;
+    }
+    if is_news {
+        note_freed(state, names, at);
+    }
+    Ok(is_news)
+}
+
+/// Stores that `names` have lost their holder at the time `at`, though they may keep machines.
+pub(crate) fn note_freed<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
+    names.iter().for_each(|name| Decision { at }.put(state, &NameDigest::of(name).freed_key(at)));
+}
+
+/// As [`note`], for a release that an upgrade or a salvage finds only `now`.
+pub(crate) fn note_late<S: State>(
+    state: &mut S,
+    names: &[UserName],
+    at: Timestamp,
+    (by, now): (FoundBy, Timestamp),
+) -> Result<bool, StateError> {
+    let is_news = note(state, names, at)?;
+    for name in names.iter().filter(|_| is_news) {
+        Decision { at: now }.put(state, &row_key(by as u64, name));
+    }
+    Ok(is_news)
+}
+
+/// When a release of `name` was last [found late](note_late).
+pub(crate) fn found_at<R: Rows>(
+    rows: &R,
+    by: FoundBy,
+    name: &UserName,
+) -> Result<Option<Timestamp>, StateError> {
+    Ok(Decision::read(rows, &row_key(by as u64, name))?.map(|own| own.at))
+}
+
+/// Whether one of `names` has lost a machine in a way that can be reversed, and was not released since.
+///
+/// # Errors
+/// [`StateError`] if the storage fails.
+pub fn may_return<'a, R: Rows>(
+    rows: &R,
+    names: impl IntoIterator<Item = &'a UserName>,
+) -> Result<bool, StateError> {
+    for name in names.into_iter().map(NameDigest::of) {
+        if Decision::read(rows, &name.row_key(FORMER_USER))?.map(|own| own.at) > name.released_at(rows)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Forgets that `names` have had machines before the time `at`. No salvage brings that back.
+pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
+    note_freed(state, names, at);
+    for name in names.iter().map(NameDigest::of) {
+        Decision { at }.put(state, &name.row_key(ERASED));
+        Decision::delete(state, &name.row_key(FORMER_USER));
+    }
+}
+
+/// Notes the users who [may return](may_return), unless their assignments are as `before`. No index has such a name, so an
+/// officer could not release it otherwise.
+pub(crate) fn note_former_users<S: State>(
+    state: &mut S,
+    assignments: &[Assignment],
+    before: &[Assignment],
+) -> Result<(), StateError> {
+    for (place, own) in assignments.iter().enumerate() {
+        if let Some(at) = own.reversible_end()
+            && before.get(place).is_none_or(|old| (old.end, &old.user) != (own.end, &own.user))
+        {
+            NameDigest::of(&own.user).note_former_user(state, at)?;
+        }
+    }
+    Ok(())
+}

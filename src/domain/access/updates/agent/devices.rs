@@ -1,0 +1,217 @@
+//! TODO
+
+use crate::access::computer::Computer;
+use crate::access::credentials::enrolment::{DeviceRecord, EnrolmentScope, Namesakes};
+use crate::access::records::assignments::EndCause;
+use crate::access::records::devices::{DEVICES_MAX, KnownDevice, TrustLevel, remember_key};
+use crate::access::records::drives::is_in_use;
+use crate::access::records::machine_access::MachineAccess;
+use crate::access::records::usage::{Installation, host_of};
+use crate::keys::rotation::MachineKeyState;
+use crate::machines::reported::contact::is_contact_due;
+use crate::state::features::{FeatureLevel, FeatureLevelRecord, LevelFields};
+use crate::state::growth::AddedRow as _;
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{DeviceId, Identity, KeyId, Role, Timestamp};
+use crate::values::tally::DAY_MS;
+
+/// An unproved device that has been silent for so long is forgotten before a newer one.
+const FORGOTTEN_DAYS: u64 = 90;
+
+impl Computer {
+    /// Makes a known device the most recent caller. Returns whether it is known.
+    pub(crate) fn note_caller(&mut self, id: DeviceId, now: Timestamp) -> bool {
+        let was_last = self.devices.last().is_some_and(|last| last.id == id);
+        let is_known = self.note_known_caller(id);
+        if !is_known || self.is_level_12 {
+            return is_known;
+        }
+        // It may have taken the name before the real computer came.
+        if self.replacement_of(Some(id)).is_some_and(|later| self.is_vouched_for(later.device)) {
+            self.demote_sole_devices(|own| own.id == id);
+        }
+        let own = self.usage.entry(Some(id));
+        if !was_last || is_contact_due(Some(own.heard_at), now) {
+            (own.heard_at, own.successor) = (now, None);
+        }
+        true
+    }
+
+    /// Adds a device at its first call. `keys` are the keys of the machine.
+    pub(crate) fn add_device<R: Rows>(
+        &mut self,
+        rows: &R,
+        (id, identity): (DeviceId, &Identity),
+        keys: &[MachineKeyState],
+        now: Timestamp,
+    ) -> Result<(), StateError> {
+        if self.is_level_12 {
+            return self.released.add_device_by_name(rows, (id, identity), keys, now);
+        }
+        let (mut new, is_first) = self.first_call(rows, (id, identity), keys, now)?;
+        let is_fleet = identity.role == Role::Importer;
+        let has_certificate = !is_fleet && Namesakes::vouch_for(rows, identity, id)?;
+        if has_certificate && new.standing != TrustLevel::Accepted {
+            new.standing = TrustLevel::Proved;
+        } else if new.standing == TrustLevel::Alone && self.has_other_device(id) {
+            new.standing = TrustLevel::Unproved;
+        }
+        self.released.devices.push(new);
+        // A fleet key is the same device through all installations, and the cluster cannot tell them apart.
+        let began_at = (!is_first && !is_fleet).then_some(now);
+        *self.usage.entry(Some(id)) = Installation {
+            device: Some(id),
+            heard_at: now,
+            began_at,
+            has_certificate,
+            ..Installation::default()
+        };
+        while self.devices.len() > DEVICES_MAX {
+            let earlier = self.devices.iter().filter(|own| own.id != id);
+            let gone = earlier.min_by_key(|own| self.worth_of(own, now)).map(|own| own.id);
+            self.released.devices.retain(|own| Some(own.id) != gone);
+            self.usage.installations.retain(|own| own.device != gone);
+            self.end(now, EndCause::DeviceGone, |own| own.source.device() == gone);
+        }
+        Ok(())
+    }
+
+    /// The device with the least worth loses its place. Of unproved ones that is the youngest, so that a stranger with many
+    /// key pairs displaces only his own.
+    fn worth_of(&self, device: &KnownDevice, now: Timestamp) -> (u8, u64) {
+        let (id, heard_at) = (Some(device.id), self.heard_at(Some(device.id)));
+        match () {
+            () if self.gone_since(id).is_some() => (0, heard_at.0),
+            () if self.is_authoritative(id) => (3, heard_at.0),
+            () if heard_at.0.saturating_add(FORGOTTEN_DAYS * DAY_MS) < now.0 => (1, heard_at.0),
+            () => (2, u64::MAX - device.first_seen.0),
+        }
+    }
+
+    /// Notes the name in a report of `device`.
+    pub(crate) fn note_own_name(&mut self, device: Option<DeviceId>, name: &str) {
+        if !self.is_level_12 && device.is_some() && !name.is_empty() {
+            self.usage.entry(device).name = host_of(name);
+        }
+    }
+
+    /// Notes that a device has enrolled, with a key for this one machine if `is_named`. It may have called before.
+    pub(crate) fn note_enrolled(&mut self, id: DeviceId, is_named: bool) {
+        if self.device(id).is_some() {
+            self.usage.entry(Some(id)).is_revoked = false;
+            if is_named {
+                self.promote_device(id, TrustLevel::Accepted);
+            }
+        }
+    }
+
+    /// Raises a device to a trust level at which it is believed. Its keys are no longer withheld.
+    pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
+        self.released.promote_device(id, standing);
+        if !self.is_level_12 {
+            self.release_keys_of(Some(id));
+            self.request_volume_check();
+        }
+    }
+
+    /// Demotes the sole devices that `is_doubted` selects, but for a renamed computer: the doubt is about its old name.
+    pub(crate) fn doubt_sole_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
+        let all = || self.usage.installations.iter();
+        let renamed = all().filter(|earlier| all().any(|later| self.is_second_computer(later, earlier)));
+        let renamed = Vec::from_iter(renamed.filter_map(|own| own.device));
+        self.demote_sole_devices(|own| !renamed.contains(&own.id) && is_doubted(own));
+    }
+}
+
+impl MachineAccess {
+    /// Raises a device to a trust level at which it is authoritative.
+    pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
+        self.devices.iter_mut().filter(|own| own.id == id).for_each(|own| own.standing = standing);
+        // If another device sent the stored report, the keys stay withheld: only this device's next report shows
+        // whether it has a new disk.
+        if self.reporter.and_then(|(device, _)| device).is_none_or(|reporter| reporter == id) {
+            self.release_keys_of(Some(id));
+        }
+    }
+
+    /// Makes a known device the most recent caller. Returns whether it is known.
+    pub(crate) fn note_known_caller(&mut self, id: DeviceId) -> bool {
+        let place = self.devices.iter().position(|device| device.id == id);
+        place.map(|place| self.devices[place..].rotate_left(1)).is_some()
+    }
+
+    /// A device at its first call, and whether no other source has a key in use. `keys` are the keys of the machine.
+    pub(crate) fn first_call<R: Rows>(
+        &self,
+        rows: &R,
+        (id, identity): (DeviceId, &Identity),
+        keys: &[MachineKeyState],
+        now: Timestamp,
+    ) -> Result<(KnownDevice, bool), StateError> {
+        let enrolled = DeviceRecord::of(rows, identity, id)?;
+        let mut proved = keys_stored_before_proofs(rows, identity, enrolled.as_ref(), keys)?;
+        // A salvaged key may belong to a later owner.
+        proved.retain(|key| !self.is_withheld_without_sender(*key));
+        let is_named = match &enrolled {
+            Some(enrolled) => enrolled
+                .enrolled_with(rows)?
+                .is_some_and(|key| matches!(key.scope, EnrolmentScope::Machine(_))),
+            None => false,
+        };
+        // Closed keys count too. Otherwise a stranger who calls between two installations would become the sole device.
+        let is_alone = keys.iter().all(|known| !is_in_use(&known.key) || proved.contains(&known.key.id));
+        let standing = match (is_named, is_alone) {
+            (true, _) => TrustLevel::Accepted,
+            (_, true) => TrustLevel::Alone,
+            _ => TrustLevel::Unproved,
+        };
+        Ok((KnownDevice { id, identity: identity.clone(), standing, first_seen: now, proved }, is_alone))
+    }
+
+    /// Demotes the sole devices that `is_doubted` selects. Such a device may have taken the name before the real
+    /// machine called, so its keys are withheld as if it had come second.
+    pub(crate) fn demote_sole_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
+        let mut keys = Vec::new();
+        for device in self
+            .devices
+            .iter_mut()
+            .filter(|device| device.standing == TrustLevel::Alone && is_doubted(device))
+        {
+            device.standing = TrustLevel::Unproved;
+            if !device.is_fleet() {
+                keys.extend(&device.proved);
+            }
+        }
+        self.withhold(&keys);
+    }
+}
+
+/// The keys that a device stored before the cluster recorded proofs. A device with a certificate of another CA gets
+/// none, and must send its keys again: they cannot be told from those of another device with its name.
+fn keys_stored_before_proofs<R: Rows>(
+    rows: &R,
+    identity: &Identity,
+    enrolled: Option<&DeviceRecord>,
+    keys: &[MachineKeyState],
+) -> Result<Vec<KeyId>, StateError> {
+    let own = || keys.iter().map(|known| &known.key).filter(|key| key.escrowed_by == *identity);
+    let mut proved = Vec::new();
+    // A fleet key is the only credential of its identity.
+    if identity.role == Role::Importer {
+        own().for_each(|key| remember_key(&mut proved, key.id));
+    } else if let Some(enrolled) = enrolled.filter(|_| own().next().is_some()) {
+        let (level, since): (FeatureLevelRecord, _) = (rows.required(ONLY_ROW)?, proofs_since(rows)?);
+        let is_earlier = |at| level.level < FeatureLevel::VERSION_0_2 || at < since;
+        let earlier =
+            own().filter(|key| key.escrowed_at >= enrolled.enrolled_at && is_earlier(key.escrowed_at));
+        earlier.for_each(|key| remember_key(&mut proved, key.id));
+    }
+    Ok(proved)
+}
+
+/// Since when the cluster records which device has sent a key. Meaningless below feature level 12.
+pub(crate) fn proofs_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
+    let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
+    Ok(LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since))
+}

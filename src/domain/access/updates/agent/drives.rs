@@ -1,0 +1,258 @@
+//! What a report says of the drives: which are locked, and which keys have left.
+
+use crate::access::computer::Computer;
+use crate::access::credentials::enrolment::DeviceRecord;
+use crate::access::records::devices::TrustLevel;
+use crate::access::records::drives::{SystemVolume, is_data_drive, is_in_use, system_volume_of};
+use crate::access::records::lookup::made_at;
+use crate::access::records::usage::LockedKey;
+use crate::keys::rotation::{MachineKeyState, keys_of};
+use crate::keys::sources::KeySources;
+use crate::keys::{KeyRecord, KeyState};
+use crate::legacy;
+use crate::machines::MachineRecord;
+use crate::machines::reported::words::{Conversion, Protection, VolumeKind};
+use crate::machines::reported::{MachineReport, VolumeReport};
+use crate::mutation::Mutation;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
+use crate::values::secrets::SecretKind;
+
+/// Keys that the real computer no longer has. They are retired, and so owe no rotation.
+#[derive(Debug)]
+pub(crate) struct History {
+    pub keys: Vec<KeyId>,
+    /// The newest key of its system drive.
+    pub successor: KeyId,
+}
+
+/// A locked drive shows its protectors, and nothing else.
+pub(crate) fn is_locked(volume: &VolumeReport) -> bool {
+    volume.kind != VolumeKind::Os
+        && (volume.protection, volume.conversion) == (Protection::Unknown, Conversion::Unknown)
+}
+
+/// The locked drives of `report`.
+pub(crate) fn locked_in(report: &MachineReport) -> Vec<VolumeId> {
+    report.volumes.iter().filter(|volume| is_locked(volume)).map(|volume| volume.volume.clone()).collect()
+}
+
+/// The reported volume that `key` is on.
+fn volume_of<'r>(report: &'r MachineReport, key: &KeyRecord) -> Option<&'r VolumeReport> {
+    let is_named = |volume: &&VolumeReport| {
+        // No device lists a key under an id that the cluster derived.
+        (volume.recovery_keys.is_none() || key.id.is_derived()) && volume.volume.is_same(&key.volume)
+    };
+    report.volumes.iter().find(|volume| volume.lists(key.id)).or_else(|| report.volumes.iter().find(is_named))
+}
+
+impl Computer {
+    /// Compares the drives in the `report` of `device` with the stored keys. `at` is the time of the report.
+    pub(crate) fn note_drives<R: Rows>(
+        &mut self,
+        rows: &R,
+        (machine, device): (&MachineRecord, Option<DeviceId>),
+        (report, at): (&MachineReport, Timestamp),
+        now: Timestamp,
+    ) -> Result<Option<History>, StateError> {
+        let needs_keys =
+            device.is_some() || !self.usage.locked.is_empty() || report.volumes.iter().any(is_locked);
+        let keys = if needs_keys { keys_of(rows, machine)? } else { Vec::new() };
+        let Some(id) = device else {
+            self.note_locks(device, report, &keys, now);
+            // A certificate that was issued by hand may outlast its installation, so only the keys can tell of a new one.
+            let before = self.new_volume_at;
+            self.check_volume(rows, (machine, None), (report, at), now)?;
+            if self.new_volume_at > before {
+                self.forget_days_of_former_users();
+            }
+            return Ok(None);
+        };
+        if self.is_rejected(device) {
+            return Ok(None);
+        }
+        self.believe_lists(rows, id, report, &keys)?;
+        self.note_locks(device, report, &keys, now);
+        let salvaged = self.salvaged_keys_of(rows, id, &keys)?;
+        if self.trust_level(device) == TrustLevel::Unproved {
+            // Only a device from before the upgrade has a certificate and is still unproved.
+            if self.usage.of(device).is_some_and(|own| own.has_certificate) {
+                self.promote_device(id, TrustLevel::Proved);
+            } else if self.is_only_claimant(id, &keys, &salvaged) {
+                self.promote_device(id, TrustLevel::Alone);
+            }
+        }
+        if !self.is_authoritative(device) {
+            return Ok(None);
+        }
+        self.release_keys_of(device);
+        let mut gone = Vec::new();
+        for key in keys.iter().map(|known| &known.key).filter(|key| is_in_use(key)) {
+            let is_own = self.has_proved(device, key.id);
+            match volume_of(report, key) {
+                Some(volume) if is_own && !is_locked(volume) => self.reopen(key.id),
+                // The device may have escrowed it after it made this report.
+                None if made_at(rows, key)? < at && self.has_left(device, report, key, &salvaged) => {
+                    // The users of this device never had a key that it has not sent.
+                    let closed_at = if is_own { now } else { self.came_at(device) };
+                    self.close(key.id, closed_at);
+                    gone.extend((!is_own || self.has_learnt(device, key.id)).then_some(key.id));
+                }
+                _ => {}
+            }
+        }
+        let Some(system) = system_volume_of(report) else { return Ok(None) };
+        let on_it = keys.iter().map(|known| &known.key).filter(|key| volume_of(report, key) == Some(system));
+        let own =
+            on_it.clone().filter(|key| key.state == KeyState::Active && self.has_proved(device, key.id));
+        let successor = own.max_by_key(|key| key.position).map(|key| key.id);
+        let listed = system.recovery_keys.clone().unwrap_or_else(|| on_it.map(|key| key.id).collect());
+        self.system_volume = Some(SystemVolume {
+            volume: system.volume.clone(),
+            keys: listed,
+            is_checked: true,
+            doubted_since: None,
+        });
+        let successor = successor.filter(|_| !gone.is_empty() && !Mutation::KeepHistoryDue.is_active());
+        Ok(successor.map(|successor| History { keys: gone, successor }))
+    }
+
+    /// A trusted device need not send a key to prove it, unless another device in use has that key.
+    fn believe_lists<R: Rows>(
+        &mut self,
+        rows: &R,
+        id: DeviceId,
+        report: &MachineReport,
+        keys: &[MachineKeyState],
+    ) -> Result<(), StateError> {
+        let device = Some(id);
+        for key in keys.iter().map(|known| &known.key) {
+            let open = report.volumes.iter().find(|volume| volume.lists(key.id) && !is_locked(volume));
+            let Some(volume) = open.filter(|_| self.is_trusted(device) && !self.has_proved(device, key.id))
+            else {
+                continue;
+            };
+            let others = Vec::from_iter(self.senders(key.id).filter_map(|other| other.device));
+            // It may have another secret under this id.
+            let has_rival =
+                KeySources::read(rows, key.id)?.rivals.iter().any(|rival| self.has_proved(device, *rival));
+            if has_rival || others.iter().any(|other| self.is_in_use(Some(*other))) {
+                continue;
+            }
+            self.note_proof(id, key.id, false);
+            // A stranger may have stored any secret under this ID. As a predecessor, he would get the drive's next keys.
+            if others.iter().all(|other| self.is_vouched_for(Some(*other)))
+                || legacy::LISTS_LINK_STRANGERS.holds(rows)?
+            {
+                self.take_over(id, &others, volume.kind == VolumeKind::Os, made_at(rows, key)?);
+            }
+        }
+        Ok(())
+    }
+
+    fn note_locks(
+        &mut self,
+        device: Option<DeviceId>,
+        report: &MachineReport,
+        keys: &[MachineKeyState],
+        now: Timestamp,
+    ) {
+        let mut locked = Vec::new();
+        for key in keys.iter().map(|known| &known.key) {
+            let before = self.usage.locked(key.id).cloned();
+            // A stranger must not lock the system drive by its id.
+            let may_lock = self.is_authoritative(device) || is_data_drive(&key.volume);
+            locked.extend(match volume_of(report, key) {
+                Some(volume) if is_locked(volume) && may_lock => before.or_else(|| {
+                    Some(LockedKey { key_id: key.id, volume: volume.volume.clone(), since: now })
+                }),
+                Some(_) if self.may_confirm_or_retire(device, key.id) => None,
+                _ => before,
+            });
+        }
+        self.usage.locked = locked;
+    }
+
+    /// The keys that have come back by salvage, and that the device `id` may have stored: it had enrolled by then.
+    fn salvaged_keys_of<R: Rows>(
+        &self,
+        rows: &R,
+        id: DeviceId,
+        keys: &[MachineKeyState],
+    ) -> Result<Vec<KeyId>, StateError> {
+        let mut salvaged = Vec::new();
+        let Some(known) = self.device(id) else { return Ok(salvaged) };
+        for key in keys.iter().map(|own| &own.key).filter(|key| key.escrowed_by == known.identity) {
+            if self.is_withheld_without_sender(key.id) {
+                let enrolled = DeviceRecord::of(rows, &known.identity, id)?.map(|own| own.enrolled_at);
+                salvaged.extend((enrolled.unwrap_or(known.first_seen) <= key.escrowed_at).then_some(key.id));
+            }
+        }
+        Ok(salvaged)
+    }
+
+    /// Whether nothing of the machine is another's, and the device has not come by a revealed secret.
+    fn is_only_claimant(&self, id: DeviceId, keys: &[MachineKeyState], salvaged: &[KeyId]) -> bool {
+        let mut in_use = keys.iter().map(|known| &known.key).filter(|key| is_in_use(key));
+        let learnt = self.usage.of(Some(id)).map_or(&[][..], |own| &own.learnt);
+        !self.has_other_device(id)
+            && learnt.is_empty()
+            && in_use.all(|key| self.has_proved(Some(id), key.id) || salvaged.contains(&key.id))
+    }
+
+    /// Whether `key` has left the computer, whose believed `device` does not report it.
+    fn has_left(
+        &self,
+        device: Option<DeviceId>,
+        report: &MachineReport,
+        key: &KeyRecord,
+        salvaged: &[KeyId],
+    ) -> bool {
+        let is_complete = report.volumes.iter().all(|volume| volume.recovery_keys.is_some());
+        let is_present = report.volumes.iter().any(|volume| volume.volume.is_same(&key.volume));
+        // BitLocker lists every password of a drive. The agent on Linux lists only its own keys.
+        let would_be_listed = key.kind == SecretKind::BitlockerPassword && !key.id.is_derived();
+        let mut senders = self.senders(key.id).peekable();
+        match senders.peek() {
+            _ if key.volume.is_removable() || system_volume_of(report).is_none() => false,
+            _ if self.has_proved(device, key.id) => true,
+            // Its drive may be in the other computer.
+            _ if self.usage.locked(key.id).is_some()
+                && device.is_some_and(|id| self.has_other_device(id)) =>
+            {
+                false
+            }
+            // Its agent has replaced a salvaged key, because it could not prove it.
+            None if salvaged.contains(&key.id) => is_present,
+            None if key.escrowed_by.role == Role::Agent && !would_be_listed => {
+                self.is_vouched_for(device) && !is_present
+            }
+            None => {
+                // A sole device may have had only a revealed key to show.
+                let has_shown_key = self.usage.of(device).is_some_and(|own| !own.learnt.is_empty());
+                (self.is_vouched_for(device) || has_shown_key)
+                    && would_be_listed
+                    && (is_complete || !key.volume.is_of_directory())
+            }
+            Some(_) => {
+                (would_be_listed || !is_present)
+                    && senders.all(|other| self.replacement_of(other.device).is_some())
+            }
+        }
+    }
+
+    /// The sign-ins on an earlier disk do not make anybody the main user of this one.
+    fn forget_days_of_former_users(&mut self) {
+        let Self { released, usage, .. } = self;
+        for account in usage
+            .installations
+            .iter_mut()
+            .filter(|own| own.device.is_none())
+            .flat_map(|own| &mut own.accounts)
+        {
+            if !released.current().any(|own| account.names.contains(&own.user)) {
+                account.days.clear();
+            }
+        }
+    }
+}

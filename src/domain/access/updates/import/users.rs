@@ -1,0 +1,125 @@
+//! TODO
+
+use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
+use crate::access::records::imports::ImportStatement;
+use crate::access::records::machine_access::MachineAccess;
+use crate::mutation::Mutation;
+use crate::values::ids::{RequestId, Timestamp, UserName};
+
+/// The users that one row of an import names.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ImportedUsers<'a> {
+    /// The users.
+    pub users: &'a [UserName],
+    /// The import.
+    pub run: RequestId,
+    /// When the key in the row was made, if the row says so.
+    pub made_at: Option<Timestamp>,
+    /// The row has a key that was not stored before, so it is no repetition.
+    pub has_new_key: bool,
+    /// The rows that came before it. `None` up to feature level 12.
+    pub earlier: Option<&'a [ImportStatement]>,
+}
+
+impl ImportedUsers<'_> {
+    /// The earlier rows that name users, the last one first.
+    fn earlier(&self) -> impl Iterator<Item = &ImportStatement> {
+        self.earlier.unwrap_or_default().iter().rev().filter(|row| !row.users.is_empty())
+    }
+
+    /// Whether `old` rests on an older key than this row. A list names the users of today, whatever keys came before it.
+    fn is_newer_than(&self, old: &Assignment) -> bool {
+        let since_list = self.earlier().take_while(|row| row.made_at.is_some());
+        let theirs = since_list.filter(|row| row.users.contains(&old.user)).filter_map(|row| row.made_at);
+        old.is_dated()
+            .then_some(old.last)
+            .or_else(|| theirs.max())
+            .is_some_and(|date| self.made_at > Some(date))
+    }
+
+    /// The dates that the earlier rows of this import have for `user`.
+    fn earlier_dates_of(&self, user: &UserName) -> impl Iterator<Item = Timestamp> {
+        let own = self.earlier().take_while(|row| row.import == self.run);
+        own.filter(move |row| row.users.contains(user)).filter_map(|row| row.made_at)
+    }
+}
+
+impl MachineAccess {
+    /// Notes the users of an imported row, and ends those of older imports. Of two rows with dates, the one with the
+    /// newer key counts, in whatever order they are imported.
+    pub(super) fn apply_import_row(&mut self, row: ImportedUsers<'_>, now: Timestamp) {
+        let ImportedUsers { users, run, made_at, .. } = row;
+        // From level 13 on, a removal outlasts a row without that user, because another source may still name them.
+        let competes = |old: &Assignment| old.is_still_named && (row.earlier.is_none() || !old.is_removed());
+        let dated = self.assignments.iter().filter(|old| competes(old) && old.is_dated());
+        let newest = dated.map(|old| old.last).chain(row.earlier().filter_map(|row| row.made_at)).max();
+        let is_outdated = made_at.is_some() && newest > made_at;
+        for old in self.assignments.iter_mut().filter(|old| competes(old) && !users.contains(&old.user)) {
+            let is_older = row.is_newer_than(old);
+            if let AssignedBy::Import { run: old_run, .. } = &mut old.source
+                && (*old_run != run || is_older)
+                && !(users.is_empty() || is_outdated || Mutation::KeepOlderImports.is_active())
+            {
+                (*old_run, old.is_still_named) = (run, false);
+                old.end.get_or_insert((now, EndCause::NewerImport));
+            }
+        }
+        let forgotten = row.earlier.map(|_| UserName::forgotten());
+        for user in users.iter().filter(|user| Some(*user) != forgotten.as_ref()) {
+            self.import_user(user, row, is_outdated, now);
+        }
+    }
+
+    fn import_user(&mut self, user: &UserName, row: ImportedUsers<'_>, is_outdated: bool, now: Timestamp) {
+        let (seen, is_dated) = (row.made_at.unwrap_or(now), row.made_at.is_some());
+        let source = AssignedBy::Import { run: row.run, is_dated };
+        let is_overruled = |old: &Assignment| {
+            old.blocks_reassignment(&source) || old.ended_by_officer().is_some_and(|at| seen <= at)
+        };
+        if self
+            .assignments
+            .iter()
+            .any(|old| old.user == *user && !old.source.is_import() && is_overruled(old))
+        {
+            return;
+        }
+        if let Some(own) = self
+            .assignments
+            .iter_mut()
+            .rfind(|own| own.user == *user && own.source.is_import() && !own.is_undone())
+        {
+            if is_outdated {
+                if own.is_dated() || row.earlier.is_none() {
+                    own.first = own.first.min(seen);
+                }
+                return;
+            }
+            if own.ended_by_officer().is_some_and(|at| seen <= at) {
+                return;
+            }
+            // An earlier row of the same file may have ended the assignment, because that row did not name the user.
+            if own.is_still_named || matches!(own.source, AssignedBy::Import { run, .. } if run == row.run) {
+                own.end.take_if(|(_, cause)| *cause == EndCause::NewerImport);
+                own.is_still_named = true;
+                let is_news = seen > own.last && (is_dated || row.has_new_key || own.is_dated());
+                if !is_news || own.is_blocked_by_officer() {
+                    own.source = AssignedBy::Import { run: row.run, is_dated: own.is_dated() };
+                    return;
+                }
+                if own.end.is_none() {
+                    (own.source, own.last) = (source, seen);
+                    return;
+                }
+                own.is_still_named = false;
+            }
+        }
+        let end = match seen < self.new_volume_at {
+            true => Some((now, EndCause::NewVolume)),
+            false => is_outdated.then_some((now, EndCause::NewerImport)),
+        };
+        let new = Assignment::new(user.clone(), source, seen, now);
+        let first =
+            row.earlier_dates_of(user).filter(|at| *at >= self.new_volume_at).fold(seen, Timestamp::min);
+        self.assignments.push(Assignment { first, end, is_still_named: !is_outdated, ..new });
+    }
+}

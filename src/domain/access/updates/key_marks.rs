@@ -1,0 +1,140 @@
+//! The marks on single keys of a machine: proved, withheld, confirmed, shared, closed and reused. They follow a key to
+//! another id or machine.
+
+use std::collections::BTreeSet;
+
+use crate::access::computer::Computer;
+use crate::access::records::devices::{WITHHELD_MAX, remember_key};
+use crate::access::records::drives::ClosedKey;
+use crate::access::records::machine_access::MachineAccess;
+use crate::access::records::usage::Usage;
+use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
+use crate::state::growth::AddedRow as _;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
+
+/// Most archived keys that are read for a first report, or for a change of owner in an import.
+pub(super) const ARCHIVED_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;
+/// Most replaced keys that are remembered as in use; the oldest is forgotten first.
+const USED_AGAIN_MAX: usize = 64;
+
+impl Computer {
+    /// Gives the marks of the key `old` to the id `new`.
+    pub(crate) fn rename_key(&mut self, old: KeyId, new: KeyId) {
+        self.released.rename_key(old, new);
+        self.usage.rename_key(old, new);
+    }
+}
+
+impl Usage {
+    /// Gives the marks of the key `old` to the id `new`.
+    fn rename_key(&mut self, old: KeyId, new: KeyId) {
+        let learnt = self.installations.iter_mut().flat_map(|own| &mut own.learnt);
+        let locked = self.locked.iter_mut().map(|locked| &mut locked.key_id);
+        let doubted = self.renames.accepted.iter_mut().chain(&mut self.renames.unsorted);
+        learnt.chain(locked).chain(doubted).filter(|key| **key == old).for_each(|key| *key = new);
+    }
+}
+
+impl MachineAccess {
+    /// Reopens `key`, because an authoritative device still has it.
+    pub(crate) fn reopen(&mut self, key: KeyId) {
+        self.closed_keys.retain(|closed| closed.key_id != key);
+    }
+
+    pub(crate) fn close(&mut self, key_id: KeyId, at: Timestamp) {
+        self.add_closed_key(ClosedKey { key_id, at, by_import: false });
+    }
+
+    pub(super) fn add_closed_key(&mut self, new: ClosedKey) {
+        match self.closed_keys.iter_mut().find(|old| old.key_id == new.key_id) {
+            Some(old) => (old.at, old.by_import) = (old.at.min(new.at), old.by_import && new.by_import),
+            None => self.closed_keys.push(new),
+        }
+    }
+
+    /// If more than [`KEYS_PER_MACHINE_MAX`] keys are closed, forgets those that have left the machine or are archived.
+    /// Later owners [still do not get](Self::holders_of_any) an archived key.
+    pub(crate) fn bound_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
+        if self.closed_keys.len() > KEYS_PER_MACHINE_MAX {
+            let index: Vec<MachineKey> =
+                rows.rows(&MachineKey::prefix(&self.machine), None, KEYS_PER_MACHINE_MAX)?;
+            let mut listed: BTreeSet<KeyId> = index.iter().map(|row| row.key_id).collect();
+            self.closed_keys.retain(|closed| listed.remove(&closed.key_id));
+        }
+        Ok(())
+    }
+
+    /// Stops withholding the keys that an authoritative device has proved.
+    pub(crate) fn release_keys_of(&mut self, id: Option<DeviceId>) {
+        if let Some(device) = self.devices.iter().find(|device| Some(device.id) == id) {
+            self.withheld.retain(|key| !device.proved.contains(key));
+        }
+    }
+
+    /// Keeps `keys` from all users but those of the devices that have proved them.
+    pub(crate) fn withhold(&mut self, keys: &[KeyId]) {
+        self.withheld.retain(|key| !keys.contains(key));
+        self.withheld.extend(keys);
+        self.withheld.drain(..self.withheld.len().saturating_sub(WITHHELD_MAX));
+    }
+
+    /// Stops withholding `key` if it [has no sender](Self::is_withheld_without_sender), and returns whether that was
+    /// so.
+    pub(crate) fn release_if_without_sender(&mut self, key: KeyId) -> bool {
+        let is_withheld_without_sender = self.is_withheld_without_sender(key);
+        self.withheld.retain(|withheld| !is_withheld_without_sender || *withheld != key);
+        is_withheld_without_sender
+    }
+
+    /// Notes that `device` has sent the secret of `key`.
+    pub(crate) fn confirm(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
+        if self.is_authoritative(device) && key.escrowed_by.role == Role::Importer {
+            remember_key(&mut self.confirmed, key.id);
+        }
+    }
+
+    /// Notes that a device uses `key`, although another key has replaced it at some time.
+    pub(crate) fn note_reuse(&mut self, key: KeyId, now: Timestamp) {
+        self.used_again.retain(|(old, _)| *old != key);
+        self.used_again.push((key, now));
+        self.used_again.drain(..self.used_again.len().saturating_sub(USED_AGAIN_MAX));
+    }
+
+    /// Gives the marks of the key `old` to the id `new`.
+    pub(crate) fn rename_key(&mut self, old: KeyId, new: KeyId) {
+        let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
+        let listed = proofs.chain([&mut self.withheld, &mut self.confirmed, &mut self.shared]).flatten();
+        let closed = self.closed_keys.iter_mut().map(|closed| &mut closed.key_id);
+        let used = self.used_again.iter_mut().map(|(key, _)| key);
+        listed.chain(closed).chain(used).filter(|key| **key == old).for_each(|key| *key = new);
+    }
+
+    /// Forgets the proofs of a key that goes to another machine, since its id may come back with another secret. Its
+    /// restrictions stay, in case the move is undone.
+    pub(crate) fn forget_proofs_of(&mut self, key: KeyId) {
+        let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
+        proofs.chain([&mut self.confirmed, &mut self.shared]).for_each(|keys| keys.retain(|own| *own != key));
+    }
+
+    /// Withholds or closes `key` here if `other` does, which is another record of the same computer. A merge moves the
+    /// keys first, and the rest of `other` only at its end.
+    pub(crate) fn copy_restrictions(&mut self, other: &Self, key: KeyId) {
+        if other.withheld.contains(&key) {
+            self.withhold(&[key]);
+        }
+        if let Some(closed) = other.closed_keys.iter().find(|closed| closed.key_id == key) {
+            self.add_closed_key(closed.clone());
+        }
+    }
+
+    /// Gives `key` the proofs of `copy`, which has the same secret.
+    pub(crate) fn copy_proofs(&mut self, copy: &KeyRecord, key: KeyId) {
+        for device in self.devices.iter_mut().filter(|device| device.proved.contains(&copy.id)) {
+            remember_key(&mut device.proved, key);
+        }
+        if !self.is_only_imported(copy) && !self.withheld.contains(&copy.id) {
+            remember_key(&mut self.confirmed, key);
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The serial number of a machine, the state of its TPM, its organisational unit, and every name that it has had.
+//!
+//! A serial number tells two machines of one name apart. It alone never joins two names: cloned virtual machines and cheap
+//! boards share their serial numbers.
+
+use crate::access::computer::Computer;
+use crate::access::records::labels::{MachineLabel, NAMES_MAX, has, is_same};
+use crate::access::records::machine_access::MachineAccess;
+use crate::machines::reported::words::TpmState;
+use crate::mutation::Mutation;
+use crate::policy::document::Policy;
+use crate::policy::patterns::{PatternSet, PatternTargets};
+use crate::state::growth::AddedRow as _;
+use crate::values::ids::{DeviceId, MachineId};
+use crate::values::typed::lower;
+
+impl Computer {
+    /// Whether a `label` from `device` would change anything.
+    pub fn is_new_label(&self, device: Option<DeviceId>, label: &MachineLabel) -> bool {
+        let stated = self.usage.of(device).filter(|_| device.is_some()).map(|own| &own.serial);
+        let is_own_name =
+            self.former_ids.iter().chain([&self.machine]).any(|id| id.has_host_of(&label.machine));
+        self.released.is_new_label(device, label)
+            || (device.is_none() && !is_own_name && self.is_called(label.machine.as_str()))
+            || (label.serial.is_some() && stated.is_some_and(|stated| *stated != label.serial))
+    }
+
+    /// Notes the `serial` that `device` or an import states. Returns whether it replaces the machine's.
+    pub(crate) fn note_serial(
+        &mut self,
+        device: Option<DeviceId>,
+        serial: &MachineId,
+        is_import: bool,
+    ) -> bool {
+        if self.is_level_12 {
+            return self.accepts_serial(device, serial);
+        }
+        if device.is_some() {
+            self.usage.entry(device).serial = Some(serial.clone());
+        }
+        let is_new = self.serial.as_ref().is_none_or(|known| !is_same(known, serial));
+        if is_import {
+            // An inventory may have the old mainboard for a long time.
+            self.usage.listed_serial.take_if(|_| !is_new);
+            return is_new && self.usage.listed_serial.is_none();
+        }
+        let is_second = self.second_computers().any(|second| second.device == device);
+        let replaces = is_new && self.is_authoritative(device) && !is_second;
+        if replaces && self.usage.listed_serial.is_none() {
+            self.usage.listed_serial = self.serial.clone();
+        }
+        replaces
+    }
+}
+
+impl MachineAccess {
+    /// Whether a `label` from `device` would change anything.
+    pub fn is_new_label(&self, device: Option<DeviceId>, label: &MachineLabel) -> bool {
+        let is_new_serial = label.serial.as_ref().is_some_and(|serial| self.accepts_serial(device, serial));
+        let is_first_call = device.is_some_and(|id| self.device(id).is_none());
+        is_first_call
+            || is_new_serial
+            || self.accepts_name(device, &label.name)
+            || self.accepts_tpm(device, label.tpm)
+            || (!label.unit.is_empty() && label.unit != self.unit)
+    }
+
+    /// Whether `tpm` from `device` replaces the stored state.
+    pub(crate) fn accepts_tpm(&self, device: Option<DeviceId>, tpm: TpmState) -> bool {
+        ![TpmState::Unknown, self.tpm].contains(&tpm) && self.is_authoritative(device)
+    }
+
+    /// Whether `serial` from `device` replaces the stored one.
+    pub(crate) fn accepts_serial(&self, device: Option<DeviceId>, serial: &MachineId) -> bool {
+        match &self.serial {
+            None => self.is_authoritative(device),
+            Some(known) => self.is_trusted(device) && !is_same(known, serial),
+        }
+    }
+
+    fn accepts_name(&self, device: Option<DeviceId>, name: &str) -> bool {
+        self.is_new_name(name) && (self.is_authoritative(device) || !has(&self.claimed_names, name))
+    }
+
+    /// Adds a name that a device gives the machine while it is not authoritative.
+    pub(crate) fn claim_name(&mut self, name: &str) {
+        if self.is_new_name(name) && !has(&self.claimed_names, name) {
+            self.claimed_names.push(name.to_owned());
+        }
+    }
+
+    /// Moves the machine to `unit`. A former unit that needs approvals is remembered, so that an import cannot lift
+    /// that rule.
+    pub(crate) fn move_to(&mut self, unit: &str, policy: &Policy) {
+        let former = std::mem::replace(&mut self.unit, unit.to_owned());
+        if former != unit && policy.guards_unit(&former) {
+            self.remember_unit(&former);
+        }
+    }
+
+    /// Adds a former unit. The oldest ones stay, so that no series of moves can push them out.
+    pub(super) fn remember_unit(&mut self, unit: &str) {
+        if !unit.is_empty() && !has(&self.former_units, unit) && self.former_units.len() < NAMES_MAX {
+            self.former_units.push(unit.to_owned());
+        }
+    }
+
+    /// Adds a name of the machine.
+    pub(crate) fn note_name(&mut self, name: &str) {
+        if Mutation::ForgetFormerNames.is_active() && !name.is_empty() {
+            self.names.clear();
+        }
+        if self.is_new_name(name) {
+            self.names.push(name.to_owned());
+        }
+    }
+
+    fn is_new_name(&self, name: &str) -> bool {
+        !name.is_empty() && lower(self.machine.as_str()) != lower(name) && !has(&self.names, name)
+    }
+
+    /// Drops names beyond the bound, and returns them. A device cannot leave a group by renaming itself often.
+    pub(crate) fn bound_names(&mut self, policy: &Policy) -> Vec<String> {
+        let listed = PatternSet::new(policy.patterns());
+        bound(&mut self.claimed_names, &listed);
+        bound(&mut self.names, &listed)
+    }
+}
+
+fn bound(names: &mut Vec<String>, listed: &PatternSet) -> Vec<String> {
+    let excess = names.len().saturating_sub(NAMES_MAX);
+    // The first name is most often that of an import.
+    let spare =
+        names.extract_if(names.len().min(1).., |name| !listed.matches(&PatternTargets::of_name(name)));
+    let mut dropped: Vec<String> = spare.take(excess).collect();
+    dropped.extend(names.drain(names.len().min(NAMES_MAX)..));
+    dropped
+}

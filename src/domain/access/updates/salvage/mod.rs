@@ -1,0 +1,4 @@
+//! TODO
+
+pub(crate) mod lost_users;
+pub(crate) mod mixed_records;
