@@ -1,7 +1,7 @@
-//! Assignments: the links between people and a machine.
+//! Assignments: the links between people and a computer.
 //!
 //! An assignment that has ended does not come back when its source repeats old information. Otherwise a nightly import
-//! of a stale directory would undo every lapse, and the next report would undo an officer's removal.
+//! of a stale directory would restore every expired user, and the next report would undo an officer's removal.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,26 +9,31 @@ use crate::machines::USERS_PER_MACHINE_MAX;
 use crate::values::ids::{DeviceId, Identity, RequestId, Timestamp, UserName};
 use crate::values::named::named;
 
-/// Most assignments of a machine up to feature level 12, the ended ones included.
+/// Most assignments of a computer up to feature level 12, including the ended ones.
 pub const ASSIGNMENTS_MAX: usize = USERS_PER_MACHINE_MAX;
 
-/// The link between a person and a machine.
+/// The link between a person and a computer.
+///
+/// For example, Ada signs in on 1 May while her laptop is offline, the report arrives on 3 May, and she signs in again
+/// on 9 May. Then `first` is 1 May, `rights_from` is 3 May, and `last` is 9 May.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
     /// The person, as the source names them.
     pub user: UserName,
-    /// Who made it.
+    /// The device, import or officer that made the assignment.
     pub source: AssignedBy,
-    /// The first time at which the source saw the user.
+    /// When the source first saw the user. For an import, this is the date of the row's key if the row has one, and
+    /// otherwise the time of the import.
     pub first: Timestamp,
-    /// The last such time.
+    /// When the source last saw the user.
     pub last: Timestamp,
-    /// When the cluster learnt of it. It grants no key that was already retired then, whatever a device's clock says.
+    /// When the cluster learnt of the assignment, by the cluster's own clock. The assignment grants no key that was
+    /// already retired then, whatever a device's clock says.
     pub rights_from: Timestamp,
-    /// When and why it ended.
+    /// When and why the assignment ended; `None` while it is current.
     pub end: Option<(Timestamp, EndCause)>,
-    /// The source still names the user: no later report or import has left the user out. From feature level 13 on, no import
-    /// clears this after a removal.
+    /// The source still names the user: no later report or import has left the user out. From feature level 13 on, no
+    /// import clears this flag after an officer has removed the user.
     pub is_still_named: bool,
 }
 
@@ -51,21 +56,22 @@ pub enum AssignedBy {
 /// Why an assignment ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndCause {
-    /// The user was not seen for long, and is not the main user.
+    /// The assignment expired: the user was not seen for a long time, and is not the primary user.
     Lapsed,
-    /// The machine got a new system volume.
+    /// The computer got a new system volume, as after a reinstallation.
     NewVolume,
     /// A newer import named other users.
     NewerImport,
-    /// An officer removed it.
+    /// An officer removed the user from the computer.
     Removed,
-    /// An officer released the user's name.
+    /// An officer released the user's name, as for a leaver.
     Released,
-    /// Its device was revoked, rejected or replaced.
+    /// The device that named the user was revoked, rejected or replaced.
     DeviceGone,
-    /// The machine was retired.
+    /// The computer was retired.
     Retired,
-    /// Its import was undone, or corrected by another. It is kept because it may put the machine under an approval rule.
+    /// The import was undone, or corrected by another. The assignment stays stored, because an approval rule that names
+    /// its user may still apply to the computer.
     Undone,
 }
 
@@ -81,14 +87,15 @@ named!(EndCause:
 );
 
 impl EndCause {
-    /// The end of a device, or of the machine's use, says nothing about the user.
+    /// Whether the cause shows that the user no longer has the computer. A revoked device or a retirement, for example,
+    /// says nothing about the user.
     pub(crate) fn is_about_user(self) -> bool {
         matches!(self, Self::Lapsed | Self::NewVolume | Self::Removed | Self::Released)
     }
 }
 
 impl AssignedBy {
-    /// The device, if the cluster can tell it from others of the same name.
+    /// The device that made the assignment, if the cluster can tell it from other devices with the same name.
     pub fn device(&self) -> Option<DeviceId> {
         if let Self::Device(device) = self { *device } else { None }
     }
@@ -117,45 +124,45 @@ impl Assignment {
         Self { user, source, first: seen, last: seen, rights_from, end: None, is_still_named: true }
     }
 
-    /// Since when its user has had the machine. For an import, the dates of its keys tell that.
+    /// Since when the user has had the computer. For an import, the dates of the imported keys tell that.
     pub(crate) fn held_since(&self) -> Timestamp {
         if self.source.is_import() { self.first } else { self.rights_from }
     }
 
-    /// When an officer ended it.
+    /// When an officer removed the user or released the name.
     pub(crate) fn ended_by_officer(&self) -> Option<Timestamp> {
         self.end
             .filter(|(_, cause)| matches!(cause, EndCause::Removed | EndCause::Released))
             .map(|(at, _)| at)
     }
 
-    /// When it ended, if an import, an undo or a reactivation may bring it back.
+    /// When the assignment ended, if an import, an undo or a reactivation of the computer may bring it back.
     pub(crate) fn reversible_end(&self) -> Option<Timestamp> {
         let (at, cause) = self.end?;
         matches!(cause, EndCause::NewerImport | EndCause::Retired | EndCause::Undone).then_some(at)
     }
 
-    /// Whether an officer ended it, and its source still names the user.
+    /// Whether an officer ended the assignment, and its source still names the user.
     pub(crate) fn is_blocked_by_officer(&self) -> bool {
         self.is_still_named && self.ended_by_officer().is_some()
     }
 
-    /// Whether an officer has ended it, and `source` may therefore not assign its user again.
+    /// Whether an officer has ended this assignment, and `source` may therefore not assign the user again.
     ///
-    /// A device may reassign a removed user whom an import had assigned, and the reverse. Neither may if an officer had
-    /// made the assignment, or has released the name.
+    /// A device may reassign a removed user whom an import had assigned, and the reverse. Neither may do so if an
+    /// officer had made the assignment, or has released the name.
     pub(crate) fn blocks_reassignment(&self, source: &AssignedBy) -> bool {
-        let is_against_all = matches!(self.source, AssignedBy::Officer(_))
+        let blocks_every_source = matches!(self.source, AssignedBy::Officer(_))
             || matches!(self.end, Some((_, EndCause::Released)));
-        self.is_blocked_by_officer() && (is_against_all || self.source.is_import() == source.is_import())
+        self.is_blocked_by_officer() && (blocks_every_source || self.source.is_import() == source.is_import())
     }
 
-    /// Whether an officer has removed its user, and has not assigned them again.
+    /// Whether an officer has removed the user, and has not assigned them again.
     pub(crate) fn is_removed(&self) -> bool {
         self.is_still_named && matches!(self.end, Some((_, EndCause::Removed)))
     }
 
-    /// Whether it is of an import, and later imports no longer continue it.
+    /// Whether an import made the assignment, and later imports no longer continue it.
     pub(crate) fn is_replaced(&self) -> bool {
         self.source.is_import() && !self.is_still_named
     }

@@ -1,4 +1,4 @@
-//! TODO
+//! The stored switch for two-person control. `access::approvals` explains what the switch does.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,15 +7,16 @@ use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, Timestamp};
 
-/// The switch. It is no part of the policy, which a script of an older release would replace whole.
+/// The switch for two-person control. It is stored apart from the policy, because a script written for an older release
+/// replaces the whole policy, and would drop the switch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Control {
-    /// Whether guarded commands need a second person.
+    /// Whether the commands that two-person control covers require approval.
     pub is_on: bool,
-    /// When it was last switched.
+    /// When it was last switched on or off.
     pub since: Timestamp,
-    /// Who did that.
+    /// Who switched it.
     pub by: Identity,
 }
 
@@ -26,7 +27,7 @@ impl AddedRow for Control {
 /// Whether two-person control is on.
 ///
 /// # Errors
-/// [`StateError`] if the storage fails; the same holds for all functions of this module and those below it.
+/// [`StateError`] if the storage fails.
 pub fn is_on<R: Rows>(rows: &R) -> Result<bool, StateError> {
     Ok(Control::read(rows, ONLY_ROW)?.is_some_and(|control| control.is_on))
 }

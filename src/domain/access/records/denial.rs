@@ -9,13 +9,13 @@ use crate::values::ids::{RequestId, Role, Timestamp};
 use crate::values::refusal::Refusal;
 use crate::values::secrets::SecretKind;
 
-/// Most audited denials of one person within an hour. Further requests are refused unread. So nobody can find out by
-/// guessing who uses a machine, or fill the audit trail and the memory of requests.
+/// Most audited denials of one person within an hour. Further requests are refused without being evaluated, so that
+/// nobody can guess who uses a computer by trying names, or fill the audit trail and the stored requests.
 ///
-/// Requests for approval count, and so do escrows that contradict a stored key. The block is by account name.
+/// Requests for approval count too, and so do escrows that contradict a stored key. The block is by account name.
 pub const DENIALS_PER_HOUR_MAX: u32 = 100;
 
-/// The rule that denies a request, in most cases for a key. It is stored by name.
+/// The rule that denies a request, usually a request for a key. Variants are stored by name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(deny_unknown_fields)]
 #[allow(missing_docs, reason = "the messages describe them")]
@@ -49,8 +49,8 @@ pub enum Denial {
     NoUsers,
     #[error(
         "the limit is reached: {} {limit} keys, as many as policy allows in {}; the next one is possible at {again}",
-        .which.words().0,
-        .which.words().1
+        .which.subject_and_period().0,
+        .which.subject_and_period().1
     )]
     Limit { which: Limit, limit: u32, again: Timestamp },
     #[error(
@@ -65,7 +65,7 @@ pub enum Denial {
     QueueFull,
 }
 
-/// One of the policy's limits of reveals.
+/// One of the policy's limits on the number of reveals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limit {
     PersonPerHour,
@@ -75,7 +75,8 @@ pub enum Limit {
 }
 
 impl Limit {
-    fn words(self) -> (&'static str, &'static str) {
+    /// The subject and the period for the message of [`Denial::Limit`].
+    fn subject_and_period(self) -> (&'static str, &'static str) {
         match self {
             Self::PersonPerHour => ("you have revealed", "an hour"),
             Self::PersonPerDay => ("you have revealed", "a day"),
@@ -102,7 +103,7 @@ impl Denial {
         })
     }
 
-    /// Whether a desk may ask a second person for the key all the same.
+    /// Whether a help desk may ask an approver for the key despite this denial.
     pub fn can_be_overruled(self) -> bool {
         match self {
             Self::NotTheirs(_, reason) => reason != Reason::Disabled,
@@ -110,7 +111,7 @@ impl Denial {
         }
     }
 
-    /// Whether a second person who overrules this denial overrules `other` too.
+    /// Whether an approval that overrules this denial also overrules `other`.
     pub(crate) fn covers(self, other: Self) -> bool {
         self == other || matches!(other, Self::Limit { .. })
     }
@@ -122,16 +123,16 @@ impl From<Denial> for Refusal {
     }
 }
 
-/// The rule that denied a reveal, for callers that explain it in words of their own.
+/// The rule that denied a reveal, for callers that write their own explanation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DenialCause {
     /// The role may not reveal keys, or none of this kind.
     Role,
-    /// The user is not registered for the machine.
+    /// The user is not registered for the computer.
     User,
-    /// The machine has no registered users, so no name can help.
+    /// The computer has no registered users, so naming another user cannot help.
     NoUsers,
-    /// The role is limited to groups, and the key is unknown or opens a machine outside them.
+    /// The role is limited to groups, and the key is unknown or opens a computer outside them.
     Scope,
     /// There were too many reveals or denials. The next request can succeed at this time.
     Limit(Timestamp),
@@ -150,7 +151,7 @@ impl DenialCause {
         }
     }
 
-    /// Reads a [code](Self::code); `None` for one of a later release.
+    /// Parses a [code](Self::code); `None` for a code that only a later release knows.
     #[doc(hidden)]
     pub fn from_code(code: &str) -> Option<Self> {
         match code.strip_prefix("limit ") {

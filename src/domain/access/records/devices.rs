@@ -1,4 +1,5 @@
-//! TODO
+//! The devices that have used a computer's name, and how far each is trusted. A *device* is one enrolled installation,
+//! and it *proves* a key by sending the key's secret. `access::computer::devices` explains the rules.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,40 +7,42 @@ use crate::keys::KEYS_PER_MACHINE_MAX;
 use crate::values::ids::{DeviceId, Identity, KeyId, Role, Timestamp};
 use crate::values::named::named;
 
-/// Most devices of a machine. One that loses its place can prove its keys again.
+/// Most devices of a computer. A device that is dropped from the list can prove its keys again.
 pub const DEVICES_MAX: usize = 16;
-/// Most keys that are remembered of one device; the oldest is forgotten first.
+/// Most keys that are remembered for one device; the oldest is forgotten first.
 pub const PROVED_KEYS_MAX: usize = 256;
-/// Most keys that are withheld on one machine. The oldest is forgotten first, long after it was archived.
+/// Most keys that are withheld on one computer. The oldest is forgotten first, long after it was archived.
 pub const WITHHELD_MAX: usize = 4 * KEYS_PER_MACHINE_MAX;
 
-/// A device that has called under the name of a machine.
+/// A device that has contacted the cluster under a computer's name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownDevice {
     /// Its id.
     pub id: DeviceId,
-    /// The identity with which it calls.
+    /// The identity with which the device authenticates.
     pub identity: Identity,
     /// How far it is trusted.
     pub standing: TrustLevel,
-    /// Its first call.
+    /// When the device first contacted the cluster under this name.
     pub first_seen: Timestamp,
-    /// The keys whose secrets it has sent.
+    /// The keys whose secrets the device has sent.
     pub proved: Vec<KeyId>,
 }
 
 /// How far a device is trusted. `machine show` calls this its standing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrustLevel {
-    /// It has only claimed the name. It cannot change what other sources have said.
+    /// Unverified: the device has only claimed the name. It cannot change what other sources have said.
     Unproved,
-    /// It is the sole device: nobody else has stored a current key of the machine.
+    /// The sole device: nobody else has escrowed a current key of the computer.
     Alone,
-    /// It has sent the secret of a current key that somebody else stored, or has enrolled with a computer certificate.
+    /// Verified: the device has sent the secret of a current key that somebody else escrowed, or has enrolled with a
+    /// computer certificate.
     Proved,
-    /// An officer named it, or has accepted it. It is trusted like a device with a certificate that was issued by hand.
+    /// An officer has accepted the device, or issued its enrolment key for this one computer. It is trusted like a
+    /// device whose certificate was issued by hand.
     Accepted,
-    /// An officer has rejected it. Its keys are still stored, and it names no users.
+    /// An officer has rejected the device. Its keys are still escrowed, but it cannot assign users.
     Rejected,
 }
 
@@ -52,7 +55,7 @@ named!(TrustLevel:
 );
 
 impl KnownDevice {
-    /// Whether it is a fleet key that nobody has rejected.
+    /// Whether the device is a fleet key (the shared token with which Macs check in), and is not rejected.
     pub(crate) fn is_fleet(&self) -> bool {
         self.identity.role == Role::Importer && self.standing != TrustLevel::Rejected
     }
@@ -64,6 +67,7 @@ impl TrustLevel {
     }
 }
 
+/// Adds `key` unless it is listed, and drops the oldest key beyond [`PROVED_KEYS_MAX`].
 pub(crate) fn remember_key(keys: &mut Vec<KeyId>, key: KeyId) {
     if !keys.contains(&key) {
         keys.push(key);

@@ -1,4 +1,5 @@
-//! TODO
+//! The system volume of a computer, and the *closed* keys of its earlier disks, which later users do not get.
+//! `access::updates::agent::system_volume` explains how a new disk is detected.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +8,7 @@ use crate::machines::reported::words::VolumeKind;
 use crate::machines::reported::{MachineReport, VolumeReport};
 use crate::values::ids::{KeyId, Timestamp, VolumeId};
 
-/// Whether the name says that no system starts from the drive.
+/// Whether the volume's name, such as `D:`, shows that it is not a system drive.
 pub fn is_data_drive(volume: &VolumeId) -> bool {
     let name = volume.folded();
     name.starts_with(VolumeId::DATA_PREFIX) || (name.len() == 2 && name.ends_with(':') && name != "C:")
@@ -20,26 +21,26 @@ pub struct SystemVolume {
     pub volume: VolumeId,
     /// Its recovery keys.
     pub keys: Vec<KeyId>,
-    /// No key of the machine was stored since these were compared with the stored ones.
+    /// No key of the computer has been escrowed since `keys` were compared with the escrowed keys.
     pub is_checked: bool,
-    /// When its keys changed, if that may have been a rotation or a reinstallation. The next report with a user
-    /// decides: a new user means a reinstallation.
+    /// When the volume's keys changed, if that may have been either a rotation or a reinstallation. The next report
+    /// with a user decides: a new user means a reinstallation.
     pub doubted_since: Option<Timestamp>,
 }
 
-/// A key that has left the machine without a rotation.
+/// A key that has left the computer without a rotation, for example with a replaced disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedKey {
     /// The key.
     pub key_id: KeyId,
     /// Assignments that begin at this time or later do not grant the key.
     pub at: Timestamp,
-    /// The key is closed only because of the users and dates in imports. That is recomputed when an import is
+    /// The key is closed only because of the users and dates in imports, so this entry is recomputed when an import is
     /// corrected.
     pub by_import: bool,
 }
 
-/// The system volume of a report. Of several it is the first.
+/// The system volume in a report; the first one if there are several.
 pub(crate) fn system_volume_of(report: &MachineReport) -> Option<&VolumeReport> {
     report.volumes.iter().find(|volume| volume.kind == VolumeKind::Os)
 }

@@ -1,12 +1,13 @@
-//! The cluster has taken two names for one computer, because imports said so. If they are undone, the record may hold two, and is
-//! [in doubt](super::freed_name). Nothing is moved back, because nobody knows whose the later keys and users are.
+//! A *guess* is a conclusion from imports that two names mean the same computer. If those imports are undone, the
+//! record may hold two computers, and is [in doubt](super::renames). Nothing is moved back, because the cluster cannot
+//! tell which of the two computers the later keys and users belong to.
 //!
 //! | guess | what refutes it |
 //! |---|---|
-//! | a key or an id has come under a new name, so the machine is renamed | the imports of either name are undone, or it goes back to the old one |
-//! | a key or a user has come by a serial number or an id | the imports that gave it to the machine are undone |
+//! | a rename, because a key or source id came under a new name | undoing either name's imports, or its move back |
+//! | a key or user matched by a *label* (a serial number or source id) | undoing the imports that gave that label |
 //!
-//! The doubt also ends when another import says the same.
+//! The doubt ends like that of a lost rename, or when another import supports the same guess.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,32 +22,33 @@ use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
 /// Most guesses that one record keeps.
 const GUESSES_MAX: usize = 8 * FORMER_IDS_MAX;
 
-/// The machine `from` is also called `to`.
+/// The conclusion that the computer `from` is also called `to`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Guess {
-    /// What speaks for it.
+    /// What links the two names.
     pub evidence: Evidence,
-    /// The id that the machine had.
+    /// The id that the computer had.
     pub from: MachineId,
-    /// Its new id, or its label.
+    /// Its new id, or its label (a serial number or a source id).
     pub to: MachineId,
-    /// The time.
+    /// When the guess was made.
     pub at: Timestamp,
-    /// When another import had last named the machine.
+    /// When another import had last named `from` before the guess; 0 if none had, and for a label.
     pub named_at: Timestamp,
-    /// Until this time, nothing had come under `to`.
+    /// Until this time nothing had arrived under `to`, so older keys and users belong to `from`. For example, if PC-1
+    /// is merged on Friday into a PC-2 that was first seen on Monday, this is just before Monday.
     pub alone_until: Timestamp,
     /// The imports that had the evidence under `from`.
     #[serde(default, skip_serializing_if = "Witnesses::is_none")]
     pub placed_by: Witnesses,
-    /// The imports that have given the machine the name `to`.
+    /// The imports that gave the computer the name `to`.
     #[serde(default, skip_serializing_if = "Witnesses::is_none")]
     pub said_by: Witnesses,
-    /// The imports whose rows have come by the label `to`.
+    /// The imports whose rows were matched to the computer by the label `to`.
     #[serde(default, skip_serializing_if = "Witnesses::is_none")]
     pub used_by: Witnesses,
-    /// The evidence has once gone to another record that was called `from`.
+    /// The evidence has at some time moved back to another record called `from`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_reversed: bool,
 }
@@ -56,14 +58,14 @@ pub struct Guess {
 pub enum Evidence {
     /// A key.
     Key(KeyId),
-    /// The id of a source.
+    /// A source id, such as the GUID of an Entra device.
     Id(MachineId),
-    /// One row: the second name is a serial number, or the id of a source.
+    /// One imported row had both names. The second is a serial number or a source id.
     Row,
 }
 
 impl Guess {
-    /// The imports `said_by` have given `machine` the `label`.
+    /// The guess that `label` means `machine`, as the imports `said_by` have stated.
     pub(crate) fn of_label(
         (machine, label): (&MachineId, &MachineId),
         said_by: Witnesses,
@@ -75,7 +77,7 @@ impl Guess {
             to: label.clone(),
             at,
             named_at: Timestamp(0),
-            // A row that comes by the label may repeat a key or a user that has come with it.
+            // A row that is matched by the label may repeat a key or a user that arrived together with the label.
             alone_until: just_before(at),
             used_by: Witnesses::GONE,
             placed_by: Witnesses::default(),
@@ -88,35 +90,36 @@ impl Guess {
         self.evidence == Evidence::Row && self.to.has_host_of(label)
     }
 
-    /// Whether a row with this `name` and this serial number or source's `id` says the same.
+    /// Whether a row with this `name` and this `id` (a serial number or a source id) supports the guess.
     pub(crate) fn is_said_by_row(&self, name: &MachineId, id: &MachineId) -> bool {
         match &self.evidence {
             Evidence::Key(_) => false,
-            Evidence::Id(own) => own.has_host_of(id) && self.to.has_host_of(name),
+            Evidence::Id(source_id) => source_id.has_host_of(id) && self.to.has_host_of(name),
             Evidence::Row => self.to.has_host_of(id) && self.from.has_host_of(name),
         }
     }
 
-    /// Whether a row that has `key` under its machine's id says the same.
+    /// Whether a row that lists `key` under the id of its present computer supports the guess.
     pub(crate) fn is_said_by_key(&self, key: &KeyRecord) -> bool {
         self.evidence == Evidence::Key(key.id) && self.to == key.machine
     }
 
-    /// Whether `label` gives the machine this serial number too. The source of a Mac has it as the machine, beside the name.
+    /// Whether `label` links the same name and serial number. For a Mac, the serial number is in `label.machine` and
+    /// the name in `label.name`.
     pub(crate) fn is_said_by_label(&self, label: &MachineLabel) -> bool {
         label.serial.iter().any(|serial| self.is_said_by_row(&label.machine, serial))
             || (self.is_of_label(&label.machine)
                 && MachineId::called(&label.name).is_ok_and(|name| name.has_host_of(&self.from)))
     }
 
-    /// The doubt that it casts once it is refuted.
+    /// The entry that puts the record in doubt once the guess is refuted.
     pub(crate) fn doubt(&self) -> FreedName {
         let ids =
             if self.evidence == Evidence::Row { (&self.from, &self.to) } else { (&self.to, &self.from) };
         FreedName { is_of_guess: true, ..FreedName::new(ids, self.was_reversed, self.alone_until) }
     }
 
-    /// Whether an undo can refute it, or has done so.
+    /// Whether the guess depends on imports, so that an undo can refute it or has done so.
     pub(crate) fn is_open(&self) -> bool {
         !self.said_by.is_none() || !self.placed_by.is_none()
     }
@@ -125,7 +128,7 @@ impl Guess {
         self.said_by.are_gone() || self.placed_by.are_gone()
     }
 
-    /// Whether it has brought anything to the record.
+    /// Whether the guess has brought any data to the record.
     pub(crate) fn is_used(&self) -> bool {
         !self.used_by.are_gone()
     }
@@ -134,69 +137,71 @@ impl Guess {
         self.is_refuted() && self.is_used()
     }
 
-    /// Whether its label no longer leads to the machine.
+    /// Whether the guess was refuted without having been used, so that its label no longer means the computer.
     pub(crate) fn is_void(&self) -> bool {
         self.is_refuted() && !self.is_used()
     }
 
-    /// Ends its dependence on imports.
+    /// Makes the guess permanent: no undo can refute it any more.
     pub(crate) fn close(&mut self) {
         (self.placed_by, self.said_by) = Default::default();
     }
 }
 
 impl Renames {
-    /// Adds `new`. Beyond the bound, the oldest one goes that no undo needs. If all are needed, it counts as refuted.
+    /// Adds `new`. Beyond [`GUESSES_MAX`], drops the oldest guess that no undo needs. If all are needed, the oldest is
+    /// dropped and treated as refuted.
     pub(crate) fn note_guess(&mut self, new: Guess) {
         self.guesses.push(new);
-        self.guesses.order_by_key(|own| own.at);
+        self.guesses.order_by_key(|guess| guess.at);
         if self.guesses.len() <= GUESSES_MAX {
             return;
         }
-        let all = &self.guesses;
-        let is_spare = |place: &usize| {
-            let (own, earlier, later) = (&all[*place], &all[..*place], &all[place + 1..]);
+        let guesses = &self.guesses;
+        let is_unneeded = |index: &usize| {
+            let (guess, earlier, later) = (&guesses[*index], &guesses[..*index], &guesses[index + 1..]);
             let is_same = |other: &Guess| {
-                other.at < own.at
-                    && (&other.evidence, &other.from, &other.to) == (&own.evidence, &own.from, &own.to)
+                other.at < guess.at
+                    && (&other.evidence, &other.from, &other.to) == (&guess.evidence, &guess.from, &guess.to)
             };
             let is_newer_label = |other: &Guess| {
-                other.evidence == Evidence::Row && other.to.is_source_id() == own.to.is_source_id()
+                other.evidence == Evidence::Row && other.to.is_source_id() == guess.to.is_source_id()
             };
-            // The listings keep the users and keys of an old id apart, and a replaced serial number leads nowhere.
-            let is_old_label = own.evidence == Evidence::Row
-                && (own.to.is_source_id() || !own.is_used())
+            // The listings keep the users and keys of an old source id apart, and a replaced serial number no longer
+            // matches the computer.
+            let is_old_label = guess.evidence == Evidence::Row
+                && (guess.to.is_source_id() || !guess.is_used())
                 && later.iter().any(is_newer_label);
-            !own.is_open() || is_old_label || earlier.iter().any(is_same)
+            !guess.is_open() || is_old_label || earlier.iter().any(is_same)
         };
-        let spare = (0..all.len()).find(is_spare);
-        let dropped = self.guesses.remove(spare.unwrap_or(0));
-        if spare.is_none() {
+        let unneeded = (0..guesses.len()).find(is_unneeded);
+        let dropped = self.guesses.remove(unneeded.unwrap_or(0));
+        if unneeded.is_none() {
             self.note(dropped.doubt());
         }
     }
 
-    /// The guess by which the label `name` leads to the machine.
+    /// The guess by which the label `name` means this computer.
     pub fn guess_of_label(&self, name: &MachineId) -> Option<&Guess> {
-        self.guesses.iter().find(|own| !own.is_void() && own.is_of_label(name))
+        self.guesses.iter().find(|guess| !guess.is_void() && guess.is_of_label(name))
     }
 
-    /// Notes that something comes under `name`, perhaps by an `import`.
+    /// Records that data has arrived under the label `name`, from `import` if there is one.
     pub(crate) fn use_label(&mut self, name: &MachineId, import: Option<RequestId>) {
-        for own in self.guesses.iter_mut().filter(|own| !own.is_void() && own.is_of_label(name)) {
+        for guess in self.guesses.iter_mut().filter(|guess| !guess.is_void() && guess.is_of_label(name)) {
             match import {
-                Some(import) if own.used_by.lack(import) || !own.used_by.may_lack(import) => {
-                    own.used_by.add(import)
+                Some(import) if guess.used_by.lack(import) || !guess.used_by.may_lack(import) => {
+                    guess.used_by.add(import)
                 }
-                // A use that is not remembered must count for good.
-                _ => own.used_by = Witnesses::default(),
+                // A use that cannot be listed must count permanently, because no undo could be matched to it.
+                _ => guess.used_by = Witnesses::default(),
             }
         }
     }
 
-    /// What an undo tells of a refuted guess, after the name of the machine.
+    /// The warning that an undo prints after the computer's name, if a refuted guess puts the record in doubt.
     pub fn warning(&self) -> Option<String> {
-        let FreedName { from, to, .. } = self.open().find(|own| own.is_of_guess)?;
+        let FreedName { from, to, .. } = self.open().find(|doubt| doubt.is_of_guess)?;
         Some(format!("may hold two computers, {from} and {to}: users get no key that is in doubt"))
     }
 }

@@ -1,4 +1,5 @@
-//! TODO
+//! *Statements*: what each import said about the users of a computer. They are stored so that an undo can replay the
+//! remaining imports, as `access::updates::import::statements` explains.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,24 +7,24 @@ use super::assignments::AssignedBy;
 use super::machine_access::MachineAccess;
 use crate::values::ids::{RequestId, Timestamp, UserName};
 
-/// The id for a statement about a forgotten person. It names nobody, and only keeps a time at which that person had the
-/// machine.
+/// The import id of a statement about an erased person. Such a statement names nobody, and only keeps a time at which
+/// that person had the computer.
 pub(crate) const FORGOTTEN: RequestId = RequestId(uuid::Uuid::max());
 
-/// What one row of an import said about the users of a machine.
+/// What one row of an import said about the users of a computer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportStatement {
     /// The import.
     pub import: RequestId,
-    /// When it was said.
+    /// When the row was imported.
     pub at: Timestamp,
-    /// The users; none if the import only named the machine.
+    /// The users; empty if the row only named the computer.
     pub users: Vec<UserName>,
-    /// When the key in the row was made.
+    /// When the key in the row was created, if the row says so. This may be years before `at`.
     pub made_at: Option<Timestamp>,
     /// The row had a key that was not stored before.
     pub has_new_key: bool,
-    /// It overrules the statements of earlier imports.
+    /// The import is a correction, which overrules the statements of earlier imports.
     pub overrules: bool,
 }
 
@@ -42,35 +43,41 @@ impl ImportStatement {
     }
 }
 
-/// The statements since the last import that overrules.
-pub(crate) fn in_effect(all: &[ImportStatement]) -> &[ImportStatement] {
-    let overruling = all.iter().rfind(|own| own.overrules && !own.users.is_empty());
-    let first = overruling.and_then(|last| all.iter().position(|own| own.import == last.import));
-    &all[first.unwrap_or(0)..]
+/// The statements from the last overruling import onwards, or all of them if no import overrules.
+pub(crate) fn in_effect(statements: &[ImportStatement]) -> &[ImportStatement] {
+    let overruling = statements.iter().rfind(|statement| statement.overrules && !statement.users.is_empty());
+    let first =
+        overruling.and_then(|last| statements.iter().position(|statement| statement.import == last.import));
+    &statements[first.unwrap_or(0)..]
 }
 
-/// The date and the users of each statement in effect that has both. A forgotten person gives a date without users.
-pub(crate) fn dated_users(all: &[ImportStatement]) -> impl Iterator<Item = (Timestamp, &[UserName])> {
-    let forgotten = all.iter().filter(|own| own.is_of_forgotten_person());
-    let named = in_effect(all).iter().filter(|own| !own.users.is_empty());
-    forgotten.chain(named).filter_map(|own| Some((own.made_at?, &own.users[..])))
+/// The key date and the users of each statement in effect that has both. An erased person gives a date without users.
+pub(crate) fn dated_users(statements: &[ImportStatement]) -> impl Iterator<Item = (Timestamp, &[UserName])> {
+    let forgotten = statements.iter().filter(|statement| statement.is_of_forgotten_person());
+    let named = in_effect(statements).iter().filter(|statement| !statement.users.is_empty());
+    forgotten.chain(named).filter_map(|statement| Some((statement.made_at?, &statement.users[..])))
 }
 
 impl MachineAccess {
-    /// Whether `import` has named the machine.
+    /// Whether `import` has named the computer.
     pub fn is_named_by(&self, import: RequestId) -> bool {
-        self.imports.iter().any(|old| old.import == import)
+        self.imports.iter().any(|statement| statement.import == import)
     }
 
-    /// Whether `import` is the last that has named a current user. Its statement may have made room for others.
+    /// Whether `import` is the last import that named one of the current users. This can be true even if its statement
+    /// was dropped to make room for others.
     #[doc(hidden)]
     pub fn has_user_of(&self, import: RequestId) -> bool {
-        self.current().any(|own| matches!(own.source, AssignedBy::Import { run, .. } if run == import))
+        self.current()
+            .any(|assignment| matches!(assignment.source, AssignedBy::Import { run, .. } if run == import))
     }
 
-    /// The import of each statement about the machine.
+    /// The import of each statement about the computer.
     pub(crate) fn named_by(&self) -> impl Iterator<Item = RequestId> {
-        self.imports.iter().filter(|own| !own.is_of_forgotten_person()).map(|own| own.import)
+        self.imports
+            .iter()
+            .filter(|statement| !statement.is_of_forgotten_person())
+            .map(|statement| statement.import)
     }
 
     pub(crate) fn has_forgotten_person(&self) -> bool {
@@ -79,19 +86,24 @@ impl MachineAccess {
 
     /// Whether an assignment or a statement has one of `names`.
     pub fn mentions(&self, names: &[UserName]) -> bool {
-        let imported = self.imports.iter().flat_map(|own| &own.users);
-        self.assignments.iter().map(|own| &own.user).chain(imported).any(|user| names.contains(user))
+        let imported = self.imports.iter().flat_map(|statement| &statement.users);
+        self.assignments
+            .iter()
+            .map(|assignment| &assignment.user)
+            .chain(imported)
+            .any(|user| names.contains(user))
     }
 }
 
-/// The dropped copies of a statement that keeps other users out.
+/// The dropped copies of a repeated statement that has replaced other users. An undo needs them, so that those users do
+/// not return; see `access::updates::import::repetitions`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Repetitions {
-    /// What they said.
+    /// What the copies said.
     pub statement: ImportStatement,
-    /// The newest ones, in order: the time and the import.
+    /// The time and the import of the most recent copies, the oldest first.
     pub copies: Vec<(Timestamp, RequestId)>,
-    /// The time of the newest one that is not remembered.
+    /// The time of the newest copy that no longer fits into `copies`.
     pub unrecorded_at: Option<Timestamp>,
 }

@@ -1,4 +1,5 @@
-//! TODO
+//! The added fields of a key: which computers it has left, and what imports have shown about the computer that it
+//! belongs to. `access::approvals::need` explains how a key keeps requiring approval after a move.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -10,54 +11,57 @@ use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError, Table};
 use crate::values::ids::{KeyId, MachineId, Role, Timestamp};
 
-/// Most patterns that stay with one key, machine or name. One is enough for the need, so further ones are dropped.
+/// Most approval patterns that stay with one key, computer or name. One is enough to require approval, so further ones
+/// are dropped.
 pub(crate) const KEPT_PATTERNS_MAX: usize = 16;
-/// Most former machines that are remembered of a key. The first ones stay, so that no series of moves hides them.
+/// Most former computers that are remembered for a key. The first ones stay, so that a series of moves cannot hide
+/// them.
 pub(crate) const FORMER_MACHINES_MAX: usize = 32;
 
-/// The added fields of a key that has moved, was taken out of use, or came before its user.
+/// The added fields of a key that has moved, was taken out of use, or arrived before its user.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyPast {
-    /// The machines that it has left.
+    /// The computers that the key has left.
     pub machines: Vec<MachineId>,
-    /// The patterns that named its machine then.
+    /// The approval patterns that matched its computer at that time.
     pub patterns: Vec<String>,
-    /// Its machine was lost then.
+    /// Its computer was reported lost at that time.
     pub was_lost: bool,
-    /// When an import brought it for a user who had to wait for a second person. Those who had the machine then do not get it.
+    /// When the key was imported for a user whose assignment had to wait for approval. The key may be the new owner's,
+    /// so those who had the computer at that time do not get it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user_waits_since: Option<Timestamp>,
-    /// How it came to its machine, if its own row had only a source's id.
+    /// How the key reached its computer, if its imported row had only a source id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<Joined>,
-    /// An import has shown that it is of another computer than the machine of that name.
+    /// Set if an import has shown that the key belongs to another computer with the same name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namesake: Option<Namesake>,
-    /// Entra's devices that imports have given it.
+    /// The Entra devices that imports have listed for the key.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub devices: Vec<Stated<Uuid>>,
 }
 
-/// The computer of a key that is stored under the name of another.
+/// The real computer of a key that is stored under another computer with the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Namesake {
-    /// Its id.
+    /// The source id of the real computer.
     pub source: MachineId,
-    /// The users of the other who were named from then on do not get the key; 0 for all of them.
+    /// Users of the other computer who were first named at or after this time do not get the key; 0 for all users.
     pub since: Timestamp,
 }
 
-/// The move of a key from its source's id to the machine with that id.
+/// The move of a key that was stored under a source id to the computer that has that id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Joined {
-    /// The id.
+    /// The source id.
     pub source: MachineId,
     /// When the key moved.
     pub at: Timestamp,
-    /// A correction has taken it to a machine without that id, so it no longer follows the id.
+    /// A correction has moved the key to a computer without that id, so the key no longer follows the id.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_left: bool,
 }
@@ -67,23 +71,24 @@ impl AddedRow for KeyPast {
 }
 
 impl KeyPast {
-    /// The past of a key, which may be empty.
+    /// The added fields of `key`; empty if none are stored.
     pub fn of<R: Rows>(rows: &R, key: KeyId) -> Result<Self, StateError> {
         Ok(Self::read(rows, &key.row_key())?.unwrap_or_default())
     }
 
-    /// Whether an import has brought `key`, whose past this is, to its machine in that `time`.
+    /// Whether an import brought `key` to its computer during `time`. `self` must belong to `key`.
     pub(crate) fn is_imported_in(&self, key: &KeyRecord, time: WaitingTime) -> bool {
         let at = self.joined.as_ref().map_or(key.escrowed_at, |joined| joined.at);
         key.escrowed_by.role == Role::Importer && (time.since..=time.until).contains(&at)
     }
 
-    /// Adds what another history knows. Its policy may be lost too, so a pattern stays although this policy lacks it.
+    /// Adds what a salvage has found about the key. The restore may have lost a change of the policy too, so a pattern
+    /// is kept even if the current policy lacks it.
     pub(crate) fn join(&mut self, other: &Self) {
-        fn add<T: Clone + PartialEq>(own: &mut Vec<T>, other: &[T], max: usize) {
+        fn add<T: Clone + PartialEq>(list: &mut Vec<T>, other: &[T], max: usize) {
             for item in other {
-                if own.len() < max && !own.contains(item) {
-                    own.push(item.clone());
+                if list.len() < max && !list.contains(item) {
+                    list.push(item.clone());
                 }
             }
         }
@@ -92,6 +97,7 @@ impl KeyPast {
         add(&mut self.devices, &other.devices, DEVICES_OF_KEY_MAX);
         self.was_lost |= other.was_lost;
         self.user_waits_since = self.user_waits_since.max(other.user_waits_since);
-        self.namesake = self.namesake.iter().chain(&other.namesake).min_by_key(|own| own.since).cloned();
+        self.namesake =
+            self.namesake.iter().chain(&other.namesake).min_by_key(|namesake| namesake.since).cloned();
     }
 }

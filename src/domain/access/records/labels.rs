@@ -1,4 +1,5 @@
-//! TODO
+//! *Labels*: the name, serial number, TPM state and OU that a device or an importer gives for a computer.
+//! `access::updates::labels` stores them.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,29 +12,29 @@ use crate::values::ids::{Invalid, MachineId};
 use crate::values::secrets::check_is_none;
 use crate::values::typed::lower;
 
-/// Most names that are kept of a machine. A name that the policy matches is the last to be dropped.
+/// Most names that are stored for a computer. A name that the policy matches is the last to be dropped.
 pub const NAMES_MAX: usize = 32;
 
-/// The name, serial number and other details that a device or an importer gives for a machine.
+/// The name, serial number and other details that a device or an importer gives for a computer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineLabel {
-    /// The machine, as the caller names it.
+    /// The computer, as the caller names it.
     pub machine: MachineId,
-    /// Its domain, if that is given apart from the name; otherwise empty.
+    /// Its domain, if that is given separately from the name; otherwise empty.
     pub domain: String,
-    /// The name that its users know; empty if there is no other.
+    /// The name that its users know; empty if it has no name besides `machine`.
     pub name: String,
     /// Its serial number.
     pub serial: Option<MachineId>,
     /// The state of its TPM.
     pub tpm: TpmState,
-    /// Its organisational unit; may be empty. It counts only from an importer.
+    /// Its organisational unit (OU); may be empty. Only an importer can set it.
     pub unit: String,
 }
 
 impl MachineLabel {
-    /// Reads a label. A bad label must not cause a key to be refused, so a placeholder serial number and an unusable
-    /// name are left out.
+    /// Builds a label from a caller's input. A bad label must not cause a key to be refused, so a placeholder serial
+    /// number and an unusable name are left out.
     pub fn read(machine: MachineId, domain: &str, name: &str, serial: &str) -> Self {
         let is_usable = check_text("name", name, TEXT_MAX_BYTES).and(check_is_none("name", name)).is_ok();
         let name = if is_usable { name.trim() } else { "" };
@@ -47,13 +48,13 @@ impl MachineLabel {
         }
     }
 
-    /// This label, with the path of an organisational unit.
+    /// This label, with the path of an OU.
     #[must_use]
     pub fn in_unit(self, path: &str) -> Self {
         Self { unit: usable_unit(path).to_owned(), ..self }
     }
 
-    /// Whether it says nothing beyond the machine's id.
+    /// Whether the label says nothing beyond the computer's id.
     pub fn is_blank(&self) -> bool {
         self.name.is_empty() && self.unit.is_empty() && self.serial.is_none() && self.tpm == TpmState::Unknown
     }
@@ -75,23 +76,26 @@ impl MachineAccess {
     }
 }
 
-/// The path of a unit. If the path is too long or cannot be stored, this returns the nearest parent that can.
+/// The OU `path` as it is stored. If the path is too long or not valid, this is the nearest parent OU that can be
+/// stored.
 pub fn usable_unit(path: &str) -> &str {
     let mut unit = path.trim().trim_matches('/');
     if unit.len() > patterns::UNIT_MAX_BYTES {
-        let last = unit.as_bytes()[..=patterns::UNIT_MAX_BYTES].iter().rposition(|byte| *byte == b'/');
-        unit = &unit[..last.unwrap_or(0)];
+        let last_slash = unit.as_bytes()[..=patterns::UNIT_MAX_BYTES].iter().rposition(|byte| *byte == b'/');
+        unit = &unit[..last_slash.unwrap_or(0)];
     }
     while check_text("unit", unit, patterns::UNIT_MAX_BYTES).and(check_is_none("unit", unit)).is_err() {
-        unit = unit.rsplit_once('/').map_or("", |(above, _)| above);
+        unit = unit.rsplit_once('/').map_or("", |(parent, _)| parent);
     }
     unit
 }
 
+/// Whether `names` contains `name`, ignoring case.
 pub(crate) fn has(names: &[String], name: &str) -> bool {
-    names.iter().any(|known| lower(known) == lower(name))
+    names.iter().any(|listed| lower(listed) == lower(name))
 }
 
+/// Whether two ids are equal, ignoring case.
 pub(crate) fn is_same(one: &MachineId, other: &MachineId) -> bool {
     lower(one.as_str()) == lower(other.as_str())
 }

@@ -1,4 +1,4 @@
-//! The end of a machine's life: it is retired, lost, or both, and finally purged.
+//! The end of a computer's life: it is retired, lost, or both, and finally purged.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,48 +6,50 @@ use crate::values::ids::{Identity, Timestamp};
 use crate::values::named::named;
 use crate::values::tally::DAY_MS;
 
-/// Most retirements that are remembered of a machine, for reports on the past.
+/// Most retirements that are remembered for a computer, for reports about past dates.
 const RETIREMENTS_MAX: usize = 8;
-/// How long a request to purge waits for the second officer.
+/// How long a request to purge waits for a second officer's approval.
 pub const PURGE_REQUEST_DAYS: u64 = crate::values::tally::REQUEST_DAYS;
 
-/// The end of a machine's life.
+/// Whether a computer is retired or lost, and whether a purge was requested.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineLife {
     /// Its retirements, the newest last.
     pub retirements: Vec<Retirement>,
-    /// Its loss. Only an officer ends that: a thief may start the computer.
+    /// Set while the computer is reported lost. Only an officer clears this, and a new report does not, because a thief
+    /// may have started the computer.
     pub loss: Option<Loss>,
-    /// The source of an import has it as deleted or disabled. Repeating that does not retire it again.
+    /// An import's source lists the computer as deleted or disabled. An import that repeats this does not retire the
+    /// computer again.
     pub is_retired_in_source: bool,
     /// The officer who asked to purge it, and when.
     pub purge_request: Option<(Identity, Timestamp)>,
-    /// When it last got a key while it was retired. The wait for a purge begins again then.
+    /// When the computer last got a key while it was retired. The waiting period for a purge restarts then.
     pub last_key_at: Timestamp,
 }
 
-/// A time in which a machine is out of use.
+/// A period in which a computer is out of use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retirement {
-    /// Its beginning.
+    /// When the computer was retired.
     pub since: Timestamp,
-    /// Its end.
+    /// When it was reactivated; `None` while it is retired.
     pub until: Option<Timestamp>,
-    /// What began it.
+    /// What retired it.
     pub cause: RetiredBy,
     /// The reason that an officer gave.
     pub reason: String,
 }
 
-/// What retired a machine.
+/// What retired a computer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RetiredBy {
     /// An officer.
     Officer,
-    /// An import, whose source has deleted or disabled it.
+    /// An import whose source lists the computer as deleted or disabled.
     Import,
-    /// The only imports that named it were undone.
+    /// The only imports that named the computer were undone.
     Undo,
 }
 
@@ -57,43 +59,45 @@ named!(RetiredBy:
     Undo = "undo",
 );
 
-/// The loss of a machine.
+/// The loss of a computer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
     /// When it was lost.
     pub at: Timestamp,
     /// The reason that the officer gave.
     pub reason: String,
-    /// The time of its last report before that, and whether all its fixed volumes were encrypted and protected. This is
-    /// kept here because old reports are dropped.
+    /// The time of its last report before the loss, and whether all its fixed volumes were encrypted and protected.
+    /// This is stored here because old reports are dropped.
     pub last_report: Option<(Timestamp, bool)>,
 }
 
 impl MachineLife {
-    /// The current retirement, if the machine is retired.
+    /// The current retirement, if the computer is retired.
     pub fn retirement(&self) -> Option<&Retirement> {
         self.retirements.last().filter(|last| last.until.is_none())
     }
 
-    /// Whether the machine was retired at the time `at`.
+    /// Whether the computer was retired at the time `at`.
     pub fn was_retired(&self, at: Timestamp) -> bool {
-        self.retirements.iter().any(|old| old.since <= at && old.until.is_none_or(|until| at < until))
+        self.retirements
+            .iter()
+            .any(|period| period.since <= at && period.until.is_none_or(|until| at < until))
     }
 
-    /// The time from which it may be purged, if it is retired.
+    /// The earliest time at which a retired computer may be purged, with a waiting period of `days`.
     pub fn purge_from(&self, days: u32) -> Option<Timestamp> {
         let since = self.retirement()?.since.max(self.last_key_at);
         Some(Timestamp(since.0.saturating_add(u64::from(days) * DAY_MS)))
     }
 
-    /// The officer whose request to purge it is open at the time `at`.
+    /// The officer whose request to purge the computer is open at the time `at`.
     pub fn purge_asked_by(&self, at: Timestamp) -> Option<&Identity> {
         let (officer, asked_at) = self.purge_request.as_ref()?;
         (at.0 < asked_at.0.saturating_add(PURGE_REQUEST_DAYS * DAY_MS)).then_some(officer)
     }
 
-    /// Restarts the wait for a purge, because the machine has got a key. Otherwise a key could be moved to a machine
-    /// whose wait is over, and be purged at once.
+    /// Restarts the waiting period for a purge, because the computer has got a key. Otherwise a key could be moved to a
+    /// computer whose waiting period is over, and be purged at once.
     pub(crate) fn restart_purge_wait(&mut self, now: Timestamp) {
         if self.retirement().is_some() {
             (self.last_key_at, self.purge_request) = (now, None);

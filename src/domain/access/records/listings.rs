@@ -1,16 +1,17 @@
-//! Keeps Entra's devices of one name apart. Entra makes a new device for each installation, and keeps the old one with its former
-//! owner. A table that knows only the name stores the keys of both under one machine.
+//! *Listings*: the Entra devices that imports have listed under a computer's name. Entra creates a new device for each
+//! installation, and keeps the old one with its former owner. An import that has only the name stores the keys of both
+//! devices under one computer.
 //!
-//! So a machine remembers each device that was listed under its name, and a key remembers its device. These facts limit what an
-//! assignment gives, whichever file came first:
+//! So a computer remembers each device that was listed under its name, and a key remembers its device. These facts
+//! limit which keys an assignment grants, whichever file is imported first:
 //!
 //! | key | goes only to the users of |
 //! |---|---|
 //! | its device is known | that device, and a newer one with the same serial number |
-//! | it came by the name alone | the newest device of that name |
+//! | it was matched by the name alone | the newest device with that name |
 //!
-//! A user whom no device names counts as a user of the machine's own devices, except those with an owner that may have lost the name.
-//! Nothing limits what an officer has decided.
+//! A user whom no device lists counts as a user of the computer's own devices, except those that have an owner and may
+//! have lost the name to another device. Listings never limit what an officer has decided.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -20,42 +21,42 @@ use crate::keys::sources::CLAIMS_MAX;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName};
 
-/// Most listings that a machine remembers.
+/// Most listings that a computer remembers.
 pub(crate) const LISTINGS_MAX: usize = 32;
 /// Most devices that a key remembers. A computer that joins Entra again sends the same key for its new device.
 pub(crate) const DEVICES_OF_KEY_MAX: usize = 4;
 
-/// What a row of an import says about a device.
+/// What a row of an import says about an Entra device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeviceFact {
-    /// The device has the name of this machine.
+    /// The device has the name of this computer.
     Listed(MachineId, Listing),
-    /// This key is of that device.
+    /// The key belongs to the device with this GUID.
     Key(KeyId, Uuid),
 }
 
-/// A device, as one row lists it.
+/// An Entra device, as one imported row lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listing {
     /// Its GUID.
     pub device: Uuid,
-    /// Hashes of its users' names, because the listing outlasts an erasure.
+    /// Hashes of its users' names. The names are not stored, because the listing stays when a person is erased.
     pub users: Vec<Uuid>,
-    /// When it was enrolled, or made its newest key.
+    /// When the device was enrolled, or created its newest key.
     pub seen_at: Option<Timestamp>,
-    /// What it has in common with the machine.
+    /// How closely the device is linked to the computer.
     pub tie: Tie,
 }
 
-/// What a device has in common with a machine.
+/// How closely an Entra device is linked to a computer, the weakest link first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Tie {
-    /// Only the name. Its row has assigned nobody here.
+    /// The device only has the same name. Its row has assigned no user to this computer.
     Namesake,
-    /// Its row has gone to this machine.
+    /// The device's row was matched to this computer.
     Own,
-    /// Its row has gone to this machine, and had the serial number.
+    /// The device's row was matched to this computer, and had its serial number.
     Serial,
 }
 
@@ -65,9 +66,11 @@ pub enum Tie {
 pub struct Stated<T> {
     /// The fact.
     pub fact: T,
-    /// It counts until all of these are undone. If they are [`CLAIMS_MAX`], it is *unsure* then, because more may have stated it.
+    /// The fact counts until all of these imports are undone. If the list is full ([`CLAIMS_MAX`]), the fact is then
+    /// *unsure* instead, because further imports may have stated it.
     pub imports: Vec<RequestId>,
-    /// It waits for a second person. Until then it counts only for the users and keys that have come since.
+    /// Since when the fact has awaited approval. Until it is approved, it counts only for the users and keys that have
+    /// arrived since this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_since: Option<Timestamp>,
 }
@@ -93,6 +96,7 @@ impl<T: Clone + PartialEq> Stated<T> {
         self.imports.len() >= CLAIMS_MAX
     }
 
+    /// Whether at least one of the listed imports is not undone.
     pub(crate) fn is_sure<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
         self.imports.iter().try_fold(false, |is_sure, import| Ok(is_sure || stands(rows, *import)?))
     }

@@ -1,4 +1,5 @@
-//! TODO
+//! The users whose assignments a restore has lost, as a salvage found them. These entries grant no key;
+//! `access::updates::salvage::lost_users` explains which rules need them.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,24 +7,26 @@ use super::releases::NameDigest;
 use super::usage::Usage;
 use crate::values::ids::{DeviceId, Timestamp, UserName};
 
-/// Most lost names of a machine. Further ones are dropped, so that no source can push out those of another.
+/// Most lost users of a computer. Further ones are dropped, so that one salvage source cannot push out those of
+/// another.
 const LOST_USERS_MAX: usize = 1_024;
 
-/// One name that a machine had in a lost history.
+/// One user name that was assigned to a computer in the lost changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LostUser {
-    /// The name.
+    /// The digest of the name.
     pub name: NameDigest,
-    /// When its first assignment began.
+    /// When the name's first assignment began.
     pub since: Timestamp,
-    /// When that history ended, if the name was still assigned then. A later release would have found it.
+    /// When the lost changes end, if the name was still assigned then. A later release of the name would have ended
+    /// that assignment.
     pub current_at: Option<Timestamp>,
-    /// A device had stated its SID, so a sign-in with another one is a successor's.
+    /// A device had reported the user's SID, so a sign-in with another SID is by the name's next holder.
     pub has_sid: bool,
-    /// The device of the last reinstallation since then.
+    /// The device of the last reinstallation after `since`.
     pub later_device: Option<DeviceId>,
-    /// When the cluster learnt of it.
+    /// When a salvage told the cluster of this user.
     pub salvaged_at: Timestamp,
 }
 
@@ -33,9 +36,9 @@ impl LostUser {
     }
 }
 
-/// Adds `new` to the entry of its name.
-pub(crate) fn merge(all: &mut Vec<LostUser>, new: LostUser) {
-    let Some(old) = all.iter_mut().find(|old| old.name == new.name) else { return all.push(new) };
+/// Merges `new` into the entry with the same name, or adds it if there is none.
+pub(crate) fn merge(users: &mut Vec<LostUser>, new: LostUser) {
+    let Some(old) = users.iter_mut().find(|old| old.name == new.name) else { return users.push(new) };
     (old.since, old.salvaged_at) = (old.since.min(new.since), old.salvaged_at.max(new.salvaged_at));
     (old.current_at, old.has_sid) = (old.current_at.max(new.current_at), old.has_sid && new.has_sid);
     old.later_device = old.later_device.or(new.later_device);

@@ -9,69 +9,69 @@ use serde::{Deserialize, Serialize};
 use super::assignments::EndCause;
 use crate::values::ids::Timestamp;
 
-/// The answer of [`Computer::reason`](super::rights::Computer::reason). It prints as the rest of a sentence that begins with
-/// the person.
+/// The result of the decision whether a person gets a key. It is displayed as the rest of a sentence that begins with
+/// the person: "gets the key, because ...".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Reason {
-    /// Gets it: an officer has assigned them.
+    /// Granted: an officer has assigned the person.
     Assigned,
-    /// Gets it: they have used the computer most.
+    /// Granted: the person is the computer's primary user.
     MainUser,
-    /// Gets it: they have signed in lately.
+    /// Granted: the person has signed in recently.
     SignedIn,
-    /// Gets it: an import names them.
+    /// Granted: an import names the person.
     Imported,
     /// The key is withdrawn.
     Withdrawn,
-    /// The key is disputed, and their own device has not sent it.
+    /// The key is disputed, and the person's own device has not sent it.
     Disputed,
-    /// The key is of a removable drive.
+    /// The key belongs to a removable drive.
     Removable,
-    /// The drive was locked whenever they had the computer.
+    /// The drive was locked whenever the person had the computer.
     Locked,
-    /// The key was replaced, or its disk had left, before they came.
+    /// The key was replaced, or its disk had left, before the person got the computer.
     BeforeTheirTime,
-    /// The key is not known to be of this machine: an unproved device has sent it, or it was salvaged.
+    /// The key is not known to belong to this computer: an unverified device has sent it, or it was salvaged.
     Unconfirmed,
-    /// The key is of another installation than theirs.
+    /// The key belongs to an installation other than the person's.
     OtherInstallation,
-    /// The policy names them among the accounts that never become users.
+    /// The policy lists the person among the accounts that never become users (`users.never`).
     NeverUser,
-    /// The user of that name has another SID.
+    /// The assigned user has the same name but another SID.
     OtherAccount,
-    /// Their assignment has ended.
+    /// The person's assignment has ended.
     Ended(EndCause, Timestamp),
-    /// Nothing names them for this machine.
+    /// No device, import or officer has named the person for this computer.
     NoUser,
-    /// Their account is disabled or expired.
+    /// The person's account is disabled or expired.
     Disabled,
 }
 
 impl Reason {
-    /// Every reason. Those of ended assignments have no time.
+    /// Every reason. Those for ended assignments have the time 0.
     pub fn all() -> impl Iterator<Item = Self> {
         use Reason::*;
-        let giving = [Assigned, MainUser, SignedIn, Imported];
-        let of_keys =
+        let granting = [Assigned, MainUser, SignedIn, Imported];
+        let about_key =
             [Withdrawn, Disputed, Removable, Locked, BeforeTheirTime, Unconfirmed, OtherInstallation];
         let ended = EndCause::ALL.map(|cause| Ended(cause, Timestamp(0)));
-        giving
+        granting
             .into_iter()
-            .chain(of_keys)
+            .chain(about_key)
             .chain([NeverUser, OtherAccount, NoUser])
             .chain(ended)
             .chain([Disabled])
     }
 
-    /// Reads a [code](Self::code).
+    /// Parses a [code](Self::code).
     pub fn from_code(code: &str) -> Option<Self> {
-        Self::all().find(|own| own.code() == code)
+        Self::all().find(|reason| reason.code() == code)
     }
 
-    /// The reason in the text of a refusal. A journal keeps only the text.
+    /// Finds the reason in the text of a refusal, for a journal entry, which stores only the text.
     pub fn in_refusal(text: &str) -> Option<Self> {
-        Self::all().find(|own| text.contains(&own.to_string()))
+        Self::all().find(|reason| text.contains(&reason.to_string()))
     }
 
     /// Whether the person gets the key.
@@ -79,7 +79,8 @@ impl Reason {
         matches!(self, Self::Assigned | Self::MainUser | Self::SignedIn | Self::Imported)
     }
 
-    /// Whether somebody has decided that the person must not get the key. Nobody should then look for another way to it.
+    /// Whether somebody has deliberately decided that the person must not get the key. Nobody should then look for
+    /// another way to give it to them.
     pub fn is_decided(self) -> bool {
         matches!(
             self,
@@ -87,7 +88,7 @@ impl Reason {
         )
     }
 
-    /// Its name for programs. That of an ended assignment is the name of its cause.
+    /// The machine-readable name. For an ended assignment, this is the name of the cause.
     pub fn code(self) -> &'static str {
         match self {
             Self::Assigned => "assigned",
@@ -109,7 +110,7 @@ impl Reason {
         }
     }
 
-    /// Of a person's several assignments, the one with the greatest rank answers.
+    /// If a person has several assignments, the reason with the greatest rank is the answer.
     pub(crate) fn rank(self) -> (u8, Timestamp) {
         let rank = match self {
             Self::Assigned => 9,

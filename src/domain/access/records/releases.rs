@@ -1,7 +1,7 @@
-//! When an officer has released a name for its next holder.
+//! The times at which people's names were *released*, as when an officer frees a leaver's name for its next holder.
 //!
-//! A release finds only the current assignments of the name. An ended one may come back: by an undo, with a retired machine, or from
-//! a stale source. So the time is stored, and each machine applies it when that happens.
+//! The time is stored because an assignment that had ended before the release may come back later.
+//! `access::updates::officer::releases` then applies the release to that computer.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,16 +13,16 @@ use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{Timestamp, UserName};
 
-/// The kinds of [`Decision`] about a name.
+// The kinds of `Decision` row about a name.
 const RELEASED: u64 = 12;
 const FORMER_USER: u64 = 13;
 const ERASED: u64 = 17;
-/// One row for each release or erasure, with its time at the end of the key.
+/// One row for each release or erasure, with its time at the end of the row key.
 const FREED: u64 = 18;
 /// The leaver was rehired, which ends every earlier release of the name.
 const REHIRED: u64 = 25;
 
-/// What has found a release that the cluster had not stored. Each is a further kind of [`Decision`].
+/// How the cluster has found a release that it had not stored. Each value is a further kind of [`Decision`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum FoundBy {
     Salvage = 14,
@@ -33,23 +33,24 @@ fn row_key(kind: u64, name: &UserName) -> [u8; 32] {
     Decision::key_of_kind(kind).text(&name.folded()).sha256()
 }
 
-/// Finds the release of a name without showing the name.
+/// A hash of a person's name, by which its releases are found without storing the name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NameDigest(#[serde(with = "serde_bytes")] [u8; 32]);
 
 impl NameDigest {
-    /// That of `name`, in any case of its letters.
+    /// The digest of `name`, ignoring case.
     pub fn of(name: &UserName) -> Self {
         Self(row_key(RELEASED, name))
     }
 
+    /// The last release of the name, unless the person was rehired after it.
     pub(crate) fn released_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
         let Some(Decision { at }) = Decision::read(rows, &self.0)? else { return Ok(None) };
         Ok((self.rehired_at(rows)? <= Some(at)).then_some(at))
     }
 
     pub(crate) fn rehired_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
-        Ok(Decision::read(rows, &self.row_key(REHIRED))?.map(|own| own.at))
+        Ok(Decision::read(rows, &self.row_key(REHIRED))?.map(|decision| decision.at))
     }
 
     /// Ends the release of this name, because the same account is in use again.
@@ -57,13 +58,13 @@ impl NameDigest {
         Decision { at }.put(state, &self.row_key(REHIRED));
     }
 
-    /// Notes that this user has had a machine at the time `at`, and [may return](may_return).
+    /// Records that this user had a computer until the time `at`, and [may return](may_return).
     pub(crate) fn note_former_user<S: State>(self, state: &mut S, at: Timestamp) -> Result<(), StateError> {
         Decision::advance(state, &self.row_key(FORMER_USER), at).map(drop)
     }
 
     pub(crate) fn erased_at<R: Rows>(self, rows: &R) -> Result<Option<Timestamp>, StateError> {
-        Ok(Decision::read(rows, &self.row_key(ERASED))?.map(|own| own.at))
+        Ok(Decision::read(rows, &self.row_key(ERASED))?.map(|decision| decision.at))
     }
 
     /// The first known release or erasure of any kind after the time `after`.
@@ -74,7 +75,7 @@ impl NameDigest {
     ) -> Result<Option<Timestamp>, StateError> {
         Ok(Decision::list(rows, &self.row_key(FREED), Some(&self.freed_key(after)), 1)?
             .pop()
-            .map(|own| own.at))
+            .map(|decision| decision.at))
     }
 
     fn freed_key(self, at: Timestamp) -> Vec<u8> {
@@ -91,40 +92,40 @@ pub(crate) fn released_at<R: Rows>(rows: &R, name: &UserName) -> Result<Option<T
     NameDigest::of(name).released_at(rows)
 }
 
-/// A time since which every release is known to be stored.
+/// A time since which every release is known to be stored: when the feature level was last raised.
 pub(crate) fn recorded_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
     Ok(rows.row::<FeatureLevelRecord>(ONLY_ROW)?.map(|level| level.raised_at).unwrap_or_default())
 }
 
-/// Stores that `names` were released at the time `at`. Returns whether that is news.
+/// Stores that `names` were released at the time `at`. Returns whether that changed anything.
 pub(crate) fn note<S: State>(state: &mut S, names: &[UserName], at: Timestamp) -> Result<bool, StateError> {
-    let mut is_news = false;
+    let mut has_changed = false;
     for name in names {
-        is_news |= Decision::advance(state, &row_key(RELEASED, name), at)?;
+        has_changed |= Decision::advance(state, &row_key(RELEASED, name), at)?;
     }
-    if is_news {
+    if has_changed {
         note_freed(state, names, at);
     }
-    Ok(is_news)
+    Ok(has_changed)
 }
 
-/// Stores that `names` have lost their holder at the time `at`, though they may keep machines.
+/// Stores that `names` lost their holder at the time `at`, even if their assignments stay.
 pub(crate) fn note_freed<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
     names.iter().for_each(|name| Decision { at }.put(state, &NameDigest::of(name).freed_key(at)));
 }
 
-/// As [`note`], for a release that an upgrade or a salvage finds only `now`.
+/// Like [`note`], for a release at the time `at` that an upgrade or a salvage finds only `now`.
 pub(crate) fn note_late<S: State>(
     state: &mut S,
     names: &[UserName],
     at: Timestamp,
     (by, now): (FoundBy, Timestamp),
 ) -> Result<bool, StateError> {
-    let is_news = note(state, names, at)?;
-    for name in names.iter().filter(|_| is_news) {
+    let has_changed = note(state, names, at)?;
+    for name in names.iter().filter(|_| has_changed) {
         Decision { at: now }.put(state, &row_key(by as u64, name));
     }
-    Ok(is_news)
+    Ok(has_changed)
 }
 
 /// When a release of `name` was last [found late](note_late).
@@ -133,10 +134,10 @@ pub(crate) fn found_at<R: Rows>(
     by: FoundBy,
     name: &UserName,
 ) -> Result<Option<Timestamp>, StateError> {
-    Ok(Decision::read(rows, &row_key(by as u64, name))?.map(|own| own.at))
+    Ok(Decision::read(rows, &row_key(by as u64, name))?.map(|decision| decision.at))
 }
 
-/// Whether one of `names` has lost a machine in a way that can be reversed, and was not released since.
+/// Whether one of `names` has an assignment that ended in a reversible way, and the name was not released since.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -145,14 +146,16 @@ pub fn may_return<'a, R: Rows>(
     names: impl IntoIterator<Item = &'a UserName>,
 ) -> Result<bool, StateError> {
     for name in names.into_iter().map(NameDigest::of) {
-        if Decision::read(rows, &name.row_key(FORMER_USER))?.map(|own| own.at) > name.released_at(rows)? {
+        if Decision::read(rows, &name.row_key(FORMER_USER))?.map(|decision| decision.at)
+            > name.released_at(rows)?
+        {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Forgets that `names` have had machines before the time `at`. No salvage brings that back.
+/// Erases the fact that `names` had computers before the time `at`. No salvage brings it back.
 pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName], at: Timestamp) {
     note_freed(state, names, at);
     for name in names.iter().map(NameDigest::of) {
@@ -161,18 +164,18 @@ pub(crate) fn forget<S: State>(state: &mut S, names: &[UserName], at: Timestamp)
     }
 }
 
-/// Notes the users who [may return](may_return), unless their assignments are as `before`. No index has such a name, so an
-/// officer could not release it otherwise.
+/// Records the users who [may return](may_return), skipping the assignments that are unchanged from `before`. No index
+/// lists the user of an ended assignment, so an officer could not release such a name otherwise.
 pub(crate) fn note_former_users<S: State>(
     state: &mut S,
     assignments: &[Assignment],
     before: &[Assignment],
 ) -> Result<(), StateError> {
-    for (place, own) in assignments.iter().enumerate() {
-        if let Some(at) = own.reversible_end()
-            && before.get(place).is_none_or(|old| (old.end, &old.user) != (own.end, &own.user))
+    for (index, assignment) in assignments.iter().enumerate() {
+        if let Some(at) = assignment.reversible_end()
+            && before.get(index).is_none_or(|old| (old.end, &old.user) != (assignment.end, &assignment.user))
         {
-            NameDigest::of(&own.user).note_former_user(state, at)?;
+            NameDigest::of(&assignment.user).note_former_user(state, at)?;
         }
     }
     Ok(())

@@ -1,13 +1,15 @@
-//! A machine that has given up a name only in a lost history. Sources may use that name for another computer, so its record may hold
-//! two.
+//! Records that may hold two computers, because a restore has lost a rename. For example, PC-1 is renamed to PC-2, the
+//! cluster is restored from an earlier backup, and a new computer's keys and users then arrive under the name PC-1.
 //!
-//! A salvage does not repeat the rename, because a forged one would give the keys to the users of the new name. Instead, the record
-//! is *in doubt*: a user gets a key only if both were there before the rename, or if the user's device has sent it.
-//! The doubt follows the record through renames and merges, and ends in one of two ways:
+//! A salvage does not repeat the rename, because a forged rename would give the keys to the users of the new name.
+//! Instead, the record is *in doubt*: a user gets a key only if both were in the record before the rename, or if the
+//! user's device has sent the key. The doubt follows the record through renames and merges, and ends in one of two
+//! ways:
 //!
-//! - The same rename is repeated before anything new has come.
-//! - The record is *sorted*: it has one name, and an officer has accepted each of its keys under that name. Its users, its serial
-//!   number and the ids of sources may be those of the other computer, so they no longer lead to its keys.
+//! - The same rename is repeated before anything new has arrived.
+//! - An officer *reviews* the record (messages say "sort"): it has only one name, and the officer has accepted each of
+//!   its keys under that name. Its users, serial number and source ids may be those of the other computer, so they no
+//!   longer lead to its keys.
 
 use std::collections::BTreeMap;
 
@@ -20,46 +22,49 @@ use crate::order::Order as _;
 use crate::values::ids::{KeyId, MachineId, Timestamp};
 use crate::values::refusal::Refusal;
 
-/// Most lost renames that one record keeps. With that many, only sorting ends its doubt.
+/// Most lost renames that one record keeps. With that many, only a review ends the doubt.
 pub(crate) const FREED_NAMES_MAX: usize = 2 * FORMER_IDS_MAX;
-/// When a purged machine was first heard of. With this time, any holder of its id may be meant.
+/// Stands for the time at which a purged computer was first seen, which is unknown. It matches any computer that has
+/// had the id.
 pub(crate) const UNKNOWN_AGE: Timestamp = Timestamp(0);
-/// How an officer sorts a record.
+/// The instructions with which an officer reviews a record.
 pub(crate) const HOW_TO_SORT: &str = "If the record has several names or no key, run `strongroom machine release`, which revokes its devices. \
     Then check each key that is not withdrawn: run `strongroom key accept` if it is filed under its computer's present \
     name, and `strongroom key move` or `strongroom key withdraw` if not. Last, assign the users again";
 
-/// The lost renames of a record, and the times that a salvage needs to judge one.
+/// The lost renames of a record, its guesses, and the times that a salvage needs to judge a lost rename.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Renames {
-    /// Those that a salvage has told of.
+    /// The lost renames that a salvage has found, and the refuted guesses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<FreedName>,
-    /// The keys that an officer has accepted during the doubt, under the present id.
+    /// The keys that an officer has accepted under the present id while the record is in doubt.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<KeyId>,
-    /// When it was last sorted. A user must be named after that.
+    /// When the record was last reviewed. A user gets its keys only after being named again since then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sorted_at: Option<Timestamp>,
-    /// The keys that were withdrawn then, or whose move was lost. They stay in doubt, whatever an import says.
+    /// The keys that were withdrawn at the time of the review, or whose move was lost. They stay in doubt, whatever an
+    /// import says.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unsorted: Vec<KeyId>,
-    /// Those of its present and former ids that a rename, a merge or a release has concerned.
+    /// An entry for each present or former id that was involved in a rename, a merge or a release.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub uses: BTreeMap<MachineId, NameUse>,
     /// What imports have concluded about its names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub guesses: Vec<Guess>,
-    /// When it last got keys or users from another record or a salvage. Those bring their old times along.
+    /// When the record last got keys or users from another record or a salvage. Those keep their old timestamps, so
+    /// only this field shows when they arrived here.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub joined_at: Option<Timestamp>,
-    /// When a source's id or a serial number last came to mean it.
+    /// When a source id or a serial number was last linked to the record.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub labelled_at: Option<Timestamp>,
 }
 
-/// A lost rename, purge, or release of a former id.
+/// A rename, a purge, or a release of a former id that a restore has lost. Each had freed an id for another computer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FreedName {
@@ -67,26 +72,26 @@ pub struct FreedName {
     pub from: MachineId,
     /// The new id; after a purge, the old one.
     pub to: MachineId,
-    /// Another computer had the old id already, so no younger record is meant.
+    /// Another computer already had the old id, so the entry does not apply to a younger record with that id.
     pub is_taken: bool,
-    /// Until this time, the record was of one computer.
+    /// Until this time, the record held only one computer.
     pub at: Timestamp,
-    /// The record has been sorted since, or has never had the old id.
+    /// The record has been reviewed since, or has never had the old id.
     pub is_sorted: bool,
-    /// Nothing was lost, but a [`Guess`] is refuted.
+    /// The entry comes from a refuted [`Guess`], and not from a lost change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_guess: bool,
 }
 
-/// What was known under one id of a machine at its last rename, merge or release.
+/// What was known under one id of a computer at its last rename, merge or release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NameUse {
     /// The time of that event.
     pub at: Timestamp,
-    /// When the oldest record with this id was first heard of, before any merge.
+    /// When the oldest record with this id was first seen, before any merge.
     pub first_seen: Timestamp,
-    /// When the last key, user or label had come.
+    /// When the last key, user or label had arrived before that event.
     pub last_arrival: Timestamp,
 }
 
@@ -99,7 +104,7 @@ impl FreedName {
         self.from == self.to
     }
 
-    /// The answer to a command that needs `machine` to be one computer.
+    /// The refusal for a command that requires the record `machine` to hold only one computer.
     pub(crate) fn refusal(&self, machine: &MachineId) -> Refusal {
         let Self { from, to, .. } = self;
         let why = if self.is_of_guess {
@@ -113,7 +118,7 @@ impl FreedName {
         Refusal::Conflict(format!("{machine} may hold two computers, because {why}"))
     }
 
-    /// Whether both tell of the same thing, at whatever time.
+    /// Whether both entries describe the same change, ignoring `at` and `is_taken`.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         (&self.from, &self.to, self.is_sorted, self.is_of_guess)
             == (&other.from, &other.to, other.is_sorted, other.is_of_guess)
@@ -127,36 +132,39 @@ impl Renames {
 
     /// The lost renames that keep the record in doubt.
     pub(crate) fn open(&self) -> impl Iterator<Item = &FreedName> {
-        self.lost.iter().filter(|own| !own.is_sorted)
+        self.lost.iter().filter(|lost| !lost.is_sorted)
     }
 
-    /// The start of the doubt. It is the earliest time, so that a forged rename hides no real one.
+    /// When the doubt began. This is the earliest time of any open entry, so that a forged rename cannot hide a real
+    /// one.
     pub(crate) fn in_doubt_since(&self) -> Option<Timestamp> {
-        self.open().map(|own| own.at).min()
+        self.open().map(|lost| lost.at).min()
     }
 
-    /// Adds a lost rename, and returns whether it is news.
+    /// Adds a lost rename, and returns whether that changed anything.
     pub(crate) fn note(&mut self, new: FreedName) -> bool {
         let before = self.lost.clone();
-        match self.lost.iter_mut().find(|own| own.is_like(&new)) {
-            Some(own) => own.at = own.at.min(new.at),
+        match self.lost.iter_mut().find(|lost| lost.is_like(&new)) {
+            Some(lost) => lost.at = lost.at.min(new.at),
             None => self.lost.push(new),
         }
-        self.lost.order_by_key(|own| (own.is_sorted, own.at));
+        self.lost.order_by_key(|lost| (lost.is_sorted, lost.at));
         self.lost.truncate(FREED_NAMES_MAX);
         self.lost != before
     }
 
     pub(crate) fn note_use(&mut self, id: MachineId, new: NameUse) -> &mut NameUse {
-        let own = self.uses.entry(id).or_insert(new);
-        (own.at, own.last_arrival) = (own.at.max(new.at), own.last_arrival.max(new.last_arrival));
-        own
+        let name_use = self.uses.entry(id).or_insert(new);
+        (name_use.at, name_use.last_arrival) =
+            (name_use.at.max(new.at), name_use.last_arrival.max(new.last_arrival));
+        name_use
     }
 
-    /// Takes over the doubt of `other`, whose keys come to this record. They were accepted for another id.
+    /// Takes over the doubt of `other`, whose keys move to this record. Its accepted keys are not taken over, because
+    /// they were accepted under another id.
     pub(crate) fn share_doubt_of(&mut self, other: &Self) {
-        for theirs in &other.lost {
-            self.note(theirs.clone());
+        for lost in &other.lost {
+            self.note(lost.clone());
         }
         self.doubt_keys(&other.unsorted);
     }
@@ -173,30 +181,30 @@ impl Renames {
         self.sorted_at = self.sorted_at.max(other.sorted_at);
         self.joined_at = self.joined_at.max(other.joined_at);
         self.labelled_at = self.labelled_at.max(other.labelled_at);
-        other.guesses.into_iter().for_each(|theirs| self.note_guess(theirs));
-        for (id, theirs) in other.uses {
-            let own = self.note_use(id, theirs);
-            own.first_seen = own.first_seen.min(theirs.first_seen);
+        other.guesses.into_iter().for_each(|guess| self.note_guess(guess));
+        for (id, other_use) in other.uses {
+            let name_use = self.note_use(id, other_use);
+            name_use.first_seen = name_use.first_seen.min(other_use.first_seen);
         }
     }
 
-    /// Notes that `key` is of the computer that has this record's id. Returns whether it was in doubt.
+    /// Records that `key` belongs to the computer with this record's id. Returns whether the key was in doubt.
     pub(crate) fn accept(&mut self, key: KeyId, now: Timestamp) -> bool {
         let is_new = self.in_doubt_since().is_some() && !self.accepted.contains(&key);
         if is_new {
             self.accepted.insert(0, key);
             self.accepted.truncate(KEYS_PER_MACHINE_MAX);
         }
-        let was_unsorted = self.unsorted.extract_if(.., |own| *own == key).count() > 0;
+        let was_unreviewed = self.unsorted.extract_if(.., |unreviewed| *unreviewed == key).count() > 0;
         // The earlier users may be those of the other computer.
-        if was_unsorted && self.in_doubt_since().is_some() {
+        if was_unreviewed && self.in_doubt_since().is_some() {
             self.joined_at = Some(now);
         }
-        was_unsorted || is_new
+        was_unreviewed || is_new
     }
 }
 
-/// How an officer ends the doubt.
+/// The instructions with which an officer ends the doubt.
 pub(crate) fn advice(from: &MachineId, to: &MachineId) -> String {
     let repeat = if from == to {
         format!(

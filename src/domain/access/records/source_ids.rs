@@ -1,30 +1,32 @@
-//! TODO
+//! Recognises *source ids*: the ids that Entra, Fleet and Jamf have for a computer. `access::matching::sources`
+//! explains how they match imported keys to their computers.
 
 use uuid::Uuid;
 
 use super::machine_access::FORMER_IDS_MAX;
 use crate::values::ids::MachineId;
 
-/// Most ids of sources that one machine keeps. Entra makes a new one with each installation, and the other former ids must stay.
+/// Most source ids that one computer keeps among its former ids. Entra creates a new one for each installation, and
+/// those must not push out the other former ids.
 pub(crate) const SOURCE_IDS_MAX: usize = FORMER_IDS_MAX / 2;
-/// What stands between the server and the number of a host of Fleet.
+/// The text between the server and the host number in a Fleet id, as in `SERVER-host-fleet-701`.
 pub const FLEET_INFIX: &str = "-host-fleet-";
-/// What stands between the server and the number of a computer of Jamf.
+/// The text between the server and the computer number in a Jamf id, as in `SERVER-computer-jamf-716`.
 pub const JAMF_INFIX: &str = "-computer-jamf-";
 
 impl MachineId {
-    /// Whether it has the form of another system's id.
+    /// Whether this has the form of another system's id.
     #[doc(hidden)]
     pub fn is_source_id(&self) -> bool {
         self.is_source_number() || self.guid().is_some()
     }
 
-    /// The GUID, if it is the id of a device of Entra.
+    /// The GUID, if this is the id of an Entra device.
     pub(crate) fn guid(&self) -> Option<Uuid> {
         self.as_str().parse().ok().map(uuid::fmt::Hyphenated::into_uuid)
     }
 
-    /// Whether it is an id of Fleet or Jamf. Nobody who looks for a key knows those.
+    /// Whether this is an id of Fleet or Jamf. People who search for a key do not know such ids.
     #[doc(hidden)]
     pub fn is_source_number(&self) -> bool {
         let rest = self.as_str().trim_end_matches(|letter: char| letter.is_ascii_digit());

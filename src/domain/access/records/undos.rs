@@ -1,4 +1,7 @@
-//! TODO
+//! Whether an import is undone, and the *lost undos*: those that a restore has lost and a salvage has found.
+//!
+//! A lost undo is stored as a mark on its import. Until the undo is repeated, the facts that only such imports support
+//! *await* it, and give nobody a key.
 
 use super::usage::Usage;
 use super::witnesses::Witnesses;
@@ -9,7 +12,7 @@ use crate::state::{Rows, State, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
 
 impl Witnesses {
-    /// Whether some are left, and a lost history has undone all of those.
+    /// Whether at least one supporting import is left, and each of them has a lost undo.
     pub(crate) fn await_undo<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
         for import in self.all() {
             if lost_undo(rows, *import)?.is_none() {
@@ -20,36 +23,37 @@ impl Witnesses {
     }
 }
 
-/// Whether a lost history has undone the import that gave `machine` its unit. No desk gets a key by that unit until it comes again.
+/// Whether the import that gave `machine` its OU has a lost undo. If so, no help desk gets a key through that OU until
+/// the OU is imported again.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn unit_awaits_undo<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
-    // A desk asks for each row that it reads, and most clusters have never lost an undo.
+    // This runs for each row that a help desk reads, and most clusters have never lost an undo.
     if Decision::read(rows, &key_of_any_lost_undo())?.is_none() {
         return Ok(false);
     }
-    Witnesses::of(Usage::read(rows, &machine.row_key())?.and_then(|own| own.unit_import)).await_undo(rows)
+    Witnesses::of(Usage::read(rows, &machine.row_key())?.and_then(|usage| usage.unit_import)).await_undo(rows)
 }
 
-/// Whether `import` is not undone here.
+/// Whether `import` is still in effect. A lost undo does not count here.
 pub(crate) fn stands<R: Rows>(rows: &R, import: RequestId) -> Result<bool, StateError> {
     Ok(rows.row::<ImportLog>(&import.row_key())?.is_none_or(|log| log.undone_at.is_none()))
 }
 
-/// `sources` without the claims that a lost history has undone.
+/// `sources` without the claims of imports that have a lost undo.
 pub(crate) fn after_lost_undos<R: Rows>(rows: &R, mut sources: KeySources) -> Result<KeySources, StateError> {
     for claim in std::mem::take(&mut sources.claims) {
-        if claim.import.map_or(Ok(None), |own| lost_undo(rows, own))?.is_none() {
+        if claim.import.map_or(Ok(None), |import| lost_undo(rows, import))?.is_none() {
             sources.claims.push(claim);
         }
     }
     Ok(sources)
 }
 
-/// When a lost history has undone `import`.
+/// When `import` was undone, if a restore has lost that undo.
 pub(crate) fn lost_undo<R: Rows>(rows: &R, import: RequestId) -> Result<Option<Timestamp>, StateError> {
-    Ok(Decision::read(rows, &key_of_lost_undo(import))?.map(|own| own.at))
+    Ok(Decision::read(rows, &key_of_lost_undo(import))?.map(|decision| decision.at))
 }
 
 pub(crate) fn note_lost_undo<S: State>(state: &mut S, import: RequestId, at: Timestamp) {
@@ -57,7 +61,7 @@ pub(crate) fn note_lost_undo<S: State>(state: &mut S, import: RequestId, at: Tim
     Decision { at: Timestamp(0) }.put(state, &key_of_any_lost_undo());
 }
 
-/// For an import that runs again after its undo.
+/// Clears the mark of an import that runs again after its undo.
 pub(crate) fn forget_lost_undo<S: State>(state: &mut S, import: RequestId) -> Result<(), StateError> {
     if lost_undo(state, import)?.is_some() {
         Decision::delete(state, &key_of_lost_undo(import));

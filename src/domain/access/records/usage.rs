@@ -1,5 +1,5 @@
-//! How a machine is used: what each of its devices has seen. These are the added fields of
-//! [`MachineAccess`](super::MachineAccess).
+//! How a computer is used: what each of its devices has seen, and what imports have concluded. These are the added
+//! fields of [`MachineAccess`](crate::access::MachineAccess).
 
 use std::collections::BTreeMap;
 
@@ -15,68 +15,70 @@ use crate::state::growth::AddedRow;
 use crate::values::ids::{DeviceId, KeyId, MachineId, RequestId, Timestamp, UserName, VolumeId};
 use crate::values::typed::lower;
 
-/// Most people of one device. The one who has not signed in for longest is forgotten first, but never the main user.
+/// Most people of one device. The person with the oldest last sign-in is forgotten first, but never the primary user.
 pub const PEOPLE_MAX: usize = 256;
 /// Most names under which a Windows agent reports one user: the SID, the UPN and the account name.
 pub(crate) const ACCOUNT_NAMES_MAX: usize = 3;
 
-/// A machine that only imports have named may have no such row.
+/// The second row of a computer. A computer that only imports have named may have none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Usage {
-    /// The machine.
+    /// The computer.
     pub machine: MachineId,
     /// One for each known device, and one for all callers whose certificates were issued by hand.
     pub installations: Vec<Installation>,
     /// The keys of the drives that were locked when they were last reported.
     pub locked: Vec<LockedKey>,
-    /// The devices that the assignments of officers are for.
+    /// For each user whom an officer has assigned, the devices that the assignment covers.
     pub orders: Vec<Order>,
-    /// The serial number that imports know, if a device has stated another since.
+    /// The serial number that imports know, if a device has reported another since, as after a mainboard replacement.
     pub listed_serial: Option<MachineId>,
-    /// The upgrade to level 13, if the machine is older. Before it, the sign-ins of a removed person left no trace.
+    /// When the cluster was upgraded to level 13, if the computer is older; otherwise 0. Before that time, the sign-ins
+    /// of a removed person left no trace.
     pub observed_since: Timestamp,
-    /// The rules on approvals that named users whom the machine has forgotten.
+    /// The approval patterns that matched users whom the computer has since forgotten.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_users: Vec<FormerUser>,
-    /// The users whom imports would have ended, had a second person agreed. They do not get the keys of those imports.
+    /// The users whose assignments an import would have ended, had that been approved. They do not get the keys that
+    /// were imported during the wait.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub waiting_ends: BTreeMap<UserName, WaitingTime>,
-    /// The patterns for approvals that match what imports have called the machine. They count for the keys that were imported in that
-    /// time, also if the name itself waits.
+    /// The approval patterns that match the names or OUs that imports have given the computer. They apply to the keys
+    /// that were imported in that period, even if the name itself still awaits approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported_needs: Option<(WaitingTime, Vec<String>)>,
-    /// The first imports that have stated each id of a source. It falls with them, and stays if it is missing here.
-    /// An id that the machine has lost is here while its keys are.
+    /// The first imports that stated each source id. The id is removed when all of them are undone; an id without an
+    /// entry here is permanent. An id that the computer no longer has stays here as long as its keys do.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_imports: BTreeMap<MachineId, Vec<RequestId>>,
-    /// The import that gave the machine its unit.
+    /// The import that gave the computer its OU.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit_import: Option<RequestId>,
-    /// Entra's devices that imports have listed under its name.
+    /// The Entra devices that imports have listed under the computer's name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listings: Vec<Stated<Listing>>,
-    /// The users that only a salvage has told of.
+    /// The users that are known only from a salvage.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_users: Vec<LostUser>,
-    /// The start of the last retirement that an import began.
+    /// The start of the last retirement that an import caused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retired_by_import_at: Option<Timestamp>,
     /// The imports whose statements were dropped as repetitions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub repetitions: Vec<Repetitions>,
-    /// Its lost renames.
+    /// The computer's lost renames and guesses.
     #[serde(default, skip_serializing_if = "Renames::is_empty")]
     pub renames: Renames,
 }
 
-/// The time in which imports wait for a second person.
+/// The period in which one or more imports await approval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WaitingTime {
-    /// The start of the first of them.
+    /// When the first of these imports began.
     pub since: Timestamp,
-    /// When the last request expires.
+    /// When the last request for approval expires.
     pub until: Timestamp,
 }
 
@@ -86,50 +88,55 @@ impl WaitingTime {
     }
 }
 
-/// The system behind one device. A key pair is stored on the system drive, so a reinstallation brings a new device.
+/// The operating system installation behind one device. A device's key pair is stored on the system drive, so a
+/// reinstallation creates a new device.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Installation {
     /// The device; `None` for the callers whose certificates were issued by hand.
     pub device: Option<DeviceId>,
-    /// Its last call. It may be half a day old, but it is after the first call of any device that has come before it.
+    /// When the device last contacted the cluster. To save writes, this may lag by up to half a day, but it is always
+    /// updated if another device has called in between. So it shows whether this device has called since a newer one
+    /// first did.
     pub heard_at: Timestamp,
-    /// When it came, if the machine had another installation before. A device that has sent the key of an earlier system
-    /// drive has the time of that one.
+    /// When this installation first called, if the computer had another before; `None` for the first. For example, a
+    /// computer that enrols in March and is reinstalled in June has `None` and June. A device that has sent the key of
+    /// an earlier system drive takes over the value of that installation.
     pub began_at: Option<Timestamp>,
-    /// The later device that has sent one of its keys, while this one was silent.
+    /// The later device that has sent one of this device's keys, while this device was silent.
     pub successor: Option<DeviceId>,
-    /// It has enrolled with a computer certificate that vouches for its name.
+    /// The device has enrolled with a computer certificate that vouches for its name.
     pub has_certificate: bool,
-    /// An officer has revoked it.
+    /// An officer has revoked the device.
     pub is_revoked: bool,
-    /// The keys that a person had seen before it sent them.
+    /// The keys that a person had already seen when the device sent them, so that it may have got them from that
+    /// person.
     pub learnt: Vec<KeyId>,
-    /// The host name in its last report, in lower case; may be empty.
+    /// The host name in the device's last report, in lower case; may be empty.
     pub name: String,
-    /// The serial number that it has stated.
+    /// The serial number that the device has reported.
     pub serial: Option<MachineId>,
-    /// It names its users day by day, and not only with each new key.
+    /// The device reports its users day by day, and not only with each new key.
     pub counts_days: bool,
-    /// When it had been used on enough days to know its users better than an import.
+    /// When the installation had been used on enough days (`SETTLED_DAYS`) for its sign-ins to overrule an import.
     pub settled_at: Option<Timestamp>,
-    /// Those who have signed in.
+    /// The people who have signed in.
     pub accounts: Vec<Account>,
 }
 
-/// One person on one device. Each of the names has an assignment of its own, by which the person is found.
+/// One person on one device. Each of the names has an assignment of its own, so that any of them finds the person.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Account {
-    /// Its SID and its UPN, if it has them, and last the name that lists show.
+    /// The SID and the UPN, if known, followed by the name that lists show.
     pub names: Vec<UserName>,
-    /// Its last sign-in.
+    /// The time of the last sign-in.
     pub last: Timestamp,
-    /// The last days with a sign-in, counted from 1970, in order.
+    /// The most recent days with a sign-in, as days since 1970, in ascending order.
     pub days: Vec<u64>,
-    /// The drives that were locked at each of its sign-ins; `None` until a report has named it.
+    /// The drives that were locked at every sign-in of this person; `None` until a report has named the person.
     pub never_opened: Option<Vec<VolumeId>>,
-    /// Only an importer has named it, with a single key.
+    /// Only an importer has named the person, together with a single key.
     pub is_from_importer: bool,
 }
 
@@ -141,11 +148,11 @@ pub struct LockedKey {
     pub key_id: KeyId,
     /// The drive, as the report names it.
     pub volume: VolumeId,
-    /// The first report since the drive was last open.
+    /// The first report that showed the drive as locked since it was last open.
     pub since: Timestamp,
 }
 
-/// The devices for which an officer has assigned a user. The user gets their keys, even if they have proved nothing.
+/// The devices for which an officer has assigned a user. The user gets their keys, even if the devices are unverified.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Order {
@@ -186,23 +193,23 @@ impl Usage {
     }
 
     pub(crate) fn of(&self, device: Option<DeviceId>) -> Option<&Installation> {
-        self.installations.iter().find(|own| own.device == device)
+        self.installations.iter().find(|installation| installation.device == device)
     }
 
     /// The installation of `device`, which is added if it is new.
     pub(crate) fn entry(&mut self, device: Option<DeviceId>) -> &mut Installation {
-        let place = self.installations.iter().position(|own| own.device == device).unwrap_or_else(|| {
+        let index = self.installations.iter().position(|entry| entry.device == device).unwrap_or_else(|| {
             self.installations.push(Installation { device, ..Installation::default() });
             self.installations.len() - 1
         });
-        &mut self.installations[place]
+        &mut self.installations[index]
     }
 
-    /// Whether another device than `device` calls its computer `name`.
+    /// Whether a device other than `device` reports the host name `name`.
     pub(crate) fn has_other_named(&self, device: Option<DeviceId>, name: &str) -> bool {
         let (name, mut others) =
-            (host_of(name), self.installations.iter().filter(|own| own.device != device));
-        device.is_some() && !name.is_empty() && others.any(|own| own.name == name)
+            (host_of(name), self.installations.iter().filter(|other| other.device != device));
+        device.is_some() && !name.is_empty() && others.any(|other| other.name == name)
     }
 
     pub(crate) fn locked(&self, key: KeyId) -> Option<&LockedKey> {
@@ -213,24 +220,34 @@ impl Usage {
         self.orders.iter().find(|order| order.user == *user)
     }
 
-    /// Whether an undo of `import` changes it. The machine may have dropped that import's statement as a repetition.
+    /// Whether undoing `import` changes this row. That is possible even if the import's statement was dropped as a
+    /// repetition.
     pub fn rests_on(&self, import: RequestId) -> bool {
-        self.witnesses().any(|own| own == import)
+        self.witnesses().any(|supporter| supporter == import)
     }
 
-    /// The imports on which its unit, its ids and its guesses rest.
+    /// The imports that support the computer's OU, source ids and guesses.
     pub(crate) fn witnesses(&self) -> impl Iterator<Item = RequestId> {
-        let of_guesses = self.renames.guesses.iter().flat_map(|own| [own.placed_by.all(), own.said_by.all()]);
+        let of_guesses =
+            self.renames.guesses.iter().flat_map(|guess| [guess.placed_by.all(), guess.said_by.all()]);
         self.source_imports.values().flatten().chain(of_guesses.flatten()).chain(&self.unit_import).copied()
     }
 
-    /// Whether it has one of these `names`.
+    /// Whether any of `names` occurs in this row.
     pub fn mentions(&self, names: &[UserName]) -> bool {
-        let accounts = self.installations.iter().flat_map(|own| &own.accounts).flat_map(|own| &own.names);
+        let accounts = self
+            .installations
+            .iter()
+            .flat_map(|installation| &installation.accounts)
+            .flat_map(|account| &account.names);
         let ordered = self.orders.iter().map(|order| &order.user);
         accounts.chain(ordered).chain(self.waiting_ends.keys()).any(|user| names.contains(user))
-            || self.lost_users.iter().any(|own| own.is_called(names))
-            || self.repetitions.iter().flat_map(|own| &own.statement.users).any(|user| names.contains(user))
+            || self.lost_users.iter().any(|lost| lost.is_called(names))
+            || self
+                .repetitions
+                .iter()
+                .flat_map(|repeated| &repeated.statement.users)
+                .any(|user| names.contains(user))
     }
 }
 
@@ -245,21 +262,21 @@ impl Account {
         self.names.iter().find(|name| name.is_sid())
     }
 
-    /// Whether `names` are of this account. Where both have a SID, it decides.
+    /// Whether `names` belong to this account. If both sides have a SID, only the SIDs are compared.
     pub(crate) fn is_called(&self, names: &[UserName]) -> bool {
         match (self.sid(), names.iter().find(|name| name.is_sid())) {
-            (Some(own), Some(other)) => own == other,
+            (Some(sid), Some(other_sid)) => sid == other_sid,
             _ => self.names.iter().any(|name| names.contains(name)),
         }
     }
 }
 
-/// The host name in `name`, as it is compared.
+/// The host part of `name` in lower case, for comparisons; empty if `name` is not valid.
 pub(crate) fn host_of(name: &str) -> String {
     MachineId::called(name).map(|id| lower(id.parts().0)).unwrap_or_default()
 }
 
-/// A pattern that named a user whom the machine has forgotten.
+/// An approval pattern that matched a user whom the computer has since forgotten.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FormerUser {

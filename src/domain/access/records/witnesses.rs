@@ -1,4 +1,4 @@
-//! The imports on which a fact rests, and the undos that only a lost history has seen.
+//! The imports that support a fact, such as a computer's source id. Undoing all of them takes the fact back.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,18 +6,21 @@ use super::usage::Usage;
 use crate::keys::sources::CLAIMS_MAX;
 use crate::values::ids::{MachineId, RequestId};
 
-/// The imports on which a fact rests. No undo takes it back if there is no list.
+/// The imports that support a fact. `None` means that the fact is permanent, and an empty list that all its imports are
+/// undone.
 ///
-/// The list has only the first [`CLAIMS_MAX`], so that a nightly import stops writing. The fact falls with those, because the others
-/// may be undone too. The next import that states it brings it back.
+/// Only the first [`CLAIMS_MAX`] imports are listed, so that a nightly import stops causing writes. The fact is taken
+/// back when those are undone, because the unlisted ones may be undone too. The next import that states the fact brings
+/// it back.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witnesses(Option<Vec<RequestId>>);
 
 impl Witnesses {
     pub(crate) const GONE: Self = Self(Some(Vec::new()));
 
+    /// The list of `imports`. Without any, the fact is permanent.
     pub(crate) fn of(imports: impl IntoIterator<Item = RequestId>) -> Self {
-        Self(Some(Vec::from_iter(imports)).filter(|all| !all.is_empty()))
+        Self(Some(Vec::from_iter(imports)).filter(|list| !list.is_empty()))
     }
 
     pub(crate) fn is_none(&self) -> bool {
@@ -32,12 +35,12 @@ impl Witnesses {
         self.0.as_deref().unwrap_or_default()
     }
 
-    /// Whether it changes anything to add `import`.
+    /// Whether adding `import` would change the list.
     pub(crate) fn lack(&self, import: RequestId) -> bool {
         self.may_lack(import) && self.all().len() < CLAIMS_MAX
     }
 
-    /// Whether the fact can fall while `import` stands.
+    /// Whether undos could take the fact back while `import` is still in effect.
     pub(crate) fn may_lack(&self, import: RequestId) -> bool {
         !self.is_none() && !self.all().contains(&import)
     }
@@ -49,13 +52,13 @@ impl Witnesses {
     }
 
     pub(crate) fn strike(&mut self, import: RequestId) {
-        self.0.iter_mut().for_each(|all| all.retain(|own| *own != import));
+        self.0.iter_mut().for_each(|list| list.retain(|listed| *listed != import));
     }
 }
 
-/// The imports that have given a machine the id `source`. While they await a lost undo, the id leads to no rename, and no user gets
-/// the keys that came by it.
+/// The imports that gave a computer the source id `source`. While they await a [lost undo](super::undos), the id causes
+/// no rename, and no user gets the keys that were matched by it.
 pub(crate) fn witnesses_of_id(usage: &Usage, source: &MachineId) -> Witnesses {
     let stated = usage.source_imports.iter().find(|(id, _)| id.has_host_of(source));
-    Witnesses::of(stated.into_iter().flat_map(|(_, all)| all.clone()))
+    Witnesses::of(stated.into_iter().flat_map(|(_, imports)| imports.clone()))
 }
