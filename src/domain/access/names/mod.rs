@@ -1,26 +1,26 @@
-//! Which machine a name means.
+//! Resolves a name to the computer that it means.
 //!
-//! A machine keeps the id under which it was first heard of until it is renamed, and is known by its other names too:
+//! A computer keeps the id under which it was first seen until it is renamed, and is also known by other names:
 //!
 //! | name | meaning |
 //! |---|---|
-//! | in another case, `pc-1` for `PC-1` | the same machine |
+//! | in another case, `pc-1` for `PC-1` | the same computer |
 //! | with a domain, `pc-1.corp.example` | the `PC-1` of that domain, or the one without a known domain |
-//! | without a domain | the machine whose id has none; otherwise the first one with that name |
-//! | a serial number from an import | the first machine that was imported with it |
-//! | an id from before a merge, or from before a rename if a device uses it | the machine that had it |
+//! | without a domain | the computer whose id has no domain; otherwise the first one with that name |
+//! | a serial number from an import | the first computer that was imported with it |
+//! | an id from before a merge, or from before a rename if a device uses it | the computer that had it |
 //!
-//! Any other name means a new machine: if it is unclear, two machines are not taken for one. No new machine changes
-//! what another name means.
+//! Any other name means a new computer: when in doubt, the cluster does not treat two computers as one. Adding a
+//! computer never changes what another name means.
 //!
-//! The domain of a machine comes from its id, otherwise from a directory or a certificate, otherwise from its
-//! device. `CORP` and `corp.example` are one domain. The policy of reveals can name others.
+//! A computer's domain comes from its id, otherwise from a directory or a certificate, otherwise from its device.
+//! `CORP` and `corp.example` are the same domain. The reveal policy can declare further names to be the same domain.
 //!
-//! A search is wider: [`find_by_name`] also finds machines by the name that their device reports, and by the
-//! 15 letters that Windows shows of a longer name. No key is stored by such a name, because a device can call
-//! itself anything.
+//! A search matches more: [`find_by_name`] also finds computers by the name that their device reports, and by the first
+//! 15 characters of a longer name, which is what Windows shows. No key is stored by such a name, because a device can
+//! report any name.
 //!
-//! Most machines have ids such as `PC-0001`, which are found without a row here.
+//! Most computers have ids such as `PC-0001`, which are found directly and need no [`MachineName`] index row.
 
 mod targets;
 #[cfg(test)]
@@ -45,32 +45,33 @@ use crate::values::digest::Canonical;
 use crate::values::ids::{Identity, MachineId, Role};
 use crate::values::typed::lower;
 
-/// Most machines that one name finds.
+/// Most computers that a search for one name finds.
 pub const CALLED_MAX: usize = 64;
-/// Letters of a name that Windows shows where it needs a NetBIOS name.
+/// The length to which Windows cuts a name where it needs a NetBIOS name.
 const NETBIOS_LETTERS: usize = 15;
 /// The hash label for names that are too long for an id.
-const LONG_LABEL: &str = "strongroom machine in domain v1";
-/// The beginning of the ids that stand in for unknown machines.
-const STAND_IN: &str = "NO-MACHINE-";
+const LONG_NAME_HASH_LABEL: &str = "strongroom machine in domain v1";
+/// The prefix of the placeholder ids for unknown computers.
+const STAND_IN_PREFIX: &str = "NO-MACHINE-";
 /// Placeholders that computers report if they have no domain.
-const NO_DOMAINS: [&str; 4] = ["local", "localdomain", "localhost", "workgroup"];
+const PLACEHOLDER_DOMAINS: [&str; 4] = ["local", "localdomain", "localhost", "workgroup"];
 
-/// Whether two ids have the same host, and no different domains.
+/// Whether two ids have the same host name, and their domains are the same or at least one is missing.
 pub(crate) fn is_same_id(domains: &Domains, one: &MachineId, other: &MachineId) -> bool {
-    let (own, theirs) = (one.parts().1, other.parts().1);
-    one.has_host_of(other) && (own.is_empty() || theirs.is_empty() || is_same_domain(domains, own, theirs))
+    let (domain, other_domain) = (one.parts().1, other.parts().1);
+    one.has_host_of(other)
+        && (domain.is_empty() || other_domain.is_empty() || is_same_domain(domains, domain, other_domain))
 }
 
 impl MachineAccess {
-    /// Every name that the machine has or had, and its serial number.
+    /// Every name that the computer has or had, and its serial number.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
     pub fn all_names<R: Rows>(&self, rows: &R) -> Result<Vec<String>, StateError> {
-        let own = names_of(rows, &self.machine)?.into_iter().map(String::from);
+        let id_names = names_of(rows, &self.machine)?.into_iter().map(String::from);
         let mut names: Vec<String> = Vec::new();
-        for name in own.chain(self.names.iter().cloned()).chain(self.serial.clone().map(String::from)) {
+        for name in id_names.chain(self.names.iter().cloned()).chain(self.serial.clone().map(String::from)) {
             if !has(&names, &name) {
                 names.push(name);
             }
@@ -79,30 +80,30 @@ impl MachineAccess {
     }
 }
 
-/// Index row: a machine by its host name, where that is not simply its id.
+/// An index row that finds a computer by a host name that is not simply its id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineName {
     /// The name without a domain, in lower case.
     pub host: String,
-    /// Whether only the device or an import uses this name.
+    /// The name is only reported by the device or an import. A search finds it, but [`resolve`] ignores it.
     pub is_told: bool,
-    /// The machine.
+    /// The computer.
     pub machine: MachineId,
 }
 
-/// The meaning of a name.
+/// The computer that a name resolves to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NamedMachine {
-    /// A known machine.
+    /// A known computer.
     Known(MachineId),
-    /// A known machine whose domain was not known yet. The name says it.
+    /// A known computer whose domain was unknown so far, and is given with this name.
     OfNewDomain(MachineId),
-    /// An unknown machine, which gets this id.
+    /// An unknown computer, which gets this id.
     New(MachineId),
 }
 
 impl NamedMachine {
-    /// The id of the machine.
+    /// The id of the computer.
     pub fn id(self) -> MachineId {
         match self {
             Self::Known(id) | Self::OfNewDomain(id) | Self::New(id) => id,
@@ -111,66 +112,72 @@ impl NamedMachine {
 }
 
 impl MachineId {
-    /// The host name and the domain, which may be empty. The part after the first dot is a domain if it ends
-    /// in letters. An IP address or an inventory number is all host name.
+    /// The host name and the domain, which may be empty. The part after the first dot is a domain only if it ends in a
+    /// label of two or more letters, so an IP address or an inventory number is all host name.
     pub fn parts(&self) -> (&str, &str) {
         parts(self.as_str())
     }
 
-    /// The id under which a key is stored whose machine is not known. It has no users, and is in no report.
-    /// `digest` tells the key from others.
+    /// The placeholder id under which a key is stored if its computer is unknown. It has no users, and appears in no
+    /// report. `digest` distinguishes the key from others.
     pub fn stand_in(digest: &[u8]) -> Self {
-        Self::try_from(format!("{STAND_IN}{:.16}", HEXUPPER.encode(digest))).expect("digits, by construction")
+        Self::try_from(format!("{STAND_IN_PREFIX}{:.16}", HEXUPPER.encode(digest)))
+            .expect("digits, by construction")
     }
 
-    /// Whether this id stands in for a machine that is not known.
+    /// Whether this id is a placeholder for an unknown computer.
     pub fn is_stand_in(&self) -> bool {
-        self.as_str().get(..STAND_IN.len()).is_some_and(|start| start.eq_ignore_ascii_case(STAND_IN))
+        self.as_str()
+            .get(..STAND_IN_PREFIX.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(STAND_IN_PREFIX))
             || *self == Self::none()
     }
 
-    /// Whether both have one host name.
+    /// Whether both ids have the same host name, ignoring case and domain.
     pub fn has_host_of(&self, other: &Self) -> bool {
         lower(self.parts().0) == lower(other.parts().0)
     }
 
-    /// The row by which the machine is found under other names; `None` if it needs none.
+    /// The index row that finds the computer under other spellings of its id; `None` if it needs none.
     pub fn name(&self) -> Option<MachineName> {
         let (host, _) = self.parts();
-        (usual_id(host).as_ref() != Some(self)).then(|| self.named(host, false))
+        (unindexed_id(host).as_ref() != Some(self)).then(|| self.index_row(host, false))
     }
 
-    /// The row by which the machine is found under the name that its device or an import uses. `None` if that
-    /// is its own name, or if members at `level` would not write such a row.
+    /// The index row that finds the computer under the `name` that its device or an import uses. `None` if that is the
+    /// host name in its id, or if nodes at `level` would not write such a row.
     pub fn reported_name(&self, name: &str, level: FeatureLevel) -> Option<MachineName> {
         let name =
             if legacy::NO_NAMES_WITH_SPACES.holds_at(level) { name.parse() } else { Self::called(name) };
         let name = name.ok()?;
-        let (host, own) = (name.parts().0, self.parts().0);
-        (lower(host) != lower(own)).then(|| self.named(host, true))
+        let (host, id_host) = (name.parts().0, self.parts().0);
+        (lower(host) != lower(id_host)).then(|| self.index_row(host, true))
     }
 
-    fn named(&self, host: &str, is_told: bool) -> MachineName {
+    fn index_row(&self, host: &str, is_told: bool) -> MachineName {
         MachineName { host: lower(host), is_told, machine: self.clone() }
     }
 
-    /// The id of a machine of this name in `domain`, if the name itself is the id of a machine in another
-    /// domain.
+    /// The id for a computer with this name in `domain`, for use when a computer in another domain already has the
+    /// plain name as its id.
     pub(crate) fn in_domain(&self, domain: &str) -> Self {
         let short = short_domain(domain);
         // `CORP1` after a name is not recognised as a domain, but `CORP1.domain` is.
         let domains = [domain.to_owned(), short.clone(), format!("{short}.domain")];
         let ids = domains.iter().filter_map(|domain| Self::try_from(format!("{self}.{domain}")).ok());
         ids.into_iter().find(|id| id.parts().0 == self.as_str()).unwrap_or_else(|| {
-            // Together they are too long for an id.
-            let digest = Canonical::new(LONG_LABEL).text(&lower(self.as_str())).text(&lower(domain)).sha256();
+            // The name and the domain together are too long for an id.
+            let digest = Canonical::new(LONG_NAME_HASH_LABEL)
+                .text(&lower(self.as_str()))
+                .text(&lower(domain))
+                .sha256();
             Self::try_from(HEXLOWER.encode(&digest[..16])).expect("digits, by construction")
         })
     }
 }
 
 impl MachineName {
-    /// The row keys of all machines with this name begin with this.
+    /// The common prefix of the row keys of all computers with this host name.
     pub fn prefix(host: &str, is_told: bool) -> Vec<u8> {
         let mut key = lower(host).into_bytes();
         key.extend([0, u8::from(is_told)]);
@@ -179,7 +186,7 @@ impl MachineName {
 }
 
 fn parts(name: &str) -> (&str, &str) {
-    // A dot ends a fully qualified name, a dollar sign the account name of a computer.
+    // A fully qualified name may end in a dot, and a computer's account name ends in a dollar sign.
     let whole = Some(name.trim_end_matches(['.', '$'])).filter(|whole| !whole.is_empty()).unwrap_or(name);
     let Some((host, domain)) = whole.split_once('.') else { return (whole, "") };
     let last = domain.rsplit('.').next().unwrap_or_default();
@@ -187,27 +194,27 @@ fn parts(name: &str) -> (&str, &str) {
     if host.is_empty() || !is_domain { (whole, "") } else { (host, real_domain(domain)) }
 }
 
-/// The domain of the machines that a caller names, where `stated` is given apart from the name. An agent can
-/// state the domain of its own machine only by its certificate.
+/// The domain of the computers that the caller `by` names. `stated` is the domain that the request gives separately
+/// from the name. It is ignored for an agent, whose domain comes only from its certificate.
 pub fn domain_by<'a>(by: &'a Identity, stated: &'a str) -> &'a str {
     if by.role == Role::Agent { parts(&by.name).1 } else { stated }
 }
 
-/// The machine that `name` means. `domain` is empty if it is not given apart from the name.
+/// The computer that `name` means. `domain` is empty unless it is given separately from the name.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails; the same holds for all functions below.
 pub fn resolve<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<NamedMachine, StateError> {
-    let (host, own_domain) = name.parts();
-    let domain = if own_domain.is_empty() { real_domain(domain) } else { own_domain };
-    if (domain.is_empty() || !own_domain.is_empty()) && machines::lookup::machine(rows, name)?.is_some() {
+    let (host, name_domain) = name.parts();
+    let domain = if name_domain.is_empty() { real_domain(domain) } else { name_domain };
+    if (domain.is_empty() || !name_domain.is_empty()) && machines::lookup::machine(rows, name)?.is_some() {
         return Ok(NamedMachine::Known(name.clone()));
     }
-    choose(rows, name, domain, &machines_of_host(rows, host)?)
+    choose_among(rows, name, domain, &machines_of_host(rows, host)?)
 }
 
-/// The machine id for which a key of the machine `name` must be sealed. If the name adds a domain, that is
-/// the name itself: apply must learn the domain, and then asks for another sealing.
+/// The computer id for which a key of the computer `name` must be sealed. If the name adds a domain to a known
+/// computer, this is the name itself: apply must learn the domain, and then asks for the key to be sealed again.
 pub fn sealed_for<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<MachineId, StateError> {
     Ok(match resolve(rows, name, domain)? {
         NamedMachine::OfNewDomain(_) if domain.is_empty() => name.clone(),
@@ -215,16 +222,16 @@ pub fn sealed_for<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<M
     })
 }
 
-/// Another record of the machine `id`, which an older release stored twice under two names. The record whose
-/// id comes first has no duplicate.
+/// Another record of the computer `id`, if an older release stored the computer twice under two names. Of two such
+/// records, the one whose id sorts first counts as the original, and gets `None`.
 pub fn duplicate_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineId>, StateError> {
     let mut others = machines_of_host(rows, id.parts().0)?;
-    // A machine that is known here only by its serial number is another one.
+    // A computer that was found only because this name is its serial number is a different computer.
     others.retain(|other| other != id && lower(other.parts().0) == lower(id.parts().0));
     if others.is_empty() {
         return Ok(None);
     }
-    Ok(match choose(rows, id, &domain_of(rows, id)?, &others)? {
+    Ok(match choose_among(rows, id, &domain_of(rows, id)?, &others)? {
         NamedMachine::Known(other) | NamedMachine::OfNewDomain(other) => {
             Some(other).filter(|other| other < id)
         }
@@ -232,40 +239,43 @@ pub fn duplicate_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineI
     })
 }
 
-/// The machine that `name` means. `known` are the machines with its host name.
-fn choose<S: Rows>(
+/// The computer that `name` means. `candidates` are the computers with the same host name.
+fn choose_among<S: Rows>(
     rows: &S,
     name: &MachineId,
     domain: &str,
-    known: &[MachineId],
+    candidates: &[MachineId],
 ) -> Result<NamedMachine, StateError> {
-    let (known, has_first) = by_age(rows, known)?;
+    let (candidates, has_oldest) = oldest_first(rows, candidates)?;
     if domain.is_empty() {
-        let without_domain = known.iter().find(|id| id.parts().1.is_empty());
-        let only = known.first().filter(|_| has_first);
-        let found = without_domain.or(only);
+        let without_domain = candidates.iter().find(|id| id.parts().1.is_empty());
+        let oldest = candidates.first().filter(|_| has_oldest);
+        let found = without_domain.or(oldest);
         return Ok(
             found.map_or_else(|| NamedMachine::New(name.clone()), |id| NamedMachine::Known(id.clone()))
         );
     }
-    if known.is_empty() {
+    if candidates.is_empty() {
         return Ok(NamedMachine::New(name.clone()));
     }
-    let domains: Vec<String> = known.iter().map(|id| domain_of(rows, id)).collect::<Result<_, _>>()?;
-    let by_domain = |is: &dyn Fn(&str) -> bool| domains.iter().position(|own| !own.is_empty() && is(own));
-    let same = match by_domain(&|own| lower(own) == lower(domain)) {
-        Some(place) => Some(place),
+    let domains: Vec<String> = candidates.iter().map(|id| domain_of(rows, id)).collect::<Result<_, _>>()?;
+    let by_domain = |is_match: &dyn Fn(&str) -> bool| {
+        domains.iter().position(|candidate_domain| !candidate_domain.is_empty() && is_match(candidate_domain))
+    };
+    let same = match by_domain(&|candidate_domain| lower(candidate_domain) == lower(domain)) {
+        Some(index) => Some(index),
         None => {
             let stated = policy::lookup::policy(rows)?.domains;
-            by_domain(&|own| is_same_domain(&stated, own, domain))
+            by_domain(&|candidate_domain| is_same_domain(&stated, candidate_domain, domain))
         }
     };
-    if let Some(place) = same {
-        return Ok(NamedMachine::Known(known[place].clone()));
+    if let Some(index) = same {
+        return Ok(NamedMachine::Known(candidates[index].clone()));
     }
-    match known.iter().position(|id| id.parts().1.is_empty()) {
-        Some(taken) if domains[taken].is_empty() => {
-            return Ok(NamedMachine::OfNewDomain(known[taken].clone()));
+    // No candidate is in this domain. One whose id has no domain may still be meant, if its domain is unknown.
+    match candidates.iter().position(|id| id.parts().1.is_empty()) {
+        Some(bare) if domains[bare].is_empty() => {
+            return Ok(NamedMachine::OfNewDomain(candidates[bare].clone()));
         }
         None if legacy::NEWCOMER_TAKES_NAME.holds(rows)? || Mutation::GiveNameToNewcomer.is_active() => {
             return Ok(NamedMachine::New(name.clone()));
@@ -280,21 +290,22 @@ fn choose<S: Rows>(
     })
 }
 
-/// The machines of one host name, the oldest first, and whether one is known to be older than all others.
-fn by_age<S: Rows>(rows: &S, known: &[MachineId]) -> Result<(Vec<MachineId>, bool), StateError> {
-    if known.len() < 2 {
-        return Ok((known.to_vec(), true));
+/// Sorts computers with the same host name, the oldest first. Also returns whether the first is known to be older than
+/// all others.
+fn oldest_first<S: Rows>(rows: &S, candidates: &[MachineId]) -> Result<(Vec<MachineId>, bool), StateError> {
+    if candidates.len() < 2 {
+        return Ok((candidates.to_vec(), true));
     }
     let mut ranked = Vec::new();
-    for id in known {
+    for id in candidates {
         ranked.push((lookup::access(rows, id)?.map_or(0, |access| access.earlier_namesakes), id.clone()));
     }
     ranked.order_by_key(|(earlier, _)| *earlier);
-    let has_first = ranked[0].0 < ranked[1].0;
-    Ok((ranked.into_iter().map(|(_, id)| id).collect(), has_first))
+    let has_oldest = ranked[0].0 < ranked[1].0;
+    Ok((ranked.into_iter().map(|(_, id)| id).collect(), has_oldest))
 }
 
-/// The machines that a search for `name` finds, the likeliest first; at most [`CALLED_MAX`].
+/// The computers that a search for `name` finds, the likeliest first; at most [`CALLED_MAX`].
 pub fn find_by_name<S: Rows>(rows: &S, name: &MachineId) -> Result<Vec<MachineId>, StateError> {
     let (host, domain) = name.parts();
     let mut found: Vec<MachineId> = Vec::new();
@@ -320,8 +331,8 @@ pub fn find_by_name<S: Rows>(rows: &S, name: &MachineId) -> Result<Vec<MachineId
     Ok(found)
 }
 
-/// Whether `by` may ask for `operation` on `machine`. An agent may for the machine that its certificate
-/// names, under any name of it.
+/// Whether `by` may request `operation` on `machine`. An agent may do so only for the computer that its certificate
+/// names, under any of that computer's names.
 pub fn speaks_for<S: Rows>(
     rows: &S,
     by: &Identity,
@@ -337,80 +348,82 @@ pub fn speaks_for<S: Rows>(
     if legacy::EXACT_MACHINE_NAMES.holds(rows)? {
         return Ok(false);
     }
-    let Ok(own) = MachineId::try_from(by.name.clone()) else { return Ok(false) };
-    Ok(match resolve(rows, &own, "")? {
+    let Ok(agent_id) = MachineId::try_from(by.name.clone()) else { return Ok(false) };
+    Ok(match resolve(rows, &agent_id, "")? {
         NamedMachine::Known(id) | NamedMachine::OfNewDomain(id) => id == resolve(rows, machine, "")?.id(),
         // Neither name is known yet, so only the names can be compared.
-        NamedMachine::New(own) => {
-            let ((own_host, own_domain), (host, domain)) = (own.parts(), machine.parts());
-            let is_alike = own_domain.is_empty()
+        NamedMachine::New(agent_id) => {
+            let ((agent_host, agent_domain), (host, domain)) = (agent_id.parts(), machine.parts());
+            let domains_match = agent_domain.is_empty()
                 || domain.is_empty()
-                || is_same_domain(&policy::lookup::policy(rows)?.domains, own_domain, domain);
-            lower(own_host) == lower(host) && is_alike && machines::lookup::machine(rows, machine)?.is_none()
+                || is_same_domain(&policy::lookup::policy(rows)?.domains, agent_domain, domain);
+            lower(agent_host) == lower(host)
+                && domains_match
+                && machines::lookup::machine(rows, machine)?.is_none()
         }
     })
 }
 
-/// The machines with this host name of their own, in any domain.
+/// The computers that `host` may resolve to, in any domain. Names that are only reported do not count.
 pub(crate) fn machines_of_host<S: Rows>(rows: &S, host: &str) -> Result<Vec<MachineId>, StateError> {
     let named: Vec<MachineName> = rows.rows(&MachineName::prefix(host, false), None, CALLED_MAX)?;
-    let mut known: Vec<MachineId> = named.into_iter().map(|row| row.machine).collect();
-    if let Some(id) = usual_id(&host.to_ascii_uppercase())
+    let mut ids: Vec<MachineId> = named.into_iter().map(|row| row.machine).collect();
+    if let Some(id) = unindexed_id(&host.to_ascii_uppercase())
         && machines::lookup::machine(rows, &id)?.is_some()
     {
-        known.insert(0, id);
+        ids.insert(0, id);
     }
-    Ok(known)
+    Ok(ids)
 }
 
 /// `host` as an id, if it has the usual form: ASCII, upper case and without a domain. Such an id needs no index row.
-fn usual_id(host: &str) -> Option<MachineId> {
+fn unindexed_id(host: &str) -> Option<MachineId> {
     let is_usual = host.is_ascii() && !host.bytes().any(|letter| letter.is_ascii_lowercase());
     MachineId::try_from(host.to_owned()).ok().filter(|id| is_usual && id.parts().1.is_empty())
 }
 
-/// The domain of a machine; empty if none is known.
+/// The domain of a computer; empty if none is known.
 pub fn domain_of<S: Rows>(rows: &S, id: &MachineId) -> Result<String, StateError> {
-    let own = id.parts().1;
-    if !own.is_empty() {
-        return Ok(own.to_owned());
+    let id_domain = id.parts().1;
+    if !id_domain.is_empty() {
+        return Ok(id_domain.to_owned());
     }
-    let imported = machines::lookup::inventory(rows, id)?.map(|known| known.description.domain);
+    let imported = machines::lookup::inventory(rows, id)?.map(|record| record.description.domain);
     if let Some(imported) = imported.filter(|domain| !real_domain(domain).is_empty()) {
         return Ok(imported);
     }
-    let reported = machines::lookup::compliance(rows, id)?.map(|known| known.report.domain);
+    let reported = machines::lookup::compliance(rows, id)?.map(|record| record.report.domain);
     Ok(reported.filter(|domain| !real_domain(domain).is_empty()).unwrap_or_default())
 }
 
-/// The names by which people may list a machine: its id, its host name with the domain, and the host name
-/// alone.
+/// The names by which people may list a computer: its id, its host name with the domain, and the host name alone.
 pub fn names_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineId>, StateError> {
     let host = MachineId::try_from(id.parts().0.to_owned()).ok();
     Ok([Some(id.clone()), with_domain(rows, id)?, host].into_iter().flatten().collect())
 }
 
-/// The name of a machine with its domain; `None` if that is not known.
+/// The host name of a computer with its domain; `None` if the domain is unknown.
 pub fn with_domain<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineId>, StateError> {
     let domain = domain_of(rows, id)?;
     let name = format!("{}.{domain}", id.parts().0);
     Ok(MachineId::try_from(name).ok().filter(|_| !domain.is_empty()))
 }
 
-/// The rows by which a machine is found under the names that its device and an import use.
+/// The index rows that find a computer under the names that its device and an import use.
 pub fn reported_names<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineName>, StateError> {
     let level = features::feature_level(rows)?;
-    let reported = machines::lookup::compliance(rows, id)?.map(|known| known.report.name);
-    let imported = machines::lookup::inventory(rows, id)?.map(|known| known.description.name);
+    let reported = machines::lookup::compliance(rows, id)?.map(|record| record.report.name);
+    let imported = machines::lookup::inventory(rows, id)?.map(|record| record.description.name);
     Ok(reported.into_iter().chain(imported).filter_map(|name| id.reported_name(&name, level)).collect())
 }
 
 /// The domain, or an empty text if it is a placeholder such as `WORKGROUP`.
 pub fn real_domain(domain: &str) -> &str {
-    if NO_DOMAINS.contains(&lower(domain).as_str()) { "" } else { domain }
+    if PLACEHOLDER_DOMAINS.contains(&lower(domain).as_str()) { "" } else { domain }
 }
 
-/// Whether both are names of one domain. A short name, such as `CORP`, is the first part of the long one.
+/// Whether both names mean the same domain. A short name, such as `CORP`, matches the first label of a long one, and
+/// `stated` has the further names that the policy declares to be the same.
 pub fn is_same_domain(stated: &Domains, one: &str, other: &str) -> bool {
     let is_short = one.contains('.') != other.contains('.');
     lower(one) == lower(other)
@@ -418,7 +431,7 @@ pub fn is_same_domain(stated: &Domains, one: &str, other: &str) -> bool {
         || stated.are_one(one, other)
 }
 
-/// The first part of a domain, as it can stand in an id.
+/// The first label of a domain, with every character but ASCII letters and digits replaced, so that it fits in an id.
 fn short_domain(domain: &str) -> String {
     let first = domain.chars().take_while(|letter| *letter != '.');
     first.map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '-' }).collect()

@@ -1,4 +1,5 @@
-//! TODO
+//! Reads the names and OUs of a computer that policy patterns are compared with, leaving out whatever a device could
+//! influence. `access::approvals::targets` adds the reported names and the users.
 
 use super::real_domain;
 use crate::access::records::lookup;
@@ -10,8 +11,7 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;
 
 impl PatternTargets {
-    /// The targets that no report of a device can change: the id, the domain and the name in the inventory, and the
-    /// unit.
+    /// The targets that no report of a device can change: the id, the domain and name in the inventory, and the OU.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -21,16 +21,16 @@ impl PatternTargets {
         Ok(Self::without_reports(machine, imported.as_ref(), access.as_ref()))
     }
 
-    /// As [`PatternTargets::read_without_reports`], from rows that were read.
+    /// Like [`PatternTargets::read_without_reports`], from rows that are already loaded.
     pub(crate) fn without_reports(
         machine: &MachineId,
         imported: Option<&InventoryRecord>,
         access: Option<&MachineAccess>,
     ) -> Self {
-        let (host, own_domain) = machine.parts();
+        let (host, id_domain) = machine.parts();
         let mut machine_names = vec![folded(machine.as_str()), folded(host)];
         if let Some(InventoryRecord { description, .. }) = imported {
-            if own_domain.is_empty() && !real_domain(&description.domain).is_empty() {
+            if id_domain.is_empty() && !real_domain(&description.domain).is_empty() {
                 machine_names.push(folded(&format!("{host}.{}", description.domain)));
             }
             machine_names.extend(forms(&description.name).filter(|name| !name.is_empty()));
