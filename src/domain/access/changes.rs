@@ -1,4 +1,4 @@
-//! The commands about people, devices and names.
+//! The replicated commands about people, devices and names.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,13 +8,13 @@ use crate::values::ids::{DeviceId, MachineId, UserName};
 /// A command about people, devices or names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessAction {
-    /// An officer changes a machine.
+    /// An officer changes a computer.
     Change(MachineId, MachineChange),
-    /// Store names and serial numbers of machines. At most
+    /// Store names and serial numbers of computers. At most
     /// [`MACHINES_PER_ENTRY_MAX`](crate::apply::MACHINES_PER_ENTRY_MAX).
     Label(Vec<MachineLabel>),
-    /// Bind the caller's account at the identity provider to these names: the one that it signed in with, then those in
-    /// further claims.
+    /// Bind the caller's account at the identity provider to these names: the one that the caller signed in with, and
+    /// then those in the provider's further claims.
     SignIn(UserName, Vec<UserName>),
     /// Store people, each as a list of names. At most
     /// [`PEOPLE_PER_ENTRY_MAX`](crate::apply::PEOPLE_PER_ENTRY_MAX).
@@ -28,17 +28,17 @@ pub enum AccessAction {
     },
 }
 
-/// An officer's change to a machine.
+/// An officer's change to a computer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MachineChange {
     /// Assign a user.
     AddUser(UserName),
-    /// End all assignments of a person, and ask the device for a rotation.
+    /// End all assignments of a person, and ask the device to rotate its keys.
     RemoveUser(UserName),
     /// Trust a device that chose its own name.
     AcceptDevice(DeviceId),
     /// End the assignments of such a device, withhold its keys, and revoke it if it is enrolled.
     RejectDevice(DeviceId),
-    /// Forget the devices that have enrolled under the machine's names, so that another can enrol or check in.
+    /// Forget the devices that have enrolled under the computer's names, so that another can enrol or check in.
     Release,
 }

@@ -1,4 +1,4 @@
-//! Reads the rows of access. Each function fails only if the storage does.
+//! Reads single rows about access. Each function fails only if the storage does.
 
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::credentials::source::SessionGeneration;
@@ -9,21 +9,20 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{RequestId, Timestamp};
 use crate::values::tally::Slots;
 
-/// The requests for approval that are open at `now`, granted or not, by key.
+/// The requests for approval that have not expired at `now`, granted or not, ordered by key.
 pub fn approvals<S: Rows>(rows: &S, now: Timestamp) -> Result<Vec<Approval>, StateError> {
     let mut approvals: Vec<Approval> = rows.rows(&[], None, APPROVALS_MAX)?;
     approvals.retain(|approval| approval.expires_at > now);
     Ok(approvals)
 }
 
-/// The request for approval with this id, granted or not, expired or not. This reads all requests, which are
-/// few.
+/// The request for approval with this id, even if it is granted or expired. This scans all requests, which are few.
 pub fn approval<S: Rows>(rows: &S, id: RequestId) -> Result<Option<Approval>, StateError> {
-    let all: Vec<Approval> = rows.rows(&[], None, APPROVALS_MAX)?;
-    Ok(all.into_iter().find(|approval| approval.id == id))
+    let approvals: Vec<Approval> = rows.rows(&[], None, APPROVALS_MAX)?;
+    Ok(approvals.into_iter().find(|approval| approval.id == id))
 }
 
-/// Recent reveals to `person`, or to everybody.
+/// Recent reveals to `person`, or to everybody if that is `None`.
 pub fn reveals<S: Rows>(rows: &S, person: Option<String>) -> Result<RevealTally, StateError> {
     let row = rows.row(&RevealTally::row_key(person.as_deref()))?;
     Ok(row.unwrap_or_else(|| RevealTally::none(person)))
