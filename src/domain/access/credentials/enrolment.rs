@@ -1,14 +1,15 @@
 //! Enrolment: a device gets its certificate from any node, in exchange for an enrolment key.
 //!
-//! The state has the public key of every enrolled device, and a node looks it up at each request. So a
-//! revocation needs no list of certificates, and a removed node, which could still sign a certificate, cannot
-//! pose as a device.
+//! The state holds the public key of every enrolled device, and a node looks it up on each request. Revoking a device
+//! therefore needs no revocation list, and a removed node, which could still sign a certificate, cannot impersonate a
+//! device.
 //!
-//! Enrolling under a name gives no key: the device must [prove its disk](super::devices). So a name refuses no device and
-//! revokes none. The row of a name has its newest device, and its added fields have the earlier ones.
+//! Enrolling under a computer's name gives access to none of its keys: the device must prove each key by sending the
+//! secret (see `access::updates::agent`). A name that is already in use therefore neither blocks a new device nor
+//! revokes an old one. The row of a name holds its newest device, and `Namesakes` holds the earlier ones.
 //!
-//! A [`ComputerCertificate`] does the work of an enrolment key for the one name in it. Its device must prove each key too:
-//! in many companies, more people can get a certificate for a name than may see the keys of that machine.
+//! A [`ComputerCertificate`] acts as an enrolment key for the one name in it. Its device must prove each key too,
+//! because in many companies more people can get a certificate for a computer's name than may see that computer's keys.
 
 use std::collections::BTreeSet;
 
@@ -31,9 +32,9 @@ use crate::values::typed::lower;
 pub const DEVICES_PER_KEY_MAX: u32 = 1_000_000;
 /// Longest life of an enrolment key, in days.
 pub const KEY_DAYS_MAX: u32 = 365;
-/// Most computer certificates of one name and one second that enrol a device.
+/// Most computer certificates with the same name, issued in the same second, that can enrol a device.
 const CERTIFICATES_PER_SECOND_MAX: usize = 16;
-/// Most earlier devices of one name. The oldest that its machine no longer knows is forgotten first.
+/// Most earlier devices of one name. The oldest that the computer's record no longer lists is dropped first.
 const EARLIER_DEVICES_MAX: usize = 64;
 
 /// The commands of enrolment. Repeating one changes nothing.
@@ -42,39 +43,40 @@ const EARLIER_DEVICES_MAX: usize = 64;
 pub enum EnrolmentAction {
     /// Store a new enrolment key, which expires after `days`.
     CreateKey { id: EnrolmentKeyId, scope: EnrolmentScope, devices: u32, days: u32 },
-    /// End an enrolment key, and perhaps the access of all devices that it enrolled.
+    /// Revoke an enrolment key, and with `with_devices` also every device that it enrolled.
     RevokeKey { id: EnrolmentKeyId, with_devices: bool },
-    /// Register the key pair of a device. The proposer has seen the enrolment key.
+    /// Register the key pair of a device. The proposing node has checked the enrolment key.
     Enrol { enrolment_key: EnrolmentKeyId, machine: MachineId, public_key: PublicKeyHash },
-    /// End the access of the devices that have enrolled under this name.
+    /// Revoke the devices that have enrolled under this name.
     RevokeDevice { machine: MachineId },
-    /// Register the key pair of a computer. The proposer has verified the certificate.
+    /// Register the key pair of a computer. The proposing node has verified the certificate.
     EnrolComputer { certificate: ComputerCertificate, public_key: PublicKeyHash },
 }
 
-/// A certificate of a company CA that has a DNS name and no identity, as AD CS issues to the computers of a domain.
+/// A certificate from a company CA that has a DNS name and no Strongroom identity, such as AD CS issues to the
+/// computers of a domain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ComputerCertificate {
     /// The DNS name.
     pub machine: MachineId,
-    /// An id that is derived from its public key.
+    /// An id derived from the certificate's public key.
     pub holder: DeviceId,
-    /// The beginning of its validity.
+    /// When the certificate becomes valid.
     pub issued_at: Timestamp,
-    /// Its serial number and issuer, for people.
+    /// The serial number and issuer, for display.
     pub name: String,
 }
 
-/// The newest computer certificates that have enrolled a name. Neither they nor older ones vouch for another device, so a
-/// disk that was replaced cannot take the machine back. The row outlasts a release or a purge, so it holds only a digest of
-/// the name.
+/// The newest computer certificates that have enrolled a name. Neither these nor older ones can enrol another device,
+/// so a replaced disk cannot take the computer back. The row remains after a release or a purge, so it holds only a
+/// digest of the name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsedCertificates {
     /// A digest of the name.
     pub name: [u8; 32],
-    /// The beginning of their validity.
+    /// When these certificates became valid, which is the same time for all of them.
     pub issued_at: Timestamp,
-    /// Their holders.
+    /// The [`ComputerCertificate::holder`] of each.
     pub holders: Vec<DeviceId>,
 }
 
@@ -87,7 +89,7 @@ pub type PublicKeyHash = [u8; 32];
 pub enum EnrolmentScope {
     /// Names that the cluster does not know.
     NewMachines,
-    /// Every name: also those of imported and reinstalled machines.
+    /// Any name, including those of imported and reinstalled computers.
     KnownMachines,
     /// This name only. The device is trusted at once.
     Machine(MachineId),
@@ -106,9 +108,9 @@ pub struct EnrolmentKeyRecord {
     pub enrolled: u32,
     /// The officer who made it.
     pub created_by: Identity,
-    /// It enrols nothing from then on.
+    /// When the key expires.
     pub expires_at: Timestamp,
-    /// An officer has ended it.
+    /// An officer has revoked the key.
     pub is_revoked: bool,
     /// The devices that it enrolled are revoked too.
     pub revokes_devices: bool,
@@ -123,9 +125,9 @@ pub struct DeviceRecord {
     pub public_key: PublicKeyHash,
     /// The key that enrolled it; [`EnrolmentKeyId::NONE`] if a computer certificate did.
     pub enrolment_key: EnrolmentKeyId,
-    /// When that was.
+    /// When the device enrolled.
     pub enrolled_at: Timestamp,
-    /// It was revoked on its own.
+    /// The device was revoked individually, rather than together with its enrolment key.
     pub is_revoked: bool,
 }
 
@@ -134,9 +136,9 @@ pub struct DeviceRecord {
 #[serde(deny_unknown_fields)]
 #[doc(hidden)]
 pub struct Namesakes {
-    /// The devices that have enrolled under the name before, the oldest first.
+    /// The devices that enrolled under the same name before the newest one, the oldest first.
     pub earlier: Vec<DeviceRecord>,
-    /// The devices of the name for which a computer certificate vouches.
+    /// The devices with this name that have presented a computer certificate.
     pub vouched: Vec<DeviceId>,
 }
 
@@ -149,7 +151,7 @@ impl Namesakes {
         Ok(Self::read(rows, &DeviceRecord::row_key(name))?.unwrap_or_default())
     }
 
-    /// Whether a computer certificate vouches for the device `id`, which calls as `identity`.
+    /// Whether the device `id`, which authenticates as `identity`, has presented a computer certificate.
     pub(crate) fn vouch_for<S: Rows>(
         rows: &S,
         identity: &Identity,
@@ -168,7 +170,8 @@ impl UsedCertificates {
         Ok(rows.row(&name)?.unwrap_or(Self { name, issued_at: Timestamp(0), holders: Vec::new() }))
     }
 
-    /// The row with `certificate` added; `None` if that was used before, is older, or is one too many.
+    /// The row with `certificate` added. `None` if the certificate was used before, is older than the stored ones, or
+    /// exceeds [`CERTIFICATES_PER_SECOND_MAX`].
     pub(crate) fn with(mut self, certificate: &ComputerCertificate) -> Option<Self> {
         if certificate.issued_at > self.issued_at {
             (self.issued_at, self.holders) = (certificate.issued_at, Vec::new());
@@ -195,7 +198,7 @@ impl EnrolmentKeyId {
 }
 
 impl EnrolmentKeyRecord {
-    /// Why the key enrols no device at `at`; `None` if it does.
+    /// Why the key can no longer enrol a device at the time `at`; `None` if it still can.
     pub fn end(&self, at: Timestamp) -> Option<&'static str> {
         let ends = [
             (self.is_revoked, "revoked"),
@@ -207,7 +210,7 @@ impl EnrolmentKeyRecord {
 }
 
 impl DeviceRecord {
-    /// Its id in [`MachineAccess::devices`](super::MachineAccess::devices).
+    /// The device's id in [`MachineAccess::devices`](crate::access::MachineAccess::devices).
     pub fn id(&self) -> DeviceId {
         DeviceId::of(&self.public_key)
     }
@@ -222,7 +225,7 @@ impl DeviceRecord {
         [Self::prefix(machine), lower(machine.parts().1).into_bytes()].concat()
     }
 
-    /// Whether the device is revoked neither on its own nor with its enrolment key.
+    /// Whether the device still has access: it was revoked neither individually nor with its enrolment key.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -235,59 +238,62 @@ impl DeviceRecord {
         rows.row::<Self>(&Self::row_key(machine))?.map_or(Ok(Vec::new()), |newest| newest.with_earlier(rows))
     }
 
-    /// The record of the device `id`, which calls as `identity`. A device with a certificate of another CA has none.
+    /// The record of the device `id`, which authenticates as `identity`. `None` if its certificate is from another CA.
     pub(crate) fn of<S: Rows>(
         rows: &S,
         identity: &Identity,
         id: DeviceId,
     ) -> Result<Option<Self>, StateError> {
         let Ok(name) = MachineId::try_from(identity.name.clone()) else { return Ok(None) };
-        Ok(Self::all_named(rows, &name)?.into_iter().find(|own| own.id() == id))
+        Ok(Self::all_named(rows, &name)?.into_iter().find(|device| device.id() == id))
     }
 
-    /// The earlier devices of the name whose row this is, and then this one.
+    /// The earlier devices with the same name, followed by `self`, which must be the newest.
     pub(crate) fn with_earlier<S: Rows>(self, rows: &S) -> Result<Vec<Self>, StateError> {
-        let mut all = Namesakes::of(rows, &self.machine)?.earlier;
-        all.push(self);
-        Ok(all)
+        let mut devices = Namesakes::of(rows, &self.machine)?.earlier;
+        devices.push(self);
+        Ok(devices)
     }
 
-    /// The earlier devices of the name whose row this is that have called since this one enrolled, and then this one. The others
-    /// are most often of wiped disks.
+    /// Like `with_earlier`, but only with the earlier devices that have checked in since `self` enrolled. The others
+    /// usually belong to wiped disks.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
     #[doc(hidden)]
     pub fn with_others_in_use<S: Rows>(self, rows: &S) -> Result<Vec<Self>, StateError> {
-        let mut all = Namesakes::of(rows, &self.machine)?.earlier;
-        if !all.is_empty() {
+        let mut devices = Namesakes::of(rows, &self.machine)?.earlier;
+        if !devices.is_empty() {
             let usage = Usage::read(rows, &resolve(rows, &self.machine, "")?.id().row_key())?;
-            let heard_at = |own: &Self| Some(usage.as_ref()?.of(Some(own.id()))?.heard_at);
-            all.retain(|own| heard_at(own) > Some(self.enrolled_at));
+            let heard_at = |device: &Self| Some(usage.as_ref()?.of(Some(device.id()))?.heard_at);
+            devices.retain(|device| heard_at(device) > Some(self.enrolled_at));
         }
-        all.push(self);
-        Ok(all)
+        devices.push(self);
+        Ok(devices)
     }
 
-    /// Stores the device beside the others of its name, or in the place of its own record.
+    /// Adds the device to those with the same name, or replaces its existing record. `is_vouched_for` says that it has
+    /// presented a computer certificate.
     pub(crate) fn store<S: State>(self, state: &mut S, is_vouched_for: bool) -> Result<(), StateError> {
         let (name, id) = (self.machine.clone(), self.id());
-        let (before, mut all) = (Namesakes::of(state, &name)?, Self::all_named(state, &name)?);
-        match all.iter().position(|own| own.id() == id) {
-            Some(place) => all[place] = self,
-            None => all.insert(all.partition_point(|own| own.enrolled_at <= self.enrolled_at), self),
+        let (before, mut devices) = (Namesakes::of(state, &name)?, Self::all_named(state, &name)?);
+        match devices.iter().position(|device| device.id() == id) {
+            Some(index) => devices[index] = self,
+            None => {
+                devices.insert(devices.partition_point(|device| device.enrolled_at <= self.enrolled_at), self)
+            }
         }
-        all.pop().inspect(|newest| state.put(newest));
-        if all.len() > EARLIER_DEVICES_MAX {
+        devices.pop().inspect(|newest| state.put(newest));
+        if devices.len() > EARLIER_DEVICES_MAX {
             let access = lookup::access(state, &resolve(state, &name, "")?.id())?;
             let is_known =
-                |own: &Self| access.as_ref().is_some_and(|access| access.device(own.id()).is_some());
-            all.remove(all.iter().position(|own| !is_known(own)).unwrap_or(0));
+                |device: &Self| access.as_ref().is_some_and(|access| access.device(device.id()).is_some());
+            devices.remove(devices.iter().position(|device| !is_known(device)).unwrap_or(0));
         }
         let mut vouched = before.vouched.clone();
         vouched.extend((is_vouched_for && !vouched.contains(&id)).then_some(id));
         vouched.drain(..vouched.len().saturating_sub(EARLIER_DEVICES_MAX));
-        let after = Namesakes { earlier: all, vouched };
+        let after = Namesakes { earlier: devices, vouched };
         if after != before {
             after.put(state, &Self::row_key(&name));
         }
@@ -302,14 +308,14 @@ impl DeviceRecord {
 }
 
 /// The devices that have enrolled under the name, a former id or the serial number of `machine`, including revoked
-/// ones. The newest of each name comes after the others.
+/// ones. The devices of each name are ordered from oldest to newest.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn devices_of<S: Rows>(rows: &S, machine: &MachineId) -> Result<Vec<DeviceRecord>, StateError> {
-    let others =
+    let other_names =
         lookup::access(rows, machine)?.map(|access| access.serial.into_iter().chain(access.former_ids));
-    let prefixes: BTreeSet<Vec<u8>> = others
+    let prefixes: BTreeSet<Vec<u8>> = other_names
         .into_iter()
         .flatten()
         .chain([machine.clone()])
@@ -319,7 +325,7 @@ pub fn devices_of<S: Rows>(rows: &S, machine: &MachineId) -> Result<Vec<DeviceRe
     for prefix in prefixes {
         for device in rows.rows::<DeviceRecord>(&prefix, None, CALLED_MAX)? {
             let named = resolve(rows, &device.machine, "")?.id();
-            // Before the machine has a record, its names are not joined yet.
+            // Until the computer has a record, different spellings of its name do not resolve to one id.
             if named == *machine || DeviceRecord::row_key(&named) == DeviceRecord::row_key(machine) {
                 devices.extend(device.with_earlier(rows)?);
             }
@@ -337,10 +343,10 @@ pub fn is_enrolled<S: Rows>(
     machine: &MachineId,
     public_key: &PublicKeyHash,
 ) -> Result<bool, StateError> {
-    let is_meant = |device: &DeviceRecord| device.machine == *machine && device.public_key == *public_key;
+    let is_match = |device: &DeviceRecord| device.machine == *machine && device.public_key == *public_key;
     let device = match rows.row::<DeviceRecord>(&DeviceRecord::row_key(machine))? {
-        Some(newest) if !is_meant(&newest) => {
-            Namesakes::of(rows, machine)?.earlier.into_iter().find(is_meant)
+        Some(newest) if !is_match(&newest) => {
+            Namesakes::of(rows, machine)?.earlier.into_iter().find(is_match)
         }
         newest => newest,
     };

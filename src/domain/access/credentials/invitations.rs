@@ -1,7 +1,8 @@
 //! Invitations: a person or a node gets a certificate from the cluster, in exchange for a token.
 //!
-//! As with [devices](super::enrolment), the state has the public key of everybody who got one. So a revocation needs no
-//! list of certificates, and a removed node, which could still sign one, cannot pose as anybody.
+//! As with [devices](super::enrolment), the state holds the public key of every certificate holder. Revoking one
+//! therefore needs no revocation list, and a removed node, which could still sign a certificate, cannot impersonate
+//! anybody.
 
 use serde::{Deserialize, Serialize};
 
@@ -46,21 +47,21 @@ pub enum InvitationAction {
     AdoptAuthority(KeyringRecord),
     /// Store a new invitation, which expires after `hours`.
     Invite { id: RequestId, invitee: Invitee, hours: u32 },
-    /// Agree to an invitation, as the second person.
+    /// Approve an invitation that somebody else has made.
     Approve { id: RequestId },
-    /// End an invitation. Nodes that have used it, and are no members yet, cannot join any more.
+    /// Revoke an invitation. Nodes that have redeemed it but are not members yet can no longer join.
     Withdraw { id: RequestId },
-    /// Register a key pair. The proposer has seen the token. Only a node has a `peer_address`.
+    /// Register a key pair. The proposing node has checked the token. Only a node has a `peer_address`.
     Redeem { id: RequestId, public_key: PublicKeyHash, peer_address: String },
-    /// End all profiles and invitations of a person, and the invitations that the person made.
+    /// Revoke all profiles and invitations of a person, and the invitations that the person made.
     RevokePerson { name: String },
     /// Store the key of the calling node.
     RegisterNode { public_key: PublicKeyHash },
-    /// Note that the calling node has become a member, so that its invitation changes no membership again.
+    /// Record that the calling node has become a member, so that its invitation cannot change the membership again.
     Joined,
-    /// Note that a device or a profile was given the CA of a data key.
+    /// Record that a device or a profile has received the CA that belongs to a data key.
     NoteAuthority(KnownAuthority),
-    /// Forget the key of a node that has left, so that it can no longer hand over keys or its journal, and end the
+    /// Forget the key of a node that has left, so that it can no longer hand over keys or its journal, and revoke the
     /// profiles that it has invited.
     RevokeNode { id: NodeId },
 }
@@ -78,24 +79,24 @@ pub enum Invitee {
         /// The groups that its roles are limited to.
         groups: Scope,
     },
-    /// New members.
+    /// New nodes of the cluster.
     Nodes {
-        /// How many.
+        /// How many nodes may join.
         count: u32,
-        /// Their place in the cluster.
+        /// How they join the cluster.
         seat: Seat,
     },
 }
 
-/// The place of an invited node in the cluster.
+/// How an invited node joins the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Seat {
-    /// It votes.
+    /// As a voter.
     Voter,
-    /// It gets all data, and does not vote.
+    /// As a learner, which replicates all data but does not vote.
     Learner,
-    /// It takes the place of this member.
+    /// As the replacement of this member.
     Replaces(NodeId),
 }
 
@@ -108,17 +109,18 @@ pub struct InvitationRecord {
     pub invitee: Invitee,
     /// How often it was used.
     pub used: u32,
-    /// The id of the cluster that made it. A restored backup may not know that the invitation was used.
+    /// The id of the cluster that made the invitation. It is invalid in a restored cluster, because the backup may not
+    /// know that it was used.
     pub cluster: ClusterId,
     /// Who made it.
     pub created_by: Identity,
-    /// When that was.
+    /// When the invitation was made.
     pub created_at: Timestamp,
     /// When it expires.
     pub expires_at: Timestamp,
-    /// The officer who has agreed to it.
+    /// The officer who has approved it.
     pub approved_by: Option<Identity>,
-    /// Somebody has ended it.
+    /// The invitation was revoked.
     pub is_revoked: bool,
 }
 
@@ -135,19 +137,19 @@ pub struct ProfileRecord {
     pub groups: Scope,
     /// The invitation that it came from.
     pub invitation: RequestId,
-    /// Who made that.
+    /// Who made that invitation.
     pub invited_by: Identity,
     /// When the invitation was used.
     pub since: Timestamp,
 }
 
-/// The key of a node. It identifies the node to the others, whichever CA signed its certificate and whenever that
-/// expired. So a node that was off can always come back. The row stays, so that no id is given out twice.
+/// The public key of a node. It identifies the node to its peers, whichever CA signed its certificate and even if that
+/// has expired, so a node that was offline can always return. The row is never deleted, so that no id is reused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeKeyRecord {
     /// The node.
     pub id: NodeId,
-    /// Its key; `None` if that was revoked, or its invitation was withdrawn before it joined.
+    /// `None` if the key was revoked, or the node's invitation was withdrawn before it joined.
     pub public_key: Option<PublicKeyHash>,
     /// Set until an invited node is a member.
     pub joining: Option<Joining>,
@@ -156,13 +158,13 @@ pub struct NodeKeyRecord {
 /// The membership change that an invited node may ask for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joining {
-    /// Its invitation.
+    /// The invitation that the node has redeemed.
     pub invitation: RequestId,
-    /// Its place in the cluster.
+    /// How the node joins the cluster.
     pub seat: Seat,
     /// Host and port of its peer service.
     pub peer_address: String,
-    /// When its right to ask expires.
+    /// The deadline for requesting the change.
     pub expires_at: Timestamp,
 }
 
@@ -171,7 +173,7 @@ pub struct Joining {
 pub struct KnownAuthority {
     /// The device or the profile.
     pub holder: DeviceId,
-    /// The version of the data key of that time. The CA changes with it.
+    /// The version of the data key at that time. The CA changes together with the data key.
     pub key_version: u32,
 }
 
@@ -181,7 +183,7 @@ impl RequestId {
         Self::derived(&[b"invitation", secret])
     }
 
-    /// The identity in `role` of a caller who acts by this invitation alone.
+    /// The identity, in `role`, of a caller whose only credential is this invitation.
     pub fn invitee(self, cluster: ClusterName, role: Role) -> Identity {
         Identity { cluster, role, name: format!("invitation-{self}") }
     }
@@ -204,9 +206,9 @@ impl Invitee {
         }
     }
 
-    /// Whether this is a person whom `name` [means](is_meant).
+    /// Whether the invitee is a person whom `name` [refers to](is_meant).
     pub fn is_person(&self, name: &str) -> bool {
-        matches!(self, Self::Person { name: own, .. } if is_meant(own, name))
+        matches!(self, Self::Person { name: invitee_name, .. } if is_meant(invitee_name, name))
     }
 }
 
@@ -226,12 +228,13 @@ impl InvitationRecord {
             .map_or_else(|| self.ending_event(rows), |end| Ok(Some(end)))
     }
 
-    /// The restore or the removal of a node that has ended the invitation and its unused seats, if there was one.
+    /// The event that has invalidated the invitation, also for nodes that have redeemed it but not joined yet: a
+    /// restore, or the removal of a node.
     fn ending_event<S: Rows>(&self, rows: &S) -> Result<Option<&'static str>, StateError> {
         if rows.required::<ClusterRecord>(ONLY_ROW)?.id != self.cluster {
             return Ok(Some("ended by a restore"));
         }
-        // A node knows the token and could use it again. That node may be the one that was removed.
+        // A node that has made the token, or redeemed one for several nodes, could use it again after its own removal.
         let is_known_to_a_node =
             (self.used > 0 && self.invitee.count() > 1) || self.created_by.role == Role::Node;
         let is_outdated =
@@ -239,10 +242,12 @@ impl InvitationRecord {
         Ok(is_outdated.then_some("ended by the removal of a node"))
     }
 
-    /// Whether the policy demands a second person who has not agreed yet.
+    /// Whether the policy requires an approval that has not been given yet. Always false under two-person control,
+    /// which approves each key pair instead.
     ///
-    /// Every role but the auditor's can lead to a key: an importer names users, an officer changes the policy, an
-    /// operator adds nodes, and a node has the keyring. Root on a node needs nobody, since it can open the keyring anyway.
+    /// Every role but the auditor's can lead to a key: an importer assigns users, an officer changes the policy, an
+    /// operator adds nodes, and a node has the keyring. Root on a node needs no approval, since it can open the keyring
+    /// anyway.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -254,7 +259,7 @@ impl InvitationRecord {
             && policy::lookup::policy(rows)?.invitations.need_second_person())
     }
 
-    /// Whether two-person control demands a second person for each key pair that comes with the token.
+    /// Whether two-person control requires an approval for each key pair that redeems the token.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -265,7 +270,8 @@ impl InvitationRecord {
 }
 
 impl NodeKeyRecord {
-    /// The key by which the members know this node at `at`; `None` if it was revoked, or its seat has ended unused.
+    /// The key that identifies this node at the time `at`. `None` if it was revoked, or if the node has not joined and
+    /// no longer may.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -284,7 +290,7 @@ impl NodeKeyRecord {
 }
 
 impl ProfileRecord {
-    /// The id under which commands name it.
+    /// The id by which commands refer to the profile.
     pub fn id(&self) -> DeviceId {
         DeviceId::of(&self.public_key)
     }
@@ -318,13 +324,13 @@ impl KnownAuthority {
     }
 }
 
-/// Whether `name` refers to the holder of the name `own`. A name with a domain refers only to that end user. A name
-/// without one refers to every name of that [person](Identity::person).
-pub fn is_meant(own: &str, name: &str) -> bool {
+/// Whether `name` refers to the holder of `holder_name`. A name with a domain refers only to that end user. A name
+/// without a domain refers to every name of that [person](Identity::person).
+pub fn is_meant(holder_name: &str, name: &str) -> bool {
     if name.contains('/') {
-        own.to_lowercase() == name.to_lowercase()
+        holder_name.to_lowercase() == name.to_lowercase()
     } else {
-        person_of(own) == person_of(name)
+        person_of(holder_name) == person_of(name)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::values::ids::{DeviceId, NodeId};
 /// What the node that received a request knows of its caller, beyond the identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {
-    /// That node.
+    /// The node that received the request.
     pub node: NodeId,
     /// The caller's network address.
     pub address: String,
@@ -21,23 +21,24 @@ pub struct Source {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Credential {
-    /// The node has not said. Such a caller cannot act for a machine.
+    /// The node has not recorded a credential. Such a caller cannot act for a computer.
     Unstated,
-    /// A certificate that an administrator has issued for this name. Its holder is trusted as that machine or importer.
+    /// A certificate that an administrator has issued for this name. Its holder is trusted as that computer or
+    /// importer.
     IssuedByHand,
-    /// The key of a device that chose its own name, or a fleet key. It is trusted only as far as it has
-    /// [proved](super::devices) itself.
+    /// The key of a device that chose its own name at enrolment, or a fleet key (the check-in token of Macs). The
+    /// device is trusted only as far as it has proved keys: see `access::updates::agent`.
     Device(DeviceId),
     /// A [profile](super::invitations::ProfileRecord) that the cluster has issued.
     Profile(DeviceId),
-    /// An account that the identity provider has vouched for.
+    /// An account that the identity provider has authenticated.
     Account {
         /// The account.
         subject: Subject,
-        /// The groups that the provider limits its role to.
+        /// The groups of computers that the provider limits the account's role to.
         scope: Scope,
     },
-    /// An access token of a program, which the settings give its role.
+    /// An access token of a program. The settings define its role.
     ServiceToken,
 }
 

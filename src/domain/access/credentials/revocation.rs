@@ -1,7 +1,9 @@
-//! The revocation lists of CAs outside the cluster. A list that one node gets is stored here, and so reaches all.
+//! The certificate revocation lists (CRLs) of external CAs. A list that one node receives is stored here, and so is
+//! replicated to all nodes.
 //!
-//! A list is stored as its CA signed it, in parts of one log entry and one row each. Apply does not read it: each node
-//! verifies it with the CAs that it trusts. A new list replaces the old one in the entry that brings its last part.
+//! A list is stored exactly as its CA signed it, split into parts that each take one log entry and one row. Apply does
+//! not parse it: each node verifies it against the CAs that the node trusts. A new list replaces the old one in the log
+//! entry that carries its last part.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,36 +25,37 @@ pub const LIST_NAME_MAX_BYTES: usize = 512;
 /// In the name of a delta list, these words follow the opening bracket.
 #[doc(hidden)]
 pub const DELTA_MARK: &str = "delta, ";
-/// How long a list may wait for its next part before an older one may take its place. Its node may be gone.
+/// How long an incomplete list may wait for its next part before an older list may replace it. The node that was
+/// sending it may have failed.
 pub const LIST_STALL_MS: u64 = 60_000;
 
 /// A SHA-256 that identifies the certificates that a list covers: the name and key of its CA, its distribution point,
 /// and whether it is a delta list. Only lists of one scope replace each other.
 pub type ListScope = [u8; 32];
 
-/// The age of a list among those of its scope (RFC 5280, 5.2.3).
+/// Orders the lists of one scope (RFC 5280, 5.2.3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListVersion {
-    /// Its number, big endian.
+    /// The CRL number, big endian.
     pub number: Option<[u8; 32]>,
-    /// When it was made, by the clock of its CA.
+    /// When the list was issued, by the clock of its CA.
     pub made_at: Timestamp,
 }
 
-/// The facts that the proposer has read from a list.
+/// The metadata that the proposing node has read from a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListHeading {
-    /// Its scope.
+    /// Which certificates the list covers.
     pub scope: ListScope,
-    /// Its age.
+    /// How new the list is.
     pub version: ListVersion,
-    /// Its issuer, number and time, for people.
+    /// The issuer, number and time, for display.
     pub name: String,
-    /// How many certificates it names.
+    /// How many certificates the list revokes.
     pub entries: u64,
-    /// Its length.
+    /// The length of the list.
     pub bytes: usize,
-    /// [`list_digest`] of it.
+    /// The [`list_digest`] of the list.
     pub digest: [u8; 32],
 }
 
@@ -61,7 +64,7 @@ pub struct ListHeading {
 pub struct ListPart {
     /// The digest of the whole list.
     pub list: [u8; 32],
-    /// Its place in the list, from 0.
+    /// The index of this part, from 0.
     pub place: usize,
     /// Its bytes.
     #[serde(with = "serde_bytes")]
@@ -75,7 +78,7 @@ pub struct ListRecord {
     pub scope: ListScope,
     /// The newest list that is complete.
     pub stored: Option<ListHeading>,
-    /// A newer one that still lacks parts.
+    /// A newer list that is still incomplete.
     pub arriving: Option<ArrivingList>,
 }
 
@@ -86,15 +89,15 @@ pub struct ArrivingList {
     pub heading: ListHeading,
     /// How many parts are stored.
     pub parts: usize,
-    /// When the last of them came.
+    /// When the latest part arrived.
     pub at: Timestamp,
 }
 
 impl ListVersion {
-    /// Compares the numbers of two lists, and their times only if a number is missing or both are equal. By time alone,
-    /// one list that was made with a fast clock would beat all later ones.
+    /// Compares the CRL numbers, and the issue times only if a number is missing or both are equal. If only times were
+    /// compared, a list from a CA whose clock was ahead would outrank all later lists.
     pub fn is_newer_than(&self, other: &Self) -> bool {
-        let by_number = self.number.zip(other.number).map(|(own, others)| own.cmp(&others));
+        let by_number = self.number.zip(other.number).map(|(number, other_number)| number.cmp(&other_number));
         by_number.filter(|order| order.is_ne()).unwrap_or(self.made_at.cmp(&other.made_at)).is_gt()
     }
 }

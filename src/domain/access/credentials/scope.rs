@@ -1,11 +1,11 @@
-//! The scope of a desk: the groups of machines that its role is limited to.
+//! The scope of a help desk: the groups of computers that its role is limited to.
 //!
-//! A [`Scope`] names groups of the policy, and comes from a profile or from the claims of a sign-in. [`Members`] are the
-//! machines in those groups. Only a machine's id and what imports say about it count, as for the
-//! [groups of compliance](crate::compliance::groups): a report of its device moves it into no group and out of none.
+//! A [`Scope`] names groups of the policy, and comes from a profile or from the claims of a sign-in. [`Members`] are
+//! the computers in those groups. As with [compliance groups](crate::compliance::groups), membership depends only on a
+//! computer's id and on imported data, so an agent's report cannot move a computer into or out of a group.
 //!
-//! Reveals and approvals test [`Members::has`]. Everything that only reads goes through [`Members::over`], where other
-//! machines do not exist.
+//! Reveals and approvals check [`Members::has`]. Every read-only operation goes through [`Members::over`], a view of
+//! the state in which other computers do not exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,16 +21,16 @@ use crate::policy::patterns::{MachinePatterns, PatternTargets};
 use crate::state::{Row, Rows, StateError};
 use crate::values::ids::{Invalid, MachineId, Role};
 
-/// Most groups in a scope. It travels in a cookie.
+/// Most groups in a scope, which has to fit into a cookie.
 pub const SCOPE_GROUPS_MAX: usize = 16;
-/// The roles that can be limited. Each of the others changes or checks the whole cluster, and so could leave its scope.
+/// The roles that can be limited. Every other role changes or audits the whole cluster, and so could escape a scope.
 pub const SCOPED_ROLES: [Role; 2] = [Role::HelpdeskAdvanced, Role::Helpdesk];
-/// Most rows of other machines that one read skips. Writes to the database wait during the read.
+/// Most rows outside the scope that one read skips. Writes to the database wait during the read.
 const HIDDEN_ROWS_MAX: usize = 100_000;
-/// Fewest rows that are read at a time once rows of other machines have turned up.
+/// Smallest page size once a read has met rows outside the scope.
 const PAGE: usize = 256;
 
-/// The names of groups, in lower case. Without any, there is no limit.
+/// The names of groups, in lower case. An empty set means no limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Scope(BTreeSet<String>);
@@ -49,7 +49,7 @@ impl Scope {
         scope.check().map(|()| scope)
     }
 
-    /// Reads what [`Scope`] prints. A text that is no list of groups gives a scope without machines.
+    /// Parses the `Display` form. `None` is unlimited, and text that is not a list of groups matches no computer.
     pub(crate) fn stated(text: Option<&str>) -> Self {
         Self(text.iter().flat_map(|text| text.split(',')).map(str::to_owned).collect())
     }
@@ -61,13 +61,13 @@ impl Scope {
         self.0.iter().try_for_each(|group| Policy::check_group_name("group", group))
     }
 
-    /// Checks that `policy` has each group, with machines in it.
+    /// Checks that `policy` defines each group as a group of computers.
     ///
     /// # Errors
     /// [`Invalid`] for the field `group`.
     pub fn check_known(&self, policy: &Policy) -> Result<(), Invalid> {
         let is_known =
-            |name: &str| policy.machine_groups().any(|(known, _)| known.eq_ignore_ascii_case(name));
+            |name: &str| policy.machine_groups().any(|(group, _)| group.eq_ignore_ascii_case(name));
         match self.groups().find(|name| !is_known(name)) {
             Some(name) => {
                 Err(Invalid::new("group", format!("a group of machines in the policy, which has no {name}")))
@@ -76,30 +76,30 @@ impl Scope {
         }
     }
 
-    /// Whether it leaves out any machine.
+    /// Whether the scope is limited to certain groups.
     pub fn is_limited(&self) -> bool {
         !self.0.is_empty()
     }
 
-    /// Its groups.
+    /// The names of the groups.
     pub fn groups(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }
 
-    /// Whether it has all machines of the group with this name.
+    /// Whether the scope includes all computers of `group`.
     pub fn covers(&self, group: &str) -> bool {
         !self.is_limited() || self.0.contains(&group.to_ascii_lowercase())
     }
 
-    /// Its machines according to `policy`. A group that the policy lacks has no machines.
+    /// The computers in the scope according to `policy`. A group that the policy does not define is empty.
     pub fn members(self, policy: &Policy) -> Members {
         self.members_within(policy, &BTreeMap::new())
     }
 
-    /// As [`Scope::members`]. A group that `limits` names has only the machines that match there too.
+    /// Like [`Scope::members`], but if `limits` has patterns for a group, a computer must match those too.
     fn members_within(self, policy: &Policy, limits: &BTreeMap<String, Vec<String>>) -> Members {
-        let own = policy.machine_groups().filter(|(name, _)| self.is_limited() && self.covers(name));
-        let groups = own.map(|(name, patterns)| Group {
+        let in_scope = policy.machine_groups().filter(|(name, _)| self.is_limited() && self.covers(name));
+        let groups = in_scope.map(|(name, patterns)| Group {
             name: name.clone(),
             patterns: MachinePatterns::new(patterns.iter()),
             limit: limits.get(name).map(|limit| MachinePatterns::new(limit.iter())),
@@ -107,7 +107,7 @@ impl Scope {
         Members { groups: groups.collect(), scope: self }
     }
 
-    /// The part of it that a filter by `group` selects; all of it if `group` is empty.
+    /// The scope narrowed to `group`; unchanged if `group` is empty.
     ///
     /// # Errors
     /// [`Invalid`] for the field `group`. A group outside the scope gets the same answer as one that does not exist.
@@ -116,12 +116,12 @@ impl Scope {
             return Ok(self);
         }
         let narrow = Self::new([group])?;
-        let is_own = narrow.groups().all(|group| self.covers(group));
-        let nothing = Policy::default();
-        narrow.check_known(if is_own { policy } else { &nothing }).map(|()| narrow)
+        let is_in_scope = narrow.groups().all(|group| self.covers(group));
+        let empty_policy = Policy::default();
+        narrow.check_known(if is_in_scope { policy } else { &empty_policy }).map(|()| narrow)
     }
 
-    /// Removes from `policy` the patterns that may name the machines and people of others.
+    /// Removes from `policy` the patterns that may name computers and people outside the scope.
     pub fn hide_others(&self, policy: &mut Policy) {
         if self.is_limited() {
             policy.groups.retain(|name, _| self.covers(name));
@@ -133,7 +133,7 @@ impl Scope {
 }
 
 impl Source {
-    /// The machines that the caller's role reaches.
+    /// The computers that the caller's role may access.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -147,7 +147,7 @@ impl Source {
         })
     }
 
-    /// The scope of the caller. A profile that this state lacks reaches no machine.
+    /// The scope of the caller. A profile that is missing from this state may access no computer.
     pub(crate) fn scope<R: Rows>(&self, rows: &R) -> Result<Scope, StateError> {
         Ok(match &self.credential {
             Credential::Profile(profile) => ProfileRecord::read(rows, *profile)?
@@ -167,7 +167,7 @@ impl fmt::Display for Scope {
     }
 }
 
-/// The machines of a scope. The default has all machines. Cheap to clone.
+/// The computers in a scope. The default includes all computers. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
     scope: Scope,
@@ -179,28 +179,29 @@ pub struct Members {
 struct Group {
     name: String,
     patterns: MachinePatterns,
-    /// Its entry in `desk_groups`. A machine must match both, so the entry never adds one.
+    /// The group's entry in the policy's `desk_groups`. A computer must match both, so the entry can only narrow the
+    /// group.
     limit: Option<MachinePatterns>,
 }
 
 impl Members {
-    /// The groups.
+    /// The scope that selects these computers.
     pub fn scope(&self) -> &Scope {
         &self.scope
     }
 
-    /// Whether any machine is left out.
+    /// Whether the members are limited to certain groups.
     pub fn is_limited(&self) -> bool {
         self.scope.is_limited()
     }
 
-    /// Whether `desk_groups` may leave out machines of its groups. A census knows only whole groups.
+    /// Whether `desk_groups` may exclude some computers of a group. The report index (census) knows only whole groups.
     #[doc(hidden)]
     pub fn has_partial_groups(&self) -> bool {
         self.groups.iter().any(|group| group.limit.is_some())
     }
 
-    /// Those that a filter by `group` selects; all of them if `group` is empty.
+    /// The members that are in `group`; all of them if `group` is empty.
     ///
     /// # Errors
     /// As [`Scope::narrowed`].
@@ -211,11 +212,11 @@ impl Members {
         if !is_limited {
             return Ok(scope.members(policy));
         }
-        self.groups.retain(|own| scope.covers(&own.name));
+        self.groups.retain(|candidate| scope.covers(&candidate.name));
         Ok(Self { scope, groups: self.groups })
     }
 
-    /// Whether the machine with this id is one of them.
+    /// Whether `machine` is a member.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -224,54 +225,55 @@ impl Members {
             return Ok(true);
         }
         let targets = PatternTargets::read_without_reports(rows, machine)?;
+        // If the undo of the import that set the OU is among the lost changes, the computer must match without its OU.
         Ok(self.matches(&targets)
             && (!unit_awaits_undo(rows, machine)?
                 || self.matches(&PatternTargets { units: Vec::new(), ..targets })))
     }
 
-    /// Whether one of the groups has the machine.
+    /// Whether any of the groups matches the computer with these `targets`.
     pub(crate) fn matches(&self, targets: &PatternTargets) -> bool {
         self.groups.iter().any(|Group { patterns, limit, .. }| {
             patterns.matches(targets) && limit.as_ref().is_none_or(|limit| limit.matches(targets))
         })
     }
 
-    /// The state as if it had no other machines.
+    /// A view of the state that contains no other computers.
     pub fn over<'a, R: Rows>(&'a self, rows: &'a R) -> ScopedRows<'a, R> {
-        ScopedRows { members: self, all: rows }
+        ScopedRows { members: self, unfiltered: rows }
     }
 }
 
-/// A state without the rows that [belong to](Row::machine) machines outside a scope.
+/// A view of the state without the rows that [belong to](Row::machine) computers outside a scope.
 pub struct ScopedRows<'a, S> {
     members: &'a Members,
-    all: &'a S,
+    unfiltered: &'a S,
 }
 
 impl<S: Rows> ScopedRows<'_, S> {
     fn shows(&self, row: &impl Row) -> Result<bool, StateError> {
-        row.machine().map_or(Ok(true), |machine| self.members.has(self.all, machine))
+        row.machine().map_or(Ok(true), |machine| self.members.has(self.unfiltered, machine))
     }
 }
 
 impl<S: Rows> Rows for ScopedRows<'_, S> {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        let Some(row) = self.all.row(key)? else { return Ok(None) };
+        let Some(row) = self.unfiltered.row(key)? else { return Ok(None) };
         Ok(self.shows(&row)?.then_some(row))
     }
 
     fn rows_of_all<R: Row>(&self, after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        self.all.rows_of_all(after, limit)
+        self.unfiltered.rows_of_all(after, limit)
     }
 
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
         if !self.members.is_limited() {
-            return self.all.rows(prefix, after, limit);
+            return self.unfiltered.rows(prefix, after, limit);
         }
         let (mut shown, mut hidden, mut after) = (Vec::new(), 0, after.map(<[u8]>::to_vec));
         while shown.len() < limit {
             let size = if hidden == 0 { limit } else { limit.max(PAGE) };
-            let page: Vec<R> = self.all.rows(prefix, after.as_deref(), size)?;
+            let page: Vec<R> = self.unfiltered.rows(prefix, after.as_deref(), size)?;
             let is_last = page.len() < size;
             after = page.last().map(Row::key);
             for row in page {

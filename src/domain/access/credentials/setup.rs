@@ -1,4 +1,7 @@
-//! TODO
+//! Recognises the administrator's profile that `strongroom setup` leaves on the first host.
+//!
+//! Several people may have a copy of that profile, so it cannot [approve requests](crate::access::approvals::second).
+//! No stored flag identifies it, so it is recognised by its roles and by how its invitation was made and used.
 
 use super::invitations::{INVITATIONS_MAX, InvitationRecord, Invitee, PROFILES_MAX, ProfileRecord};
 use crate::cluster::ClusterRecord;
@@ -7,17 +10,18 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{Role, Timestamp};
 use crate::values::tally::HOUR_MS;
 
-/// The roles of the profile that `setup` leaves, in the order of a profile.
+/// The roles of the profile that `setup` creates, in the order in which a profile stores them.
 const ROLES_OF_SETUP: [Role; 4] = [Role::Officer, Role::Auditor, Role::Operator, Role::Importer];
-/// The life of the invitation that `setup` makes. It tells that invitation from others, however slow the host is.
+/// The lifetime of the invitation that `setup` makes. It identifies that invitation however slow the host is.
 #[doc(hidden)]
 pub const SETUP_INVITATION_HOURS: u32 = 1;
-/// An invitation that is used within this time, in milliseconds, counts too. A person who is sent a token takes longer.
+/// An invitation that is redeemed this quickly also counts as made by `setup`. A person who is sent a token takes
+/// longer.
 const SETUP_REDEEMS_MS: u64 = 30_000;
-/// `setup` logs in within this time after it has begun the cluster.
+/// `setup` logs in within this time after creating the cluster.
 const SETUP_TAKES_MS: u64 = 10 * 60_000;
 
-/// The profiles that `setup` has left, and that nobody has revoked.
+/// The profiles that `setup` has created and that nobody has revoked.
 pub fn profiles_of_setup<R: Rows>(rows: &R) -> Result<Vec<ProfileRecord>, StateError> {
     let mut found = Vec::new();
     for profile in rows.rows(&[], None, PROFILES_MAX)? {
@@ -28,8 +32,8 @@ pub fn profiles_of_setup<R: Rows>(rows: &R) -> Result<Vec<ProfileRecord>, StateE
     Ok(found)
 }
 
-/// No release marks that profile. It is the first one of a new or restored cluster, which the node has invited as `setup` does, or
-/// which was used at once.
+/// Whether `setup` created `profile`: it is the first profile of a new or restored cluster, a node invited it, and the
+/// invitation had the lifetime that `setup` uses or was redeemed at once.
 pub(crate) fn is_left_by_setup<R: Rows>(rows: &R, profile: &ProfileRecord) -> Result<bool, StateError> {
     if profile.invited_by.role != Role::Node
         || !profile.roles.iter().all(|role| ROLES_OF_SETUP.contains(role))
@@ -37,24 +41,25 @@ pub(crate) fn is_left_by_setup<R: Rows>(rows: &R, profile: &ProfileRecord) -> Re
         return Ok(false);
     }
     let invitations: Vec<InvitationRecord> = rows.rows(&[], None, INVITATIONS_MAX)?;
-    let Some(own) = invitations.iter().find(|own| own.id == profile.invitation) else {
+    let Some(invitation) = invitations.iter().find(|invitation| invitation.id == profile.invitation) else {
+        // The invitation has been deleted, so only the time of the profile's creation is left to go by.
         let cluster: ClusterRecord = rows.required(ONLY_ROW)?;
         return Ok(profile.since.0.saturating_sub(cluster.created_at.0) < SETUP_TAKES_MS);
     };
     // The profile may have lost roles since.
-    if !matches!(&own.invitee, Invitee::Person { roles, .. } if *roles == ROLES_OF_SETUP) {
+    if !matches!(&invitation.invitee, Invitee::Person { roles, .. } if *roles == ROLES_OF_SETUP) {
         return Ok(false);
     }
     let is_earlier = |other: &InvitationRecord| {
         matches!(other.invitee, Invitee::Person { .. })
             && other.used > 0
             // An interrupted `setup` invites its administrator again.
-            && other.invitee != own.invitee
-            && other.cluster == own.cluster
-            && other.created_at < own.created_at
+            && other.invitee != invitation.invitee
+            && other.cluster == invitation.cluster
+            && other.created_at < invitation.created_at
     };
-    let age = |at: Timestamp| at.0.saturating_sub(own.created_at.0);
-    let is_like_setup = age(own.expires_at) == u64::from(SETUP_INVITATION_HOURS) * HOUR_MS
+    let age = |at: Timestamp| at.0.saturating_sub(invitation.created_at.0);
+    let is_like_setup = age(invitation.expires_at) == u64::from(SETUP_INVITATION_HOURS) * HOUR_MS
         || age(profile.since) < SETUP_REDEEMS_MS;
     Ok(is_like_setup && !invitations.iter().any(is_earlier))
 }

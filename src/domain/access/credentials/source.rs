@@ -1,4 +1,4 @@
-//! The source of a request as it is stored, accounts at an identity provider, and sessions of the portal.
+//! The stored form of a request's origin, accounts at an identity provider, and portal sessions.
 
 use std::fmt;
 
@@ -15,8 +15,8 @@ pub const SUBJECT_MAX_BYTES: usize = 512;
 pub struct Source {
     /// The node that received the request from the caller.
     pub node: NodeId,
-    /// The caller's network address as that node saw it; empty if there is none. A
-    /// [credential](super::latest::Credential) may follow it as text.
+    /// The caller's network address as that node saw it; empty if there is none. Up to feature level 12, the caller's
+    /// [credential](crate::access::credentials::latest::Credential) may be appended as text.
     pub address: String,
 }
 
@@ -45,8 +45,9 @@ impl fmt::Display for Subject {
     }
 }
 
-/// Counts the sign-outs of a person. A session of the portal carries the count at its beginning, and ends when
-/// the count rises. This needs one row for each person, and no clock. A namesake in another domain has the same row.
+/// Counts the sign-outs of a person. A portal session carries the count from when it began, and ends when the count
+/// rises. This needs only one row per person, and no clock. People with the same account name in different domains
+/// share a row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionGeneration {
     /// The [person](crate::values::ids::Identity::person).
