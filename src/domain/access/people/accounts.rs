@@ -1,6 +1,8 @@
-//! The accounts in an import, and what they make of the [marks](super::leavers) of people.
+//! The accounts in an import, and how they set and clear the [mark](super::leavers) of a disabled person.
 //!
-//! Doubt leaves a person disabled. So only the account that has set a mark lifts it, and only for the cause that its row knows of.
+//! When in doubt, a person stays disabled. Only the account that has set a mark can clear it, and only for a cause that
+//! the row reports on. For example, a row that says "not disabled" but has no expiry does not enable an expired
+//! account.
 
 use std::collections::BTreeSet;
 
@@ -17,18 +19,18 @@ use crate::values::ids::{MachineId, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
 use crate::values::tally::DAY_MS;
 
-/// Most accounts in the mark of one person. A further one is noted when one of them is enabled.
+/// Most accounts in the mark of one person. A further account is recorded only once one of these is enabled.
 pub(crate) const ENDED_ACCOUNTS_MAX: usize = 8;
 /// Most accounts in one page of [`enabled_in`].
 const LISTED_ACCOUNTS_MAX: usize = 1_000;
 
-/// What a source says about an account. `None` is what it does not know.
+/// What an import says about an account. A field is `None` if the source does not know.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AccountStatus {
-    /// An administrator has disabled it.
+    /// An administrator has disabled the account.
     pub is_disabled: Option<bool>,
-    /// Its time is over.
+    /// The account's expiry date has passed.
     pub is_expired: Option<bool>,
 }
 
@@ -39,10 +41,10 @@ impl AccountStatus {
     /// Expired, and not disabled.
     pub const EXPIRED: Self = Self { is_disabled: Some(false), is_expired: Some(true) };
 
-    /// Neither.
+    /// Neither disabled nor expired.
     pub const ENABLED: Self = Self { is_disabled: Some(false), is_expired: Some(false) };
 
-    /// Whether it is known to be disabled or expired.
+    /// Whether the account is known to be disabled or expired.
     pub fn has_ended(self) -> bool {
         self.is_disabled == Some(true) || self.is_expired == Some(true)
     }
@@ -59,11 +61,12 @@ impl AccountStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ImportedAccount {
-    /// Its names, as in a row of a table of people.
+    /// The account's names, as in a row of a table of people.
     pub names: Vec<UserName>,
-    /// What its row says.
+    /// Whether the account is disabled or expired.
     pub status: AccountStatus,
-    /// The directory itself says so. It knows only the names in its own domains, so the person keeps the others.
+    /// The row comes straight from the directory, rather than from a table. A directory knows only the names in its own
+    /// domains, so the person keeps all others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_directory: bool,
     /// A table's row [renames the person](Self::is_rename), so the names that it replaces are kept as former names.
@@ -72,52 +75,55 @@ pub struct ImportedAccount {
 }
 
 impl ImportedAccount {
-    /// The people who may be this account, each with the first of its names that they have. One account can have several: a
-    /// sign-in or a table may have known only a part of its names.
+    /// The people who may be this account, each with the first of its names that they hold. There can be several,
+    /// because a sign-in or a table may have known only some of the account's names.
     pub(crate) fn holders<R: Rows>(&self, rows: &R) -> Result<Vec<(&UserName, Person)>, StateError> {
         let mut holders: Vec<(_, Person)> = Vec::new();
         for name in self.names.iter().take(STATED_NAMES_MAX) {
-            let is_new = |holder: &Person| holders.iter().all(|(_, known)| known.id != holder.id);
-            let holder =
-                Person::named(rows, name)?.filter(|own| !own.has_other_sid(&self.names) && is_new(own));
+            let is_new = |holder: &Person| holders.iter().all(|(_, found)| found.id != holder.id);
+            let holder = Person::named(rows, name)?
+                .filter(|person| !person.has_other_sid(&self.names) && is_new(person));
             holders.extend(holder.map(|holder| (name, holder)));
         }
         Ok(holders)
     }
 
-    /// The people whose mark this row decides: its holders, and those whom a salvage has marked in their place.
+    /// The people whose mark this row sets or clears: its holders, and those whom a salvage has marked in their place.
     pub(crate) fn concerned<R: Rows>(&self, rows: &R) -> Result<Vec<(UserName, Person)>, StateError> {
-        let mut all = Vec::from_iter(self.holders(rows)?.into_iter().map(|(name, own)| (name.clone(), own)));
+        let mut people =
+            Vec::from_iter(self.holders(rows)?.into_iter().map(|(name, person)| (name.clone(), person)));
         let mut names = Vec::from_iter(self.names.iter().take(STATED_NAMES_MAX).cloned());
-        for (_, holder) in &all {
+        for (_, holder) in &people {
             names.extend(Disabled::of(rows, holder)?.into_iter().flat_map(|mark| mark.parts));
         }
         for name in names {
-            // The SID of a stand-in may be forged, and must not shield a real leaver.
+            // The SID of a placeholder from a salvage may be forged, and must not keep a real leaver from being marked.
             let is_ended = self.status.has_ended() && self.names.contains(&name);
-            if all.iter().flat_map(|(_, known)| &known.names).all(|own| own.name != name)
+            if people.iter().flat_map(|(_, person)| &person.names).all(|entry| entry.name != name)
                 && let Some(person) = Person::named(rows, &name)?
                 && let Some(mark) = Disabled::of(rows, &person)?
-                && (mark.accounts.iter().any(|own| self.is(own)) || (mark.is_of_stand_in && is_ended))
+                && (mark.accounts.iter().any(|ended| self.is(ended)) || (mark.is_of_stand_in && is_ended))
             {
-                all.push((name, person));
+                people.push((name, person));
             }
         }
-        Ok(all)
+        Ok(people)
     }
 
-    /// Its names. Those of a directory begin with one that their person has already, such as that of a sign-in. In a table, the first
-    /// name says who is meant.
+    /// The account's names, in the order for linking, where the first name selects the person. For a row from a
+    /// directory, a name that already has a holder, for example from a sign-in, is moved to the front. A table's order
+    /// is kept.
     pub(crate) fn names_by_holder<R: Rows>(&self, rows: &R) -> Result<Vec<UserName>, StateError> {
         let mut names = self.names.clone();
         let first = self.holders(rows)?.into_iter().next().filter(|_| self.is_of_directory);
-        if let Some(place) = first.and_then(|(held, _)| names.iter().position(|name| name == held)) {
-            names[..=place].rotate_right(1);
+        if let Some(index) = first.and_then(|(held, _)| names.iter().position(|name| name == held)) {
+            names[..=index].rotate_right(1);
         }
         Ok(names)
     }
 
-    /// The mark of `holder` after this row, which is imported at the time `at`.
+    /// The mark of `holder` after this row is imported at the time `at`; `None` if no account is left disabled or
+    /// expired.
     pub(crate) fn mark_of(&self, holder: &Person, old: Option<&Disabled>, at: Timestamp) -> Option<Disabled> {
         let (name, is_by_sid) = (self.names.first()?, self.sids().next().is_some());
         let mut mark = old.cloned().unwrap_or(Disabled { since: at, ..Disabled::default() });
@@ -128,15 +134,17 @@ impl ImportedAccount {
             (ended.status, ended.is_by_sid) = (self.status.or(ended.status), is_by_sid);
         }
         if !is_known && accounts.len() < ENDED_ACCOUNTS_MAX {
-            let known = holder.names.iter().map(|own| &own.name).filter(|own| own.is_sid());
-            let sids = if is_by_sid { self.sids().cloned().collect() } else { known.cloned().collect() };
+            let holder_sids = holder.names.iter().map(|entry| &entry.name).filter(|linked| linked.is_sid());
+            let sids =
+                if is_by_sid { self.sids().cloned().collect() } else { holder_sids.cloned().collect() };
             accounts.push(EndedAccount { name: name.clone(), sids, is_by_sid, status: self.status });
         }
         accounts.retain(|ended| ended.status.has_ended());
         (!accounts.is_empty()).then_some(mark)
     }
 
-    /// The refusal of this row, if it would enable an account in the `mark` of `holder`, and may be a namesake's.
+    /// Refuses this row if it would enable an account in the `mark` of `holder`, but may describe another person with
+    /// the same name.
     pub(crate) fn doubt(&self, holder: &Person, mark: &Disabled) -> Option<Refusal> {
         let is_doubted = |ended: &&EndedAccount| !self.is(ended) && !self.status.or(ended.status).has_ended();
         let ended = mark.accounts.iter().find(is_doubted)?;
@@ -145,11 +153,11 @@ impl ImportedAccount {
             None => format!("begins with {} and has no SID", ended.name),
         };
         let expiry = if ended.status.is_expired == Some(true) { ", with its expiry," } else { "" };
-        // Only the name of the sign-in frees all others.
-        let present = holder.names.iter().filter(|own| own.until.is_none());
-        let released = present
-            .max_by_key(|own| (own.source == NameSource::SignIn, !own.name.is_sid()))
-            .map_or(&ended.name, |own| &own.name);
+        // Suggest the sign-in name if there is one, because only its release frees all the other names too.
+        let current = holder.names.iter().filter(|entry| entry.until.is_none());
+        let released = current
+            .max_by_key(|entry| (entry.source == NameSource::SignIn, !entry.name.is_sid()))
+            .map_or(&ended.name, |entry| &entry.name);
         Some(Refusal::Denied(format!(
             "the account {} has ended, and this may be another one. If it is the same person, enable that account{expiry} by a row \
              that {proof}; otherwise an officer runs `strongroom person release '{released}'`",
@@ -157,7 +165,8 @@ impl ImportedAccount {
         )))
     }
 
-    /// Whether it is known to be that account. A SID that its person has got since may be a namesake's.
+    /// Whether this row is known to describe the `ended` account. Only the SIDs in `ended` count, because a SID that
+    /// the person has gained since may belong to somebody else with the same name.
     fn is(&self, ended: &EndedAccount) -> bool {
         match self.sids().next() {
             Some(_) => self.sids().any(|sid| ended.sids.contains(sid)),
@@ -174,20 +183,21 @@ impl ImportedAccount {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EndedAccount {
-    /// The first name of the row that has said so.
+    /// The first name in the row that reported the account as disabled or expired.
     pub name: UserName,
-    /// Its SIDs, as far as they were known then.
+    /// The account's SIDs, as far as they were known at that time.
     pub sids: Vec<UserName>,
-    /// A row has named it by one of them.
+    /// A row has identified the account by SID, so only a row with that SID can enable it.
     pub is_by_sid: bool,
     /// What the imports have said about it.
     pub status: AccountStatus,
 }
 
-/// A page of the accounts that have not ended, in the domain with the SID `domain`. Each has a present name of its person, if there is
-/// one, and then its SID. The next page begins `after` the last SID.
+/// A page of the enabled accounts in the domain with the SID `domain`. Each entry has a current name of the person, if
+/// there is one, and then the SID. For the next page, pass the last SID as `after`.
 ///
-/// People who first signed in within a day before `now` are left out, because a controller that lags may still lack them.
+/// People who first signed in within a day before `now` are left out, because their account may not have replicated to
+/// every domain controller yet.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -201,25 +211,25 @@ pub fn enabled_in<R: Rows>(
     while accounts.len() < LISTED_ACCOUNTS_MAX
         && let Some((sid, person)) = Person::next_sid(rows, domain, after.as_ref())?
     {
-        let present = || person.names.iter().filter(|own| own.until.is_none()).map(|own| &own.name);
+        let current = || person.names.iter().filter(|entry| entry.until.is_none()).map(|entry| &entry.name);
         let has_ended = Disabled::of(rows, &person)?
             .is_some_and(|mark| mark.accounts.iter().any(|ended| ended.sids.contains(&sid)));
         let is_new =
             person.binding.as_ref().is_some_and(|binding| now.0.saturating_sub(binding.at.0) < DAY_MS);
         let is_of_domain = sid.is_sid() && sid.sid_domain() == domain;
-        if is_of_domain && present().any(|name| *name == sid) && !has_ended && !is_new {
-            accounts.push(present().find(|name| !name.is_sid()).into_iter().chain([&sid]).cloned().collect());
+        if is_of_domain && current().any(|name| *name == sid) && !has_ended && !is_new {
+            accounts.push(current().find(|name| !name.is_sid()).into_iter().chain([&sid]).cloned().collect());
         }
         after = Some(sid);
     }
     Ok(accounts)
 }
 
-/// The last import of a whole directory that has left no leaver out, or else the first one.
+/// The last import of a whole directory that skipped no leaver. Until one has completed, the start of the first import.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DirectoryRun {
-    /// When it ended.
+    /// When that import completed, or when the first one started.
     pub at: Timestamp,
 }
 
@@ -227,15 +237,16 @@ impl AddedRow for DirectoryRun {
     const TABLE: u8 = 171;
 }
 
-/// Finds out who has something to lose. Most disabled accounts of a directory are of people whom the cluster has never met.
+/// Finds out whether a person has any access to lose: a computer, a portal sign-in or a profile. Most disabled accounts
+/// in a directory belong to people who have none.
 #[derive(Debug, Default)]
 pub struct Stakes {
-    /// The account names of all profiles. They are read when they are first needed.
+    /// The account names of all profiles, read on first use.
     staff: Option<BTreeSet<String>>,
 }
 
 impl Stakes {
-    /// Whether importing `account` would end somebody who has a machine, a sign-in or a profile.
+    /// Whether importing `account` would disable somebody who has a computer, a sign-in or a profile.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -244,33 +255,35 @@ impl Stakes {
             return Ok(false);
         }
         let described = Person::described_by(rows, &account.names_by_holder(rows)?)?;
+        // The import links the names without a holder too, unless the row conflicts with its person's SID.
         let is_linked = described.is_none_or(|person| !person.has_other_sid(&account.names));
-        let mut ending = Vec::new();
+        let mut disabled_names = Vec::new();
         for name in account.names.iter().take(STATED_NAMES_MAX) {
-            let ends = match Person::named(rows, name)? {
+            let would_disable = match Person::named(rows, name)? {
                 Some(holder) => {
                     !holder.has_other_sid(&account.names) && Disabled::of(rows, &holder)?.is_none()
                 }
                 None => is_linked,
             };
-            ending.extend(ends.then(|| name.clone()));
+            disabled_names.extend(would_disable.then(|| name.clone()));
         }
-        Ok(self.of(rows, &ending)?.is_some())
+        Ok(self.of(rows, &disabled_names)?.is_some())
     }
 
-    /// A machine of the people with these `names`, or [`MachineId::none`] if they have only a sign-in or a profile.
+    /// One computer of the people with these `names`, or [`MachineId::none`] if they have only a sign-in or a profile.
+    /// `None` if they have no access to lose.
     pub(crate) fn of<R: Rows>(
         &mut self,
         rows: &R,
         names: &[UserName],
     ) -> Result<Option<MachineId>, StateError> {
-        let (domains, mut all, mut has_signed_in) =
+        let (domains, mut linked_names, mut has_signed_in) =
             (policy::lookup::policy(rows)?.domains, BTreeSet::new(), false);
         for name in names {
-            all.extend(UserNames::of(rows, &domains, name)?.iter().cloned());
+            linked_names.extend(UserNames::of(rows, &domains, name)?.iter().cloned());
             has_signed_in |= Person::named(rows, name)?.is_some_and(|person| person.binding.is_some());
         }
-        for name in &all {
+        for name in &linked_names {
             if let Some(row) = rows.rows::<UserMachine>(&UserMachine::prefix(name), None, 1)?.pop() {
                 return Ok(Some(row.machine));
             }
@@ -282,8 +295,10 @@ impl Stakes {
             }
             self.staff = Some(staff);
         }
-        let has_profile =
-            self.staff.iter().any(|staff| all.iter().any(|name| staff.contains(&person_of(name.name()))));
+        let has_profile = self
+            .staff
+            .iter()
+            .any(|staff| linked_names.iter().any(|name| staff.contains(&person_of(name.name()))));
         Ok((has_profile || has_signed_in).then(MachineId::none))
     }
 }

@@ -1,6 +1,8 @@
-//! People whose account an import has called disabled or expired. They get no key, and cannot act in any role.
+//! Leavers: people whose account is disabled or expired according to an import. They get no key, and cannot act in any
+//! role.
 //!
-//! That is only a mark on the person. Nothing is deleted and no name is freed, so enabling the account undoes it all.
+//! A leaver only has a [`Disabled`] row, called the *mark*. Nothing is deleted and no name is released, so enabling the
+//! account restores everything. [`accounts`](crate::access::people::accounts) decides when a mark is set and cleared.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -16,27 +18,30 @@ use crate::state::{Row as _, Rows, State, StateError, Table};
 use crate::values::ids::{Identity, RequestId, Role, Timestamp, UserName, person_of};
 use crate::values::refusal::Refusal;
 
-/// The name of the profile that `setup` leaves if it does not know who runs it.
+/// The name of the profile that `setup` creates if it does not know who is running it.
 pub const UNNAMED_ADMINISTRATOR: &str = "admin";
-/// Most people with one account name that are read. Old nodes can add fewer, so they cannot hide a real mark.
+/// Most people with the same account name that are read. A salvage can add fewer than this, so the people from an old
+/// node cannot hide a real mark.
 const NAMESAKES_MAX: usize = 256;
 
-/// Added to a [`Person`] whose account is disabled.
+/// The mark of a [`Person`] whose account is disabled or expired.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Disabled {
-    /// When the cluster learnt of it.
+    /// When the cluster learnt that the account was disabled or expired.
     pub since: Timestamp,
-    /// The person's accounts that have ended. The mark goes with the last one.
+    /// The person's disabled or expired accounts. The mark is cleared when the last of them is enabled.
     pub accounts: Vec<EndedAccount>,
-    /// A salvage has made the person, only to carry this mark. Nobody vouches for its links, so it is deleted with the mark.
+    /// The person is a placeholder that a salvage has created only to carry this mark. The links between its names are
+    /// unverified, so it is deleted together with the mark.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_stand_in: bool,
-    /// A name of each other person who got this mark from the same salvaged change. They were one person in the lost history.
+    /// One name of each other person who got this mark from the same salvaged change. In the salvaged data they were
+    /// all one person.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<UserName>,
-    /// The account names under which staff could still act in the lost history, as enabled namesakes do. The next import of the
-    /// account clears them.
+    /// The account names whose staff this mark does not block, because in the salvaged data they could still act, for
+    /// example because an enabled account had the same name. Cleared when an import confirms the mark.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spared_staff: Vec<String>,
 }
@@ -54,7 +59,7 @@ impl Disabled {
         Self::read(rows, &person.key())
     }
 
-    /// The mark of a holder of any of `names`.
+    /// The mark of the first disabled person who holds any of `names`.
     pub fn of_names<'a, R: Rows>(
         rows: &R,
         names: impl IntoIterator<Item = &'a UserName>,
@@ -68,7 +73,7 @@ impl Disabled {
             if let Some(mark) = Self::of(rows, &person)? {
                 return Ok(Some(mark));
             }
-            checked.extend(person.names.into_iter().map(|own| own.name));
+            checked.extend(person.names.into_iter().map(|entry| entry.name));
         }
         Ok(None)
     }
@@ -82,8 +87,8 @@ impl Disabled {
     }
 }
 
-/// Stays after the name of a disabled person is released or erased. The cluster cannot revoke what another CA has issued under that
-/// name, so it refuses the certificates from before.
+/// Remains after the name of a disabled person is released or erased. The cluster cannot revoke certificates that
+/// another CA has issued for that name, so it refuses those that became valid up to `until`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FormerHolder {
@@ -98,7 +103,7 @@ impl AddedRow for FormerHolder {
 impl FormerHolder {
     /// The former holder of the name of `by`.
     pub fn of<R: Rows>(rows: &R, by: &Identity) -> Result<Option<Self>, StateError> {
-        if !is_of_person(by.role) {
+        if !is_human_role(by.role) {
             return Ok(None);
         }
         let digest =
@@ -106,18 +111,18 @@ impl FormerHolder {
         Self::read(rows, &digest.row_key())
     }
 
-    /// The key for the `account` name of a member of staff.
+    /// The row key for the `account` name of a member of staff.
     pub(crate) fn digest_of_staff(account: &str) -> RequestId {
         Self::digest(account, true)
     }
 
-    /// The key for the `name` of a user.
+    /// The row key for the `name` of an end user.
     pub(crate) fn digest_of_user(name: &UserName) -> RequestId {
         Self::digest(&name.folded(), false)
     }
 
-    /// A key is a hash, because the row outlasts an erasure. Its last bit tells staff from users, so that no old node can end more
-    /// staff than its quota allows.
+    /// The row key is a hash, because the row remains after the person is erased. Its last bit is set for staff, so
+    /// that a salvage can count them, and an old node cannot block more staff than its quota allows.
     fn digest(name: &str, is_of_staff: bool) -> RequestId {
         let hash = RequestId::derived(&[b"former holder", name.as_bytes()]).0.as_u128();
         RequestId(Uuid::from_u128(hash & !1 | u128::from(is_of_staff)))
@@ -127,12 +132,12 @@ impl FormerHolder {
         digest.0.as_u128() & 1 == 1
     }
 
-    /// Whether the cluster lacks it for the name with this `digest`.
+    /// Whether the state has no row for `digest`, or only one with an earlier `until`.
     pub(crate) fn is_news<R: Rows>(&self, rows: &R, digest: RequestId) -> Result<bool, StateError> {
-        Ok(Self::read(rows, &digest.row_key())?.is_none_or(|own| own.until < self.until))
+        Ok(Self::read(rows, &digest.row_key())?.is_none_or(|stored| stored.until < self.until))
     }
 
-    /// Stores it if it is news, and returns whether it is.
+    /// Stores the row unless the state has one that is at least as late. Returns whether it was stored.
     pub(crate) fn note<S: State>(&self, state: &mut S, digest: RequestId) -> Result<bool, StateError> {
         let is_news = self.is_news(state, digest)?;
         if is_news {
@@ -141,7 +146,7 @@ impl FormerHolder {
         Ok(is_news)
     }
 
-    /// At most `limit` of them with their digests, after the digest `after`.
+    /// Up to `limit` former holders with their digests, starting after the digest `after`.
     pub(crate) fn page<R: Rows>(
         rows: &R,
         after: Option<RequestId>,
@@ -149,23 +154,23 @@ impl FormerHolder {
     ) -> Result<Vec<(RequestId, Self)>, StateError> {
         let after = after.map(|digest| digest.row_key().to_vec());
         let page = Self::list_with_keys(rows, &[], after.as_deref(), limit)?.into_iter();
-        Ok(page.filter_map(|(key, own)| Some((RequestId(Uuid::from_slice(&key).ok()?), own))).collect())
+        Ok(page.filter_map(|(key, holder)| Some((RequestId(Uuid::from_slice(&key).ok()?), holder))).collect())
     }
 }
 
-/// Whether a certificate of another CA in this role has the name of a person.
-fn is_of_person(role: Role) -> bool {
+/// Whether a certificate from another CA with this role names a person, rather than a computer or a program.
+fn is_human_role(role: Role) -> bool {
     !matches!(role, Role::Agent | Role::Importer | Role::Node)
 }
 
-/// Whether the caller `by` is a disabled person.
+/// Whether the caller `by` is blocked as a disabled person.
 pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -> Result<bool, StateError> {
     match credential {
         Credential::Account { subject, .. } => return stops_sign_in(rows, subject, &[]),
         Credential::Device(_) | Credential::ServiceToken => return Ok(false),
         Credential::Profile(_) => {}
         Credential::IssuedByHand | Credential::Unstated => {
-            if !is_of_person(by.role) {
+            if !is_human_role(by.role) {
                 return Ok(false);
             }
         }
@@ -177,18 +182,21 @@ pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -
     }
 }
 
-/// Whether the profiles with this `account` name are stopped.
+/// Whether the staff profiles with this `account` name are blocked.
 pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
     Ok(has_ended(rows, account)? && !is_nobodys(rows, account)?)
 }
 
-/// Whether the member of staff with this `account` name is a disabled person. Their profiles and certificates have no domain, and keep
-/// their name after a rename. So a disabled account counts that has or had the name, unless an enabled one of another domain has it.
+/// Whether the member of staff with this `account` name is a disabled person.
+///
+/// Staff profiles and certificates have no domain, and keep their name after a rename. So any disabled account that has
+/// or had the name counts, unless an enabled account in another domain has it now. For example, disabling `CORP\kim`
+/// blocks the profile `kim`, unless `LAB\kim` is enabled. Domains are compared by SID.
 pub(crate) fn has_ended<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
     has_ended_with(rows, account, Vec::new())
 }
 
-/// As [`stops_staff`], if a further disabled person had that name, and this `sid`.
+/// Like [`stops_staff`], assuming that one more disabled person had that name and this `sid`.
 pub(crate) fn would_stop_staff<R: Rows>(
     rows: &R,
     account: &str,
@@ -201,47 +209,54 @@ fn domain_of(sid: &UserName) -> Option<String> {
     Some(sid.to_string().rsplit_once('-')?.0.to_owned())
 }
 
-/// `disabled` has the domains of further disabled accounts.
+/// Like [`has_ended`], assuming further disabled accounts in `disabled_domains`. `None` is an unknown domain, for which
+/// no enabled account makes an exception.
 fn has_ended_with<R: Rows>(
     rows: &R,
     account: &str,
-    mut disabled: Vec<Option<String>>,
+    mut disabled_domains: Vec<Option<String>>,
 ) -> Result<bool, StateError> {
-    let mut enabled = Vec::new();
+    let mut enabled_domains = Vec::new();
     for name in Person::first_names_like(rows, &person_of(account), NAMESAKES_MAX)? {
         let Some(person) = Person::named(rows, &name)? else { continue };
-        let sid = person.names.iter().map(|own| &own.name).find(|name| name.is_sid());
+        let sid = person.names.iter().map(|entry| &entry.name).find(|name| name.is_sid());
         if sid.is_some_and(is_built_in) {
             continue;
         }
         let domain = sid.and_then(domain_of);
         if let Some(mark) = Disabled::of(rows, &person)? {
-            disabled.extend((!mark.spared_staff.contains(&person_of(account))).then_some(domain));
-        } else if person.names.iter().any(|own| own.name == name && own.until.is_none()) {
-            enabled.extend(domain);
+            disabled_domains.extend((!mark.spared_staff.contains(&person_of(account))).then_some(domain));
+        } else if person.names.iter().any(|entry| entry.name == name && entry.until.is_none()) {
+            enabled_domains.extend(domain);
         }
     }
-    Ok(disabled.iter().any(|own| enabled.iter().all(|other| own.as_ref().is_none_or(|own| own == other))))
+    Ok(disabled_domains.iter().any(|disabled| {
+        enabled_domains.iter().all(|enabled| disabled.as_ref().is_none_or(|disabled| disabled == enabled))
+    }))
 }
 
-/// Whether `account` is only the profile that `setup` has named by itself. Many domains have a disabled account of that name.
+/// Whether `account` is [`UNNAMED_ADMINISTRATOR`], and only profiles created by `setup` have that name. Many domains
+/// have an unrelated disabled account with the same name, which must not block those profiles.
 pub(super) fn is_nobodys<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
     if account != UNNAMED_ADMINISTRATOR {
         return Ok(false);
     }
-    let count = |all: Vec<ProfileRecord>| all.iter().filter(|own| person_of(&own.name) == account).count();
+    let count = |profiles: Vec<ProfileRecord>| {
+        profiles.iter().filter(|profile| person_of(&profile.name) == account).count()
+    };
     let of_setup = count(profiles_of_setup(rows)?);
     Ok(of_setup > 0 && of_setup == count(rows.rows(&[], None, PROFILES_MAX)?))
 }
 
-/// Every domain has the accounts `Administrator`, `Guest` and the like, mostly disabled. They are nobody's.
+/// Whether `sid` is that of a built-in account such as `Administrator` or `Guest`. Every domain has these accounts,
+/// mostly disabled, and they belong to no person.
 pub(crate) fn is_built_in(sid: &UserName) -> bool {
     sid.is_sid()
         && sid.name().rsplit('-').next().is_some_and(|number| ["500", "501", "502", "503"].contains(&number))
 }
 
-/// Whether the account `subject`, which signs in with these `names`, is that of a disabled person. A first sign-in could
-/// otherwise take the names away from the person who has the mark.
+/// Whether the account `subject`, which signs in with these `names`, belongs to a disabled person. The names are
+/// checked too, because a first sign-in could otherwise take them away from the person who has the mark.
 pub fn stops_sign_in<R: Rows>(rows: &R, subject: &Subject, names: &[UserName]) -> Result<bool, StateError> {
     let mut people = Vec::from_iter(Person::of_subject(rows, subject)?);
     for name in names {

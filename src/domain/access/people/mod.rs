@@ -1,9 +1,17 @@
 //! People: the names that belong to one person, and that person's account at the identity provider.
 //!
-//! A name has one holder. It passes to another account once an officer has released it, or its holder was renamed. Most users need
-//! no row here: they have one name, and never sign in.
+//! For example, `CORP\kim`, `kim@corp.example` and a SID may be *linked* as the names of one person. A name has one
+//! holder. It passes to another account once an officer has released it, or its holder was renamed. Most users need no
+//! row here, because they have one name and never sign in to the portal.
 //!
-//! A device cannot link names. Otherwise it could declare that its own user is any other person.
+//! Only sign-ins at the identity provider and imports link names. A device cannot, or it could declare that its own
+//! user is any other person.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `accounts` | the accounts in an import, and how they disable and enable people |
+//! | `leavers` | people whose account is disabled or expired, and what that blocks |
+//! | `renames` | telling a renamed account from the correction of a wrong link |
 
 #[doc(hidden)]
 pub mod accounts;
@@ -29,9 +37,9 @@ use crate::values::typed::lower;
 
 /// Most names of a person. Former ones are dropped first.
 pub const PERSON_NAMES_MAX: usize = 16;
-/// Most names in one sign-in, or in one row of a table.
+/// Most names in one sign-in, or in one row of an imported table.
 pub const STATED_NAMES_MAX: usize = 8;
-/// The beginning of the index keys of accounts.
+/// The prefix of the index keys of accounts at the identity provider.
 const SUBJECT_PREFIX: &str = "subject\0";
 
 /// A person.
@@ -50,10 +58,10 @@ pub struct Person {
 pub struct Binding {
     /// The account.
     pub subject: Subject,
-    /// The name at the first sign-in. The person acts under it even after a rename, so that limits and the rule of two
-    /// persons hold.
+    /// The name at the first sign-in. The person acts under it even after a rename, so that a rename neither resets the
+    /// reveal limits nor lets people approve their own requests.
     pub name: UserName,
-    /// When it was bound.
+    /// When the person first signed in with the account.
     pub at: Timestamp,
 }
 
@@ -64,7 +72,8 @@ pub struct PersonName {
     pub name: UserName,
     /// Where it comes from.
     pub source: NameSource,
-    /// When the provider replaced it by another. Later assignments under it may be those of a successor.
+    /// When another name replaced this one; `None` for a current name. For example, if `CORP\kim` became `CORP\klee` on
+    /// 1 May, a later assignment of `CORP\kim` may belong to a new employee, and does not count for this person.
     pub until: Option<Timestamp>,
 }
 
@@ -73,7 +82,7 @@ pub struct PersonName {
 pub enum NameSource {
     /// The person has signed in with it.
     SignIn,
-    /// A further claim of the provider.
+    /// An additional claim of the identity provider.
     Claim,
     /// An imported table.
     Import,
@@ -88,35 +97,36 @@ named!(NameSource:
 /// Index row: a person by a name or by an account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersonIndex {
-    /// The row key. For a name it begins with the part after the domain, by which staff are known.
+    /// The row key. For a name, the account name comes before the domain, because staff are looked up without a domain.
     pub key: String,
     /// The person.
     pub person: PersonId,
 }
 
-/// The names under which assignments belong to one person.
+/// The names under which assignments belong to one person, each with its [`PersonName::until`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UserNames(Vec<(UserName, Option<Timestamp>)>);
 
 impl UserNames {
-    /// The names of the person who is called `user`: those that are linked to it, and their forms in the other names
-    /// of their `domains`.
+    /// The names of the person called `user`: the linked names, and the same account names under the aliases that
+    /// `domains` lists for their domains.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds for all functions below.
     pub fn of<R: Rows>(rows: &R, domains: &Domains, user: &UserName) -> Result<Self, StateError> {
         let mut names = match Person::named(rows, user)? {
-            Some(person) => person.names.into_iter().map(|own| (own.name, own.until)).collect(),
+            Some(person) => person.names.into_iter().map(|entry| (entry.name, entry.until)).collect(),
             None => vec![(user.clone(), None)],
         };
-        let known = names.clone();
-        for (name, until) in known.clone() {
+        let linked = names.clone();
+        for (name, until) in linked.clone() {
             for guess in domains.names_of(&name).into_iter().skip(1) {
-                // The policy's list of domains only suggests that the account has the same name in both. Known names
-                // overrule that guess.
-                let is_refuted = known.iter().any(|(own, _)| is_in_domain_of(own, &guess))
-                    || Person::named(rows, &guess)?
-                        .is_some_and(|other| other.names.iter().any(|own| is_in_domain_of(&own.name, &name)));
+                // The policy's aliases only suggest that the account has the same name in both domains. The guess is
+                // wrong if either person is known to have another name in the other's domain.
+                let is_refuted = linked.iter().any(|(linked_name, _)| is_in_domain_of(linked_name, &guess))
+                    || Person::named(rows, &guess)?.is_some_and(|other| {
+                        other.names.iter().any(|entry| is_in_domain_of(&entry.name, &name))
+                    });
                 if !is_refuted || Mutation::GuessKnownNames.is_active() {
                     names.push((guess, until));
                 }
@@ -125,7 +135,7 @@ impl UserNames {
         Ok(Self(names))
     }
 
-    /// As [`UserNames::of`], with the domains of the stored policy.
+    /// Like [`UserNames::of`], with the domain aliases of the current policy.
     #[doc(hidden)]
     pub fn in_force<R: Rows>(rows: &R, user: &UserName) -> Result<Self, StateError> {
         Self::of(rows, &crate::policy::lookup::policy(rows)?.domains, user)
@@ -141,18 +151,18 @@ impl UserNames {
         self.0.iter().filter(|(_, until)| until.is_none()).map(|(name, _)| name)
     }
 
-    /// Whether `user` is one of them.
+    /// Whether `user` is one of the names.
     pub fn contains(&self, user: &UserName) -> bool {
         self.iter().any(|name| name == user)
     }
 
-    /// Whether the person is known not to have `sid`: they have another one of the same domain.
+    /// Whether the person is known not to have `sid`, because they have a different SID in the same domain.
     pub(crate) fn lack_sid(&self, sid: &UserName) -> bool {
-        let is_of_same_domain = |own: &UserName| own.is_sid() && own.sid_domain() == sid.sid_domain();
+        let is_of_same_domain = |name: &UserName| name.is_sid() && name.sid_domain() == sid.sid_domain();
         self.iter().any(is_of_same_domain) && !self.contains(sid)
     }
 
-    /// Whether `assignment` is this person's.
+    /// Whether `assignment` belongs to this person. Under a former name, it must have begun before the rename.
     pub fn have(&self, assignment: &Assignment) -> bool {
         self.0.iter().any(|(name, until)| {
             *name == assignment.user && until.is_none_or(|until| assignment.rights_from <= until)
@@ -171,7 +181,7 @@ impl Person {
         Self::indexed(rows, &subject_key(subject))
     }
 
-    /// Whether somebody had signed in with an account before the time `at`. It looks at a sample of the accounts.
+    /// Whether anybody had signed in at the identity provider before the time `at`. Checks only a sample of accounts.
     #[doc(hidden)]
     pub fn any_signed_in_before<R: Rows>(rows: &R, at: Timestamp) -> Result<bool, StateError> {
         const SAMPLE: usize = 100;
@@ -183,7 +193,7 @@ impl Person {
         Ok(false)
     }
 
-    /// The known names that have `account` after their domain; at most [`PERSON_NAMES_MAX`].
+    /// The known names with this `account` name in any domain; at most [`PERSON_NAMES_MAX`].
     pub fn names_like<R: Rows>(rows: &R, account: &str) -> Result<Vec<UserName>, StateError> {
         Self::first_names_like(rows, account, PERSON_NAMES_MAX)
     }
@@ -193,12 +203,12 @@ impl Person {
         let mut names = Vec::new();
         for PersonIndex { key, person } in found {
             let person: Self = rows.required(person.0.as_bytes())?;
-            names.extend(person.names.into_iter().map(|own| own.name).find(|name| name_key(name) == key));
+            names.extend(person.names.into_iter().map(|entry| entry.name).find(|name| name_key(name) == key));
         }
         Ok(names)
     }
 
-    /// The first known name after `after` that begins as a SID of the domain with the SID `domain` does, and its holder.
+    /// The next known name after `after` that begins with the domain SID `domain`, and its holder.
     fn next_sid<R: Rows>(
         rows: &R,
         domain: &str,
@@ -208,7 +218,7 @@ impl Person {
         let next = rows.rows::<PersonIndex>(prefix.as_bytes(), after.as_deref().map(str::as_bytes), 1)?.pop();
         let Some(PersonIndex { key, person }) = next else { return Ok(None) };
         let person: Self = rows.required(person.0.as_bytes())?;
-        let name = person.names.iter().map(|own| &own.name).find(|name| name_key(name) == key).cloned();
+        let name = person.names.iter().map(|entry| &entry.name).find(|name| name_key(name) == key).cloned();
         Ok(name.map(|name| (name, person)))
     }
 
@@ -217,28 +227,29 @@ impl Person {
         index.map(|index| rows.required(index.person.0.as_bytes())).transpose()
     }
 
-    /// The rows by which the person is found.
+    /// The index rows for the person's names and account.
     pub fn index(&self) -> Vec<PersonIndex> {
-        let names = self.names.iter().map(|own| name_key(&own.name));
+        let names = self.names.iter().map(|entry| name_key(&entry.name));
         let keys = names.chain(self.binding.iter().map(|binding| subject_key(&binding.subject)));
         keys.map(|key| PersonIndex { key, person: self.id }).collect()
     }
 
-    /// The people that a sign-in changes, in their new state. The person who signs in comes last, and is left out if
+    /// The people that a sign-in changes, in their new state. The account `subject` signs in as `name`, and the
+    /// identity provider lists its other names in `claimed`. The person who signs in comes last, and is left out if
     /// unchanged. The inner error says that `name` belongs to another account.
     pub fn after_sign_in<R: Rows>(
         rows: &R,
         (subject, name, claimed): (&Subject, &UserName, &[UserName]),
         at: Timestamp,
     ) -> Result<Result<Vec<Self>, Refusal>, StateError> {
-        let (own, holder) = (Self::of_subject(rows, subject)?, Self::named(rows, name)?);
+        let (by_subject, holder) = (Self::of_subject(rows, subject)?, Self::named(rows, name)?);
         let is_of_another = |other: &Self| {
             other.binding.as_ref().map_or(other.has_other_sid(claimed), |bound| bound.subject != *subject)
         };
         if holder.as_ref().is_some_and(is_of_another) && !Mutation::IgnoreSubjects.is_active() {
             return Ok(Err(taken(name)));
         }
-        let before = own.or(holder);
+        let before = by_subject.or(holder);
         let mut person = before.clone().unwrap_or_else(|| Self::new(name, at));
         person.binding.get_or_insert_with(|| Binding { subject: subject.clone(), name: name.clone(), at });
         let mut changed: Vec<Self> = Vec::new();
@@ -249,11 +260,12 @@ impl Person {
                     continue;
                 }
                 // The identity provider overrules an imported table.
-                let place = changed.iter().position(|known| known.id == other.id);
-                let mut other = place.map_or(other, |place| changed.remove(place));
-                other.names.retain(|own| own.name != *stated);
+                let index = changed.iter().position(|earlier| earlier.id == other.id);
+                let mut other = index.map_or(other, |index| changed.remove(index));
+                other.names.retain(|entry| entry.name != *stated);
                 changed.push(other);
             }
+            // A new sign-in name replaces the earlier ones. A claim replaces claimed and imported names in its domain.
             let is_replaced = |old: &&mut PersonName| match source {
                 NameSource::SignIn => old.source == source && !claimed.contains(&old.name),
                 _ => {
@@ -278,8 +290,8 @@ impl Person {
         Ok(Ok(changed))
     }
 
-    /// The new state of the person whom a row of a table describes, if it changes. Also returns a refusal if a name
-    /// belongs to another person. The row replaces earlier rows about this person.
+    /// The new state of the person whom a row of an imported table describes, if it changes. Also returns a refusal if
+    /// a name belongs to another person. The row replaces earlier rows about this person.
     pub fn after_import<R: Rows>(
         rows: &R,
         names: &[UserName],
@@ -288,8 +300,8 @@ impl Person {
         Self::after_row(rows, names, None, at)
     }
 
-    /// As [`Person::after_import`], if the row may be that of an `account`. A disabled account gives up no name, because leavers are often renamed, and their
-    /// machines still have the old one.
+    /// Like [`Person::after_import`], for a row that may come with an `account` and its status. A disabled account
+    /// keeps all its names, because leavers are often renamed while their computers still have the old name.
     pub(crate) fn after_row<R: Rows>(
         rows: &R,
         names: &[UserName],
@@ -303,34 +315,36 @@ impl Person {
             ));
         };
         let before = Self::described_by(rows, names)?;
-        if before.as_ref().is_some_and(|known| known.has_other_sid(names)) {
+        if before.as_ref().is_some_and(|person| person.has_other_sid(names)) {
             return Ok((None, Some(taken(first))));
         }
         let mut person = before.clone().unwrap_or_else(|| Self::new(first, at));
-        let is_enabled =
-            account.is_none_or(|own| !own.status.has_ended()) && Disabled::of(rows, &person)?.is_none();
-        let is_of_directory = account.is_some_and(|own| own.is_of_directory);
-        let is_renamed = account.is_some_and(|own| own.is_renamed);
+        let is_enabled = account.is_none_or(|account| !account.status.has_ended())
+            && Disabled::of(rows, &person)?.is_none();
+        let is_of_directory = account.is_some_and(|account| account.is_of_directory);
+        let is_renamed = account.is_some_and(|account| account.is_renamed);
         if is_of_directory || is_renamed {
-            // After a rename, machines still have the old name, and a successor may get it.
-            let new =
-                Vec::from_iter(names.iter().filter(|name| person.names.iter().all(|own| own.name != **name)));
-            for own in person.names.iter_mut().filter(|own| own.source == NameSource::Import) {
-                if names.contains(&own.name) {
-                    own.until = None;
+            // Keep a replaced name as a former name: computers still have it, and a new employee may get it later.
+            let new_names = Vec::from_iter(
+                names.iter().filter(|name| person.names.iter().all(|entry| entry.name != **name)),
+            );
+            for entry in person.names.iter_mut().filter(|entry| entry.source == NameSource::Import) {
+                if names.contains(&entry.name) {
+                    entry.until = None;
                 } else if (is_enabled || is_renamed)
-                    && new.iter().any(|name| is_in_domain_of(name, &own.name))
+                    && new_names.iter().any(|name| is_in_domain_of(name, &entry.name))
                 {
-                    own.until.get_or_insert(at);
+                    entry.until.get_or_insert(at);
                 }
             }
         }
         if is_enabled && !is_of_directory {
-            // A report with one name for each person says nothing about their other names.
-            let spares = !legacy::ROWS_REPLACE_ALL_NAMES.holds(rows)?;
-            let is_spared = |own: &PersonName| spares && (names.len() == 1 || own.until.is_some());
-            person.names.retain(|own| {
-                own.source != NameSource::Import || names.contains(&own.name) || is_spared(own)
+            // A table with one name per person says nothing about their other names.
+            let keeps_other_names = !legacy::ROWS_REPLACE_ALL_NAMES.holds(rows)?;
+            let is_kept =
+                |entry: &PersonName| keeps_other_names && (names.len() == 1 || entry.until.is_some());
+            person.names.retain(|entry| {
+                entry.source != NameSource::Import || names.contains(&entry.name) || is_kept(entry)
             });
         }
         let mut refusal = None;
@@ -344,11 +358,12 @@ impl Person {
         Ok((Some(person).filter(|person| before.as_ref() != Some(person)), refusal))
     }
 
-    /// The person whom a valid row of a table means: the holder of its SID, which outlasts a rename, or else of its first name.
+    /// The person whom a valid row of a table describes: the holder of its SID, which survives a rename, or else the
+    /// holder of its first name.
     pub(crate) fn described_by<R: Rows>(rows: &R, names: &[UserName]) -> Result<Option<Self>, StateError> {
         let Some(first) = names.first().filter(|_| names.len() <= STATED_NAMES_MAX) else { return Ok(None) };
         let by_sid = names.iter().find(|name| name.is_sid()).map(|sid| Self::named(rows, sid)).transpose()?;
-        by_sid.flatten().map_or_else(|| Self::named(rows, first), |known| Ok(Some(known)))
+        by_sid.flatten().map_or_else(|| Self::named(rows, first), |person| Ok(Some(person)))
     }
 
     /// A person with these `names`, which nobody holds. `None` if there are none.
@@ -364,25 +379,30 @@ impl Person {
     }
 
     fn add(&mut self, name: &UserName, source: NameSource) {
-        match self.names.iter_mut().find(|own| own.name == *name) {
-            Some(own) if own.source == NameSource::SignIn => own.until = None,
-            Some(own) => (own.source, own.until) = (source, None),
+        match self.names.iter_mut().find(|entry| entry.name == *name) {
+            Some(entry) if entry.source == NameSource::SignIn => entry.until = None,
+            Some(entry) => (entry.source, entry.until) = (source, None),
             None => self.names.push(PersonName { name: name.clone(), source, until: None }),
         }
         if self.names.len() > PERSON_NAMES_MAX {
             let is_bound =
-                |own: &PersonName| self.binding.as_ref().is_some_and(|bound| bound.name == own.name);
-            let all = self.names.iter().enumerate();
-            let least =
-                all.min_by_key(|(_, own)| (is_bound(own), own.until.is_none())).map(|(place, _)| place);
-            self.names.remove(least.unwrap_or_default());
+                |entry: &PersonName| self.binding.as_ref().is_some_and(|bound| bound.name == entry.name);
+            let entries = self.names.iter().enumerate();
+            // Drop the oldest former name, or else the oldest current one. Never drop the name of the first sign-in.
+            let evicted = entries
+                .min_by_key(|(_, entry)| (is_bound(entry), entry.until.is_none()))
+                .map(|(index, _)| index);
+            self.names.remove(evicted.unwrap_or_default());
         }
     }
 
-    /// Whether `names` are of another Windows account than this person, although they may share a name.
+    /// Whether `names` belong to a different Windows account: both sides have a SID, and they share none. Other names
+    /// may still be the same.
     pub(crate) fn has_other_sid(&self, names: &[UserName]) -> bool {
-        let own = || self.names.iter().map(|own| &own.name).filter(|name| name.is_sid());
-        own().next().is_some() && names.iter().any(UserName::is_sid) && !own().any(|sid| names.contains(sid))
+        let sids = || self.names.iter().map(|entry| &entry.name).filter(|name| name.is_sid());
+        sids().next().is_some()
+            && names.iter().any(UserName::is_sid)
+            && !sids().any(|sid| names.contains(sid))
     }
 }
 

@@ -1,7 +1,7 @@
-//! Users whose account gets a new name.
+//! Users whose account is renamed.
 //!
-//! A renamed user keeps her former name, because the computers from older imports know her only by it. When a joiner gets that name,
-//! her assignments move to her present name, so that he inherits none of them.
+//! A renamed user keeps her former name, because computers from older imports know her only by that name. When a new
+//! employee gets the name, her assignments move to her current name, so that he inherits none of them.
 
 use super::accounts::ImportedAccount;
 use super::{NameSource, Person, is_in_domain_of};
@@ -10,12 +10,13 @@ use crate::machines::UserMachine;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Timestamp, UserName};
 
-/// Most machines of a new name that are searched for the old one.
+/// Most computers of a new name that are searched for the old name.
 const COMPARED_MACHINES_MAX: usize = 16;
 
 impl ImportedAccount {
-    /// Whether this row of a table renames its person. It may instead correct a wrong link to a colleague's name, and then the
-    /// person must lose that name at once. It is a correction if the new name is already in use independently of the old one.
+    /// Whether this row of a table renames its person. A row that replaces a name may instead correct a wrong link to a
+    /// colleague's name, which the person must then lose at once. It counts as a correction if the new name is already
+    /// in use independently of the old one.
     ///
     /// The service calls this and records the answer in the command, so the test can change without a feature level.
     ///
@@ -26,15 +27,15 @@ impl ImportedAccount {
         let Some(person) = sid.map(|sid| Person::named(rows, sid)).transpose()?.flatten() else {
             return Ok(false);
         };
-        let present = || person.names.iter().filter(|own| own.until.is_none());
+        let current = || person.names.iter().filter(|entry| entry.until.is_none());
         let dropped =
-            present().filter(|own| own.source == NameSource::Import && !self.names.contains(&own.name));
-        let (dropped, mut is_rename) = (Vec::from_iter(dropped.map(|own| own.name.clone())), false);
+            current().filter(|entry| entry.source == NameSource::Import && !self.names.contains(&entry.name));
+        let (dropped, mut is_rename) = (Vec::from_iter(dropped.map(|entry| entry.name.clone())), false);
         for old in &dropped {
-            let is_new = |name: &&UserName| present().all(|own| own.name != **name);
+            let is_new = |name: &&UserName| current().all(|entry| entry.name != **name);
             for new in self.names.iter().filter(|name| is_in_domain_of(name, old)).filter(is_new) {
                 let is_taken = Person::named(rows, new)?.is_some_and(|holder| holder.id != person.id);
-                if is_taken || !continues(rows, &dropped, new)? {
+                if is_taken || !is_unused_or_shares_computer(rows, &dropped, new)? {
                     return Ok(false);
                 }
                 is_rename = true;
@@ -48,8 +49,12 @@ impl ImportedAccount {
     }
 }
 
-/// Whether the name `new` has no machine yet, or has one that one of the `old` names has had too.
-fn continues<R: Rows>(rows: &R, old: &[UserName], new: &UserName) -> Result<bool, StateError> {
+/// Whether the name `new` has no computer yet, or has one that one of the `old` names has had too.
+fn is_unused_or_shares_computer<R: Rows>(
+    rows: &R,
+    old: &[UserName],
+    new: &UserName,
+) -> Result<bool, StateError> {
     let machines: Vec<UserMachine> = rows.rows(&UserMachine::prefix(new), None, COMPARED_MACHINES_MAX)?;
     for row in &machines {
         if lookup::access(rows, &row.machine)?.is_some_and(|access| access.mentions(old)) {
@@ -60,11 +65,11 @@ fn continues<R: Rows>(rows: &R, old: &[UserName], new: &UserName) -> Result<bool
 }
 
 impl Person {
-    /// If `name` is a former name of this person, the name that has replaced it, and since when.
+    /// If `name` is a former name of this person: the current name in the same domain, and when `name` was replaced.
     pub(crate) fn replacement_of(&self, name: &UserName) -> Option<(&UserName, Timestamp)> {
-        let until = self.names.iter().find(|own| own.name == *name)?.until?;
-        let present =
-            self.names.iter().rfind(|own| own.until.is_none() && is_in_domain_of(&own.name, name))?;
-        Some((&present.name, until))
+        let until = self.names.iter().find(|entry| entry.name == *name)?.until?;
+        let current =
+            self.names.iter().rfind(|entry| entry.until.is_none() && is_in_domain_of(&entry.name, name))?;
+        Some((&current.name, until))
     }
 }
