@@ -1,4 +1,4 @@
-//! TODO
+//! Which keys require approval at feature levels 1 to 11. The current rules are in [`need`](super::need).
 
 use super::need::{is_lost, opened_by};
 use crate::access::names::{names_of, with_domain};
@@ -9,7 +9,7 @@ use crate::state::features::FeatureLevel;
 use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;
 
-/// Whether a reveal of `key` needs a second person.
+/// Whether a reveal of `key` requires approval.
 pub(super) fn needs_second_person<R: Rows>(
     rows: &R,
     (policy, level): (&Policy, FeatureLevel),

@@ -1,17 +1,22 @@
-//! Two-person control: nobody alone reads the fleet's keys, destroys them, or drops a guard.
+//! Two-person control: no single person can read all keys, destroy them, or switch off a safeguard.
 //!
-//! A guarded command does nothing at first. It leaves a [`Request`], and is refused with that request's id. A second person looks
-//! at the request and grants it. Its sender then repeats the command, which uses the consent up.
+//! A command that requires approval has no effect at first. It stores a [`Request`], and is refused with that request's
+//! id. An approver reviews the request and grants it. The requester then repeats the command, which uses up the
+//! approval.
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`request`] | what can be asked for, and the queue |
-//! | [`second`] | who is a second person |
-//! | [`need`] | which keys need an approval, and how they keep that need |
-//! | [`many`] | many keys with one approval |
+//! | [`request`] | the actions that require approval, and the queue of requests |
+//! | [`reveal`] | requests to reveal a single key |
+//! | [`many`] | bulk reveals: many keys with one approval |
+//! | [`second`] | who may approve |
+//! | [`need`] | which keys require approval, and why one person cannot remove that requirement |
+//! | `targets` | the names, OUs and users of a computer that the policy's patterns are matched against |
+//! | `earlier` | which keys require approval up to feature level 11 |
 //!
-//! A request for a reveal has a [row of its own](crate::access::approval), because a node without a quorum decides about it too.
-//! Invitations and exemptions also keep their released rows. All of them follow [`second`], and end as `apply::control::endings` says.
+//! A request to reveal one key has a [row of its own](reveal::Approval), because a node without a quorum decides it
+//! too. Invitations and exemptions also keep their released row types. All of them follow [`second`], and are cancelled
+//! as `apply::control::endings` describes.
 
 mod earlier;
 pub mod many;
@@ -31,17 +36,18 @@ use crate::state::growth::AddedRow;
 use crate::state::{Rows, StateError};
 use crate::values::tally::Slots;
 
-/// With the control on, so many reveals a day need no second person, unless the policy has a limit of its own.
+/// Under two-person control, the reveals per person and day that need no approval, unless the policy sets its own
+/// limit.
 pub const REVEALS_PER_DAY: u32 = 50;
-/// With the control on, the imports of one person may change the users of so many machines a day that had some.
-/// They may make as many other changes that keep a key from its users.
+/// Under two-person control, on how many computers that already have users one person's imports may change the users
+/// per day. The same limit applies separately to other changes that keep a key from its users.
 pub const USER_CHANGES_PER_DAY: u64 = 100;
-/// With the control on, a machine is retired for at least so many days before it can be purged.
+/// Under two-person control, the fewest days for which a computer must be retired before it can be purged.
 pub const PURGE_DAYS_MIN: u32 = 7;
-/// The refusal of a person whose import was left out.
+/// The refusal for an imported person whose change awaits approval.
 pub const LINK_WAITS: &str = "this change of links waits for a second person";
 
-/// When the imports of one person have made changes of one of those two kinds.
+/// Counts one person's imported changes towards [`USER_CHANGES_PER_DAY`]. Each of the two kinds has its own row.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UserChanges {
@@ -53,7 +59,7 @@ impl AddedRow for UserChanges {
     const TABLE: u8 = 161;
 }
 
-/// The days for which a machine must have been retired before it can be purged.
+/// The days for which a computer must have been retired before it can be purged.
 pub fn purge_days<R: Rows>(rows: &R, policy: &Policy) -> Result<u32, StateError> {
     let days = policy.retention.purge_after_days();
     Ok(if is_on(rows)? { days.max(PURGE_DAYS_MIN) } else { days })

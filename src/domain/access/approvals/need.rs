@@ -1,15 +1,18 @@
-//! Which keys need an approval: those that open a lost machine, or one that the policy's patterns name.
+//! Which keys require approval: those that open a lost computer, or a computer that the policy's approval patterns
+//! match.
 //!
-//! A key keeps that need, whatever one person does to it. So whatever would hide a pattern from a key leaves that pattern behind:
+//! No single person can remove that requirement, for example by moving a key to another computer. Whenever a change
+//! would stop a pattern from matching, the pattern is stored and continues to apply:
 //!
-//! | change | the pattern stays with | for |
+//! | change | the pattern is stored with | and applies to |
 //! |---|---|---|
-//! | a key moves, or a copy of it is withdrawn | the key: [`KeyPast`] | that secret |
-//! | a machine forgets a user | the machine: [`FormerUser`] | the keys of that user's time |
-//! | an imported name or unit waits for a second person | the machine: `imported_needs` | the keys imported meanwhile |
-//! | a name loses a link | the name: [`FormerLinks`] | all keys of its machines |
+//! | a key moves, or a copy of it is withdrawn | the key: `KeyPast` | that secret |
+//! | a computer's record drops a user | the computer: `FormerUser` | the keys from that user's time |
+//! | an imported name or OU awaits approval | the computer: `imported_needs` | the keys imported meanwhile |
+//! | a name is unlinked from another | the name: [`FormerLinks`] | all keys of its computers |
 //!
-//! Such a pattern counts while the policy has it. A machine remembers its former names and units by itself.
+//! A stored pattern applies for as long as the policy contains it. Renames and moves between OUs need no stored
+//! pattern, because a computer's record keeps its former names and OUs.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +36,7 @@ use crate::values::digest::Canonical;
 use crate::values::ids::{KeyId, Timestamp, UserName};
 use crate::{legacy, policy};
 
-/// The machines that `key` may open: its own, one whose keys are moving there, and those that have its secret too.
+/// The computers that `key` may open: its own, one that is being merged into it, and those with the same secret.
 pub(crate) fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<MachineRecord>, StateError> {
     let mut ids = BTreeSet::from([key.machine.clone()]);
     ids.extend(lookup::access(rows, &key.machine)?.and_then(|access| access.absorbing));
@@ -47,7 +50,7 @@ pub(crate) fn opened_by<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Vec<Machin
     ids.iter().filter_map(|id| machines::lookup::machine(rows, id).transpose()).collect()
 }
 
-/// Whether `key` opens a machine that is reported lost.
+/// Whether `key` opens a computer that is reported lost.
 ///
 /// # Errors
 /// [`StateError`] if the storage fails.
@@ -61,7 +64,7 @@ pub fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(false)
 }
 
-/// Whether a reveal of `key` needs a second person.
+/// Whether a reveal of `key` requires approval.
 pub(crate) fn needs_second_person<R: Rows>(
     rows: &R,
     key: &KeyRecord,
@@ -70,7 +73,7 @@ pub(crate) fn needs_second_person<R: Rows>(
     needs_second_person_under(rows, (&policy::lookup::policy(rows)?, features::feature_level(rows)?), key, at)
 }
 
-/// As [`needs_second_person`], by this policy and level. The policy may list a machine under any of its names.
+/// Like [`needs_second_person`], under this policy and level. The policy may match a computer by any of its names.
 pub(crate) fn needs_second_person_under<R: Rows>(
     rows: &R,
     (policy, level): (&Policy, FeatureLevel),
@@ -83,8 +86,8 @@ pub(crate) fn needs_second_person_under<R: Rows>(
     Demands::of(policy).apply_to(rows, key, at)
 }
 
-/// The patterns that named a person by a name that is no longer linked to this one. The row has no name, so it can outlast an
-/// erasure.
+/// The patterns that matched a person through a name that is no longer linked to this one. The row key is only a digest
+/// of the name, so the row can remain after the person is erased.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FormerLinks {
@@ -105,11 +108,11 @@ impl FormerLinks {
 /// Why every reveal of a key needs approval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
-    /// The key opens a lost machine.
+    /// The key opens a lost computer.
     Lost,
-    /// The key, or a copy of it, was moved or withdrawn from a lost machine.
+    /// The key, or a copy of it, was moved or withdrawn from a lost computer.
     WasLost,
-    /// A pattern of the policy matches its machine or a user.
+    /// A pattern of the policy matches the key's computer or one of its users.
     Policy,
 }
 
@@ -134,26 +137,26 @@ impl Need {
     }
 }
 
-/// The policy's patterns that demand a second person.
+/// The policy's approval patterns: the computers and people whose keys require approval.
 pub(crate) struct Demands<'a> {
     policy: &'a Policy,
-    all: PatternSet,
+    patterns: PatternSet,
 }
 
 impl<'a> Demands<'a> {
     pub fn of(policy: &'a Policy) -> Self {
-        Self { policy, all: PatternSet::new(policy.approval_patterns()) }
+        Self { policy, patterns: PatternSet::new(policy.approval_patterns()) }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.patterns.is_empty()
     }
 
     pub fn names_people(&self) -> bool {
-        self.all.names_people()
+        self.patterns.names_people()
     }
 
-    /// Whether a reveal of `key` needs a second person.
+    /// Whether a reveal of `key` requires approval.
     pub fn apply_to<R: Rows>(&self, rows: &R, key: &KeyRecord, at: Timestamp) -> Result<bool, StateError> {
         let copies = SecretRecord::read(rows, key.fingerprint)?.keys;
         for copy in BTreeSet::from_iter(copies.into_iter().chain([key.id])) {
@@ -167,10 +170,10 @@ impl<'a> Demands<'a> {
         for machine in opened_by(rows, key)? {
             let is_lost = || {
                 crate::access::lookup::access(rows, &machine.id)
-                    .map(|own| own.is_some_and(|own| own.life.loss.is_some()))
+                    .map(|access| access.is_some_and(|access| access.life.loss.is_some()))
             };
             if is_lost()?
-                || (!self.all.is_empty()
+                || (!self.patterns.is_empty()
                     && !self.on_machine(rows, &Computer::read(rows, &machine, at)?, key)?.is_empty())
             {
                 return Ok(true);
@@ -179,15 +182,15 @@ impl<'a> Demands<'a> {
         Ok(false)
     }
 
-    /// The patterns that name a machine, or those who have had it in the time of `key`.
+    /// The patterns that match `computer`, or anybody who has been its user during the life of `key`.
     pub fn on_machine<R: Rows>(
         &self,
         rows: &R,
-        rights: &Computer,
+        computer: &Computer,
         key: &KeyRecord,
     ) -> Result<BTreeSet<String>, StateError> {
-        let mut found = self.matching(&PatternTargets::read_with(rows, self.policy, rights, None)?);
-        if let Some((time, patterns)) = &rights.usage.imported_needs
+        let mut found = self.matching(&PatternTargets::read_with(rows, self.policy, computer, None)?);
+        if let Some((time, patterns)) = &computer.usage.imported_needs
             && KeyPast::of(rows, key.id)?.is_imported_in(key, *time)
         {
             found.extend(self.still(patterns));
@@ -195,22 +198,24 @@ impl<'a> Demands<'a> {
         if !self.names_people() {
             return Ok(found);
         }
-        // One person can end an assignment and ask for a rotation. The new key opens the same disk.
-        let disk_since = super::is_on(rows)?.then(|| rights.disk_since(key));
+        // One person could remove a user and then rotate the key, but the new key opens the same disk. So under
+        // two-person control, a user counts for all keys of that disk, unless the assignment expired or the disk was
+        // replaced.
+        let disk_since = super::is_on(rows)?.then(|| computer.disk_since(key));
         let counts = |(at, cause): (Timestamp, EndCause)| {
-            let is_by_word = !matches!(cause, EndCause::Lapsed | EndCause::NewVolume);
-            at >= key.escrowed_at || (is_by_word && disk_since.is_some_and(|since| at >= since))
+            let is_by_command = !matches!(cause, EndCause::Lapsed | EndCause::NewVolume);
+            at >= key.escrowed_at || (is_by_command && disk_since.is_some_and(|since| at >= since))
         };
-        let users = rights.assignments.iter().filter(|own| own.end.is_none_or(counts));
-        for user in BTreeSet::from_iter(users.map(|own| &own.user)) {
+        let users = computer.assignments.iter().filter(|assignment| assignment.end.is_none_or(counts));
+        for user in BTreeSet::from_iter(users.map(|assignment| &assignment.user)) {
             found.extend(self.on_user(rows, user)?);
         }
-        let former = rights.usage.former_users.iter().filter(|own| counts(own.end));
-        found.extend(self.still(former.map(|own| &own.pattern)));
+        let former = computer.usage.former_users.iter().filter(|user| counts(user.end));
+        found.extend(self.still(former.map(|user| &user.pattern)));
         Ok(found)
     }
 
-    /// The patterns that name the person who is called `user`, or once did.
+    /// The patterns that match the person called `user`, or that did through a former link.
     pub fn on_user<R: Rows>(&self, rows: &R, user: &UserName) -> Result<BTreeSet<String>, StateError> {
         let names = UserNames::of(rows, &self.policy.domains, user)?;
         let user_names = names.iter().map(UserName::folded).collect();
@@ -222,17 +227,17 @@ impl<'a> Demands<'a> {
         Ok(found)
     }
 
-    /// Adds `new` to the `kept` patterns. Those that the policy no longer has make space.
+    /// Adds `new` to the stored patterns in `kept`, and drops those that the policy no longer contains.
     pub fn keep(&self, kept: &mut Vec<String>, new: impl IntoIterator<Item = String>) {
-        let mut all = Vec::from_iter(self.still(&*kept));
-        all.extend(new.into_iter().filter(|pattern| !kept.contains(pattern)));
-        all.truncate(KEPT_PATTERNS_MAX);
-        *kept = all;
+        let mut patterns = Vec::from_iter(self.still(&*kept));
+        patterns.extend(new.into_iter().filter(|pattern| !kept.contains(pattern)));
+        patterns.truncate(KEPT_PATTERNS_MAX);
+        *kept = patterns;
     }
 
     /// Whether the policy still has `pattern`, which is in lower case.
     pub fn has(&self, pattern: &str) -> bool {
-        self.policy.approval_patterns().any(|own| own.to_lowercase() == pattern)
+        self.policy.approval_patterns().any(|current| current.to_lowercase() == pattern)
     }
 
     fn still<'p>(&self, kept: impl IntoIterator<Item = &'p String>) -> impl Iterator<Item = String> {
@@ -241,7 +246,7 @@ impl<'a> Demands<'a> {
 
     /// The patterns that match one of `targets`.
     pub fn matching(&self, targets: &PatternTargets) -> BTreeSet<String> {
-        if !self.all.matches(targets) {
+        if !self.patterns.matches(targets) {
             return BTreeSet::new();
         }
         let found = self.policy.approval_patterns().filter(|pattern| targets.matches(pattern));

@@ -1,4 +1,4 @@
-//! What can be asked for, and the queue of requests.
+//! The actions that require approval, and the queue of requests for them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -21,16 +21,16 @@ use crate::{legacy, policy};
 
 /// Most stored requests.
 pub const REQUESTS_MAX: usize = 256;
-/// Most open requests of one person. A further one replaces the oldest that nobody has granted.
+/// Most open requests of one person. A further request replaces that person's oldest one that has not been granted.
 pub const REQUESTS_OF_ONE_MAX: usize = 32;
-/// Most machines of one request. Further ones begin another.
+/// Most computers in one request. Further computers go into a new request.
 pub const LISTED_MAX: u64 = 100_000;
-/// Most changes that a request lists for one machine.
+/// Most changes that a request lists for one computer.
 pub const CHANGES_MAX: usize = 2_048;
-/// The first bytes of an id name its request. The others count its changes.
-const NAME_BYTES: usize = 12;
+/// How many leading bytes of an id identify the request. The remaining bytes count its revisions.
+const STABLE_ID_BYTES: usize = 12;
 
-/// Something that takes two people.
+/// An action that requires approval.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[allow(missing_docs, reason = "the fields are those of the commands")]
@@ -39,49 +39,49 @@ pub enum Deed {
     EndControl,
     /// Replace this version of the policy for keys.
     SetPolicy { policy: String, replaces: u64 },
-    /// Admit the holder of this key pair, who has come with the token of an invitation. Only a node has a `peer_address`.
+    /// Admit the holder of this key pair, who has presented an invitation's token. Only a node has a `peer_address`.
     Admit { invitation: RequestId, invitee: Invitee, public_key: PublicKeyHash, peer_address: String },
-    /// Seal the keyring to a node that has come without an invitation.
+    /// Encrypt the keyring for a node that joins without an invitation.
     AddMember { node: NodeId, peer_address: String, recipient: String },
-    /// Seal the keyring to another offline identity. It takes two people even if the control is off.
+    /// Encrypt the keyring for another offline identity. Requires approval even if two-person control is off.
     AddRecipient { recipient: String },
-    /// No longer seal it to these.
+    /// Stop encrypting the keyring for these offline identities.
     RemoveRecipients { recipients: Vec<String> },
-    /// Delete the listed machines. It takes two people even if the control is off.
+    /// Delete the listed computers. Requires approval even if two-person control is off.
     Purge,
-    /// Declare the listed machines found, so that their keys need no approval for their loss.
+    /// Declare the listed computers found, so that their loss no longer makes their keys require approval.
     EndLoss,
-    /// Let these names no longer need approvals for the names that they were once linked to.
+    /// Drop the approval requirement that these names have from names that were once linked to them.
     ForgetLinks { names: BTreeSet<UserName> },
-    /// Change the users, keys or groups of the listed machines by an import.
+    /// Change the users, keys or groups of the listed computers by an import.
     ImportUsers,
-    /// Undo an import of many keys or machines.
+    /// Undo an import of many keys or computers.
     UndoImport { import: RequestId },
-    /// Show the current keys of the listed machines. It takes two people even if the control is off.
+    /// Reveal the current keys of the listed computers. Requires approval even if two-person control is off.
     RevealMany { reason: String, selection: RequestId },
 }
 
-/// A deed that waits for a second person, or is granted and not done yet.
+/// An action that awaits approval, or is granted but not carried out yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Request {
-    /// Its id. Its end changes whenever the list grows, so nobody grants more than they have seen.
+    /// The id. Its last bytes change whenever the list grows, so that approvers cannot grant more than they have seen.
     pub id: RequestId,
     /// What is asked for.
     pub deed: Deed,
-    /// How many machines it [lists](Listed).
+    /// How many computers the request [lists](Listed).
     pub machines: u64,
-    /// The first person. For an admission that is the inviter.
+    /// The requester. For an admission, that is the inviter.
     pub asked_by: Identity,
-    /// The first person has used the profile that `setup` left, so only root on a node is a second person.
+    /// The requester used the profile that `setup` created, so only root on a node may approve.
     pub needs_root: bool,
     /// When it was first asked for.
     pub asked_at: Timestamp,
-    /// It can neither be granted nor used from then on. An ended request stays until its list is deleted.
+    /// When the request expires. It can then be neither granted nor used, but stays stored until its list is deleted.
     pub expires_at: Timestamp,
-    /// The second person.
+    /// The approver, once the request is granted.
     pub granted_by: Option<Identity>,
-    /// The log entry that made a request for many keys.
+    /// For a bulk reveal, the index of the log entry that created the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked_index: Option<u64>,
 }
@@ -90,11 +90,11 @@ impl AddedRow for Request {
     const TABLE: u8 = 162;
 }
 
-/// One machine of a request.
+/// One computer on the list of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listed {
-    /// The machine.
+    /// The computer.
     pub machine: MachineId,
     /// What happens to its users.
     pub users: UserChange,
@@ -104,21 +104,21 @@ impl AddedRow for Listed {
     const TABLE: u8 = 163;
 }
 
-/// How the users of a machine change.
+/// How the users of a computer change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UserChange {
-    /// Those who are assigned.
+    /// The users who are newly assigned.
     pub added: BTreeSet<UserName>,
-    /// Those whose assignments end.
+    /// The users whose assignments end.
     pub ended: BTreeSet<UserName>,
-    /// What else may keep a key from them, in words.
+    /// Descriptions of other changes that may keep a key from its users.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub other: BTreeSet<String>,
 }
 
 impl Deed {
-    /// The name of its kind. Scripts rely on these.
+    /// The name of this kind of action. Scripts rely on these names.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::EndControl => "end-control",
@@ -136,12 +136,12 @@ impl Deed {
         }
     }
 
-    /// Whether it shows [many keys](super::many).
+    /// Whether this is a [bulk reveal](super::many).
     pub fn is_many(&self) -> bool {
         matches!(self, Self::RevealMany { .. })
     }
 
-    /// The beginning of the row keys of its requests.
+    /// The prefix of the row keys of requests for this kind of action.
     fn prefix(&self) -> Vec<u8> {
         [self.kind().as_bytes(), b" "].concat()
     }
@@ -197,22 +197,22 @@ impl fmt::Display for Deed {
     }
 }
 
-/// The form of a public key that its holder reads out to the second person: 128 bits in groups of four digits.
+/// The fingerprint that the holder of a key reads out to the approver: 128 bits in groups of four hexadecimal digits.
 pub fn key_fingerprint(key: &PublicKeyHash) -> String {
     Vec::from_iter(key[..16].chunks(2).map(|group| HEXLOWER.encode(group))).join("-")
 }
 
 impl Request {
-    /// A request that nobody has granted. `drawn` is an id that no other request has.
+    /// A request that has not been granted. `unique_id` must differ from the id of every other request.
     pub(crate) fn new(
-        drawn: RequestId,
+        unique_id: RequestId,
         deed: Deed,
         (asked_by, needs_root): (Identity, bool),
         at: Timestamp,
     ) -> Self {
         let expires_at = Timestamp(at.0.saturating_add(REQUEST_DAYS * DAY_MS));
         Self {
-            id: drawn,
+            id: unique_id,
             deed,
             machines: 0,
             asked_by,
@@ -254,7 +254,7 @@ impl Request {
                 Deed::Admit { invitation, .. } => {
                     let invitation: Option<crate::access::invitations::InvitationRecord> =
                         rows.row(&invitation.row_key())?;
-                    invitation.map(|known| known.end(rows, at)).transpose()? == Some(None)
+                    invitation.map(|record| record.end(rows, at)).transpose()? == Some(None)
                 }
                 _ => true,
             })
@@ -269,12 +269,12 @@ impl Request {
         Ok(())
     }
 
-    /// Whether `id` is its id, or was that before its list grew.
+    /// Whether `id` is the request's id, or was before its list grew.
     pub fn has_had_id(&self, id: RequestId) -> bool {
-        id.0.as_bytes()[..NAME_BYTES] == *self.name()
+        id.0.as_bytes()[..STABLE_ID_BYTES] == *self.name()
     }
 
-    /// The next of its machines after the one called `after`, at most `limit`.
+    /// Up to `limit` of the listed computers, starting after `after`.
     pub fn listed<R: Rows>(
         &self,
         rows: &R,
@@ -284,18 +284,18 @@ impl Request {
         Listed::list(rows, self.name(), after.map(|machine| self.key_of(machine)).as_deref(), limit)
     }
 
-    /// As [`Self::listed`], for the second person. A request for many keys also has the other names of each machine, because an
-    /// importer can rename one so that it looks like the rest.
+    /// Like [`Self::listed`], for display to the approver. A bulk reveal also shows the other names of each computer,
+    /// because an importer could rename a computer to make it look like the rest of the list.
     pub fn shown<R: Rows>(
         &self,
         rows: &R,
         after: Option<&MachineId>,
         limit: usize,
     ) -> Result<Vec<Listed>, StateError> {
-        let mut all = self.listed(rows, after, limit)?;
-        for Listed { machine, users } in all.iter_mut().filter(|_| self.deed.is_many()) {
+        let mut entries = self.listed(rows, after, limit)?;
+        for Listed { machine, users } in entries.iter_mut().filter(|_| self.deed.is_many()) {
             let mut names = lookup::access(rows, machine)?.map(|access| access.names).unwrap_or_default();
-            // The ids of sources say nothing, unless they have pushed other names out.
+            // Hide the ids from other systems, unless the list is full: they may then have pushed real names out.
             if names.len() < NAMES_MAX {
                 names.retain(|name| {
                     !name.eq_ignore_ascii_case(machine.parts().0)
@@ -304,10 +304,10 @@ impl Request {
             }
             users.other.extend((!names.is_empty()).then(|| format!("also known as {}", names.join(", "))));
         }
-        Ok(all)
+        Ok(entries)
     }
 
-    /// What it lists for `machine`.
+    /// The request's entry for `machine`.
     pub fn entry_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<Option<Listed>, StateError> {
         Listed::read(rows, &self.key_of(machine))
     }
@@ -320,19 +320,19 @@ impl Request {
         [self.name(), &machine.row_key()].concat()
     }
 
-    /// Gives it its next id.
+    /// Advances the revision counter in the request's id.
     pub(crate) fn revise(&mut self) {
-        let (id, count) = (self.id.0.as_u128(), u128::from(u32::MAX));
-        self.id = RequestId(Uuid::from_u128((id & !count) | (id.wrapping_add(1) & count)));
+        let (id, revision_mask) = (self.id.0.as_u128(), u128::from(u32::MAX));
+        self.id = RequestId(Uuid::from_u128((id & !revision_mask) | (id.wrapping_add(1) & revision_mask)));
     }
 
     fn name(&self) -> &[u8] {
-        &self.id.0.as_bytes()[..NAME_BYTES]
+        &self.id.0.as_bytes()[..STABLE_ID_BYTES]
     }
 }
 
 impl UserChange {
-    /// How many changes it has.
+    /// The total number of changes.
     pub fn count(&self) -> usize {
         self.added.len() + self.ended.len() + self.other.len()
     }
@@ -344,7 +344,7 @@ impl UserChange {
     }
 }
 
-/// The officer whose request to purge the machine is open at the time `at`.
+/// The officer whose request to purge the computer is open at the time `at`.
 pub fn purge_asked_by<R: Rows>(
     rows: &R,
     access: &MachineAccess,

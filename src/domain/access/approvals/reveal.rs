@@ -1,4 +1,4 @@
-//! Reveals that wait for a second person.
+//! Requests to reveal a single key that requires approval.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,28 +10,28 @@ use crate::state::{Row as _, Rows, StateError, Table};
 use crate::values::ids::{Identity, KeyId, MachineId, RequestId, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 
-/// Most reveals that can wait for a second person at a time.
+/// Most reveals that can await approval at a time.
 pub const APPROVALS_MAX: usize = 1_000;
 
-/// A request to reveal a key that a second person must approve. Deleted once it is used, rejected or expired;
-/// the audit trail has its outcome.
+/// A request to reveal a key that requires approval. Deleted once it is used, rejected or expired; the audit trail
+/// records the outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approval {
     /// The id of the request.
     pub id: RequestId,
     /// The key.
     pub key_id: KeyId,
-    /// Its machine.
+    /// The key's computer.
     pub machine: MachineId,
     /// The person who asked.
     pub asked_by: Identity,
-    /// The user of the machine that was named, if any.
+    /// The user that the requester named, if any.
     pub user: Option<UserName>,
     /// The reason given.
     pub reason: String,
     /// When it was asked for.
     pub asked_at: Timestamp,
-    /// The request can neither be approved nor used from then on.
+    /// When the request expires. It can then be neither approved nor used.
     pub expires_at: Timestamp,
     /// The person who approved it, once somebody has.
     pub granted_by: Option<Identity>,
@@ -45,7 +45,7 @@ impl Approval {
         joined(key_id.row_key(), person.as_bytes())
     }
 
-    /// The denial that the second person overrules, if there is one.
+    /// The denial that the approver is asked to overrule, if there is one.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -61,7 +61,7 @@ impl Approval {
 #[serde(deny_unknown_fields)]
 #[doc(hidden)]
 pub struct Overruled {
-    /// Why the key is not shown without a second person.
+    /// Why the key is not shown without approval.
     pub denial: Denial,
 }
 
@@ -79,11 +79,10 @@ pub struct UsedApproval {
     pub audit_sequence: u64,
 }
 
-/// The decision of a second person about a reveal.
+/// An approver's decision about a reveal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DecideApproval {
-    /// The request for approval that the person looked at. A later request by the same caller is not decided
-    /// by this.
+    /// The request that the approver reviewed. The decision does not apply to a later request by the same caller.
     pub approval: RequestId,
     /// Whether the key may be revealed.
     pub granted: bool,

@@ -1,7 +1,9 @@
-//! Who is a second person: anybody but the first, and root on a node, who can read every key anyway.
+//! Who may approve a request: the approver must be somebody other than the requester. Root on a node may always
+//! approve, because it can read every key anyway.
 //!
-//! `setup` leaves a profile on the first host, and anybody who has worked there may have a copy beside their own. So with the
-//! control on, that profile is no second person, and only root is one for it.
+//! `setup` leaves a profile on the first host, and anybody who has worked there may have a copy in addition to their
+//! own profile. Under two-person control, that profile therefore cannot approve, and only root can approve its
+//! requests.
 
 use super::many::ManyRequest;
 use super::request::{Deed, Request};
@@ -13,7 +15,7 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, Role};
 use crate::values::refusal::Refusal;
 
-/// The refusal of a caller whose credential makes nobody a second person.
+/// Refuses an approver who uses the profile that `setup` created.
 pub fn check_credential<R: Rows>(rows: &R, source: &Source) -> Result<Result<(), Refusal>, StateError> {
     if !is_by_setup(rows, source)? {
         return Ok(Ok(()));
@@ -24,7 +26,7 @@ pub fn check_credential<R: Rows>(rows: &R, source: &Source) -> Result<Result<(),
 }
 
 impl Request {
-    /// Checks that `by`, who has come with `source`, may grant it.
+    /// Checks that `by`, with the credential in `source`, may grant the request.
     pub fn check_second<R: Rows>(
         &self,
         rows: &R,
@@ -34,13 +36,14 @@ impl Request {
         if self.deed.is_many() {
             return ManyRequest { request: self.clone(), held: None }.check_second(rows, by, source);
         }
-        let is_for_them = matches!(&self.deed, Deed::Admit { invitee, .. } if invitee.is_person(&by.name));
+        let admits_approver =
+            matches!(&self.deed, Deed::Admit { invitee, .. } if invitee.is_person(&by.name));
         let why = match by.role {
             Role::Node => return Ok(Ok(())),
             Role::Officer if !by.is_second_to(&self.asked_by.person()) => {
                 "nobody approves what they asked for themselves: ask another officer, or give --as-node as root on a node"
             }
-            Role::Officer if is_for_them => "nobody approves their own admission",
+            Role::Officer if admits_approver => "nobody approves their own admission",
             Role::Officer if self.needs_root => {
                 "the profile that `setup` has left asked for this, so only root on a node approves it: give --as-node"
             }
@@ -51,7 +54,7 @@ impl Request {
     }
 }
 
-/// Whether the control is on, and the caller uses a profile that `setup` has left.
+/// Whether two-person control is on and the caller uses a profile that `setup` created.
 pub(crate) fn is_by_setup<R: Rows>(rows: &R, source: &Source) -> Result<bool, StateError> {
     let Some(id) = source.profile() else { return Ok(false) };
     let profile = ProfileRecord::read(rows, id)?.filter(|_| !Mutation::CountSetupsProfile.is_active());

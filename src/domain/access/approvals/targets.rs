@@ -1,4 +1,4 @@
-//! Reads the names, units and people of a machine that the patterns of a policy are compared with.
+//! Reads the names, OUs and users of a computer that the policy's patterns are matched against.
 
 use crate::access::people::UserNames;
 use crate::access::records::machine_access::MachineAccess;
@@ -8,8 +8,8 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{Timestamp, UserName};
 
 impl PatternTargets {
-    /// Every name that the machine has or had, and every name of the users who have had it since the time `since`.
-    /// Users are read only if `policy` names people.
+    /// Every current and former name and OU of the computer, and every name of the users who have been assigned to it
+    /// since the time `since`. Users are read only if `policy` has a pattern for people.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -35,8 +35,10 @@ impl PatternTargets {
     ) -> Result<Self, StateError> {
         let mut user_names = Vec::new();
         if let Some(since) = users_since {
-            for assignment in
-                access.assignments.iter().filter(|own| own.end.is_none_or(|(at, _)| at >= since))
+            for assignment in access
+                .assignments
+                .iter()
+                .filter(|assignment| assignment.end.is_none_or(|(at, _)| at >= since))
             {
                 user_names.extend(
                     UserNames::of(rows, &policy.domains, &assignment.user)?.iter().map(UserName::folded),
@@ -51,7 +53,7 @@ impl PatternTargets {
 }
 
 impl PatternSet {
-    /// Whether a pattern matches one of the [targets](PatternTargets::read) of a machine.
+    /// Whether a pattern matches one of the [targets](PatternTargets::read) of a computer.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.

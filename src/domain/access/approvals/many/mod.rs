@@ -1,14 +1,12 @@
-//! Many keys with one approval: the advanced help desk lists machines, a second person grants the list, and the keys come in pages.
+//! Bulk reveals: the advanced help desk lists computers, an approver grants the list, and the keys are fetched in
+//! pages.
 //!
-//! It takes two people even if the control is off. The limits of reveals neither stop it nor count it. A grant is no standing right:
-//! it covers only the keys that the listed machines had when it was asked for, and none that needs an approval of its own.
+//! A bulk reveal requires approval even if two-person control is off. The reveal limits neither block it nor count it.
+//! A grant covers only the keys that the listed computers had at the time of the request, and no key that requires an
+//! approval of its own.
 //!
-//! | module | contents |
-//! |---|---|
-//! | [`select`] | the machines that names or filters stand for |
-//! | [`wave`] | what the status says about such reveals |
-//!
-//! A node without a quorum follows [`journal::many`](crate::audit::journal::many).
+//! [`select`] turns names or filters into a list of computers, and `disclosure::wave` reports bulk reveals in the
+//! cluster's status. A node without a quorum follows [`journal::many`](crate::audit::journal::many).
 
 pub mod select;
 
@@ -39,22 +37,22 @@ use crate::values::secrets::SecretKind;
 use crate::values::tally::DAY_MS;
 use crate::{access, policy};
 
-/// Most machines that one command adds to a list.
+/// Most computers that one command adds to a list.
 pub const ASKED_PER_ENTRY_MAX: usize = 2_000;
-/// Most keys of a page, with those that it leaves out.
+/// Most keys in a page, including the omitted ones.
 pub const PAGE_KEYS_MAX: usize = 250;
-/// Most keys of one machine: its newest.
+/// Most keys of one computer. The newest are chosen.
 pub const KEYS_OF_ONE_MAX: usize = 32;
 
-/// Asks for the keys of machines, or adds machines to such a request.
+/// Requests the keys of computers, or adds computers to such a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AskMany {
     /// Why the keys are needed.
     pub reason: String,
-    /// Stands for the names or filters, so that two lists never become one.
+    /// Identifies the names or filters that were given, so that two different lists are never merged into one request.
     pub selection: RequestId,
-    /// The machines.
+    /// The computers.
     pub machines: Vec<MachineId>,
 }
 
@@ -73,7 +71,7 @@ pub struct RevealMany {
 pub struct ManyRequest {
     /// The request. Its deed is [`Deed::RevealMany`].
     pub request: Request,
-    /// The list of a request that was made without a quorum. That of any other is in the state.
+    /// The list, if the request was made without a quorum. Otherwise the list is in the replicated state.
     pub held: Option<Arc<BTreeSet<MachineId>>>,
 }
 
@@ -82,11 +80,11 @@ pub struct ManyRequest {
 pub struct Page {
     /// The keys to show.
     pub keys: Vec<KeyId>,
-    /// The others. One without a key id stands for its whole machine.
+    /// The omitted keys, each with the reason. An entry without a key id applies to its whole computer.
     pub left_out: Vec<(MachineId, Option<KeyId>, Omission)>,
-    /// How many machines it covers.
+    /// How many computers the page covers.
     pub machines: u64,
-    /// The last of them, if more follow.
+    /// The last computer of the page, if more follow.
     pub next: Option<MachineId>,
 }
 
@@ -119,7 +117,7 @@ pub enum Omission {
 }
 
 impl Omission {
-    /// Its name. Scripts rely on these.
+    /// The machine-readable name of the reason. Scripts rely on these names.
     pub fn code(self) -> &'static str {
         match self {
             Self::NoKey => "no-key",
@@ -151,13 +149,14 @@ impl Page {
     }
 }
 
-/// Boot media look up a BitLocker password by the ID on the disk.
+/// Whether boot media can use a key. They look up a BitLocker password by the ID on the disk, so a derived id is
+/// useless.
 pub fn is_for_boot_media(kind: SecretKind, id: KeyId) -> bool {
     kind == SecretKind::BitlockerPassword && !id.is_derived()
 }
 
 impl AskMany {
-    /// What it asks for.
+    /// The action to be approved.
     pub fn deed(&self) -> Deed {
         Deed::RevealMany { reason: self.reason.trim().to_owned(), selection: self.selection }
     }
@@ -184,7 +183,7 @@ impl AskMany {
     }
 }
 
-/// Checks that the role of `by` reveals many keys.
+/// Checks that the role of `by` may make a bulk reveal.
 ///
 /// # Errors
 /// [`Refusal::Denied`].
@@ -213,23 +212,23 @@ pub(crate) fn lifetime_ms(policy: &Policy) -> u64 {
 }
 
 impl ManyRequest {
-    /// The open ones in the state, the oldest first.
+    /// The open requests for bulk reveals in the replicated state, the oldest first.
     pub fn stored<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<Self>, StateError> {
         let many = Request::queue(rows, at)?.into_iter().filter(|request| request.deed.is_many());
         Ok(many.map(|request| Self { request, held: None }).collect())
     }
 
-    /// Whether `by` has made it.
+    /// Whether `by` is the requester.
     pub fn is_of(&self, by: &Identity) -> bool {
         self.request.asked_by.person() == by.person()
     }
 
-    /// Why its keys are needed.
+    /// The reason that the requester gave.
     pub(crate) fn reason(&self) -> &str {
         if let Deed::RevealMany { reason, .. } = &self.request.deed { reason } else { "" }
     }
 
-    /// The second person, if the policy still accepts their grant.
+    /// The approver, if the policy still allows them to approve.
     ///
     /// # Errors
     /// [`Denial::Waits`].
@@ -239,7 +238,7 @@ impl ManyRequest {
         second.ok_or(Denial::Waits { request: *id, until: *expires_at })
     }
 
-    /// Checks that `by`, who has come with `source`, may grant it.
+    /// Checks that `by`, with the credential in `source`, may grant the request.
     pub fn check_second<R: Rows>(
         &self,
         rows: &R,
@@ -257,7 +256,7 @@ impl ManyRequest {
         second::check_credential(rows, source)
     }
 
-    /// Whether all its machines are among `members`.
+    /// Whether all listed computers are among `members`.
     pub fn is_within<R: Rows>(&self, rows: &R, members: &Members) -> Result<bool, StateError> {
         let mut after = None;
         while members.is_limited()
@@ -274,7 +273,7 @@ impl ManyRequest {
         Ok(true)
     }
 
-    /// Whether it lists `machine`.
+    /// Whether `machine` is on the list.
     pub fn lists<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
         match &self.held {
             Some(list) => Ok(list.contains(machine)),
@@ -282,7 +281,7 @@ impl ManyRequest {
         }
     }
 
-    /// The next of its machines after the one called `after`, at most `limit`.
+    /// Up to `limit` of the listed computers, starting after `after`.
     pub fn machines<R: Rows>(
         &self,
         rows: &R,
@@ -290,13 +289,19 @@ impl ManyRequest {
         limit: usize,
     ) -> Result<Vec<MachineId>, StateError> {
         let Some(list) = &self.held else {
-            return Ok(self.request.listed(rows, after, limit)?.into_iter().map(|own| own.machine).collect());
+            return Ok(self
+                .request
+                .listed(rows, after, limit)?
+                .into_iter()
+                .map(|entry| entry.machine)
+                .collect());
         };
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         Ok(list.range::<MachineId, _>((from, Bound::Unbounded)).take(limit).cloned().collect())
     }
 
-    /// The page after the machine called `after`, for a desk that reaches `members`. It has whole machines.
+    /// The page that starts after the computer `after`, for a help desk that may access `members`. The keys of one
+    /// computer are never split across pages.
     pub fn page<R: Rows>(
         &self,
         rows: &R,
@@ -305,11 +310,11 @@ impl ManyRequest {
         at: Timestamp,
     ) -> Result<Page, StateError> {
         let policy = policy::lookup::policy(rows)?;
-        let terms = Terms { many: self, policy: &policy, demands: Demands::of(&policy), members, at };
+        let check = GrantCheck { many: self, policy: &policy, demands: Demands::of(&policy), members, at };
         let (mut page, mut last) = (Page::default(), None);
-        // Each machine takes a line at least, so the last one here only shows that more follow.
+        // Each computer takes at least one line, so the extra computer only shows that more follow.
         for machine in self.machines(rows, after, PAGE_KEYS_MAX + 1)? {
-            let lines = terms.lines_of(rows, &machine)?;
+            let lines = check.lines_of(rows, &machine)?;
             if page.keys.len() + page.left_out.len() + lines.len() > PAGE_KEYS_MAX {
                 page.next = last;
                 break;
@@ -326,7 +331,7 @@ impl ManyRequest {
         Ok(page)
     }
 
-    /// The keys with these `ids`, if its grant covers each of them.
+    /// The keys with these `ids`; `None` unless the grant covers all of them.
     pub(crate) fn covered<R: Rows>(
         &self,
         rows: &R,
@@ -334,11 +339,11 @@ impl ManyRequest {
         ids: &[KeyId],
         at: Timestamp,
     ) -> Result<Option<Vec<KeyRecord>>, StateError> {
-        let terms = Terms { many: self, policy, demands: Demands::of(policy), members, at };
+        let check = GrantCheck { many: self, policy, demands: Demands::of(policy), members, at };
         let mut covered = Vec::new();
         for id in ids {
             match keys::lookup::key(rows, *id)? {
-                Some(key) if is_current(rows, &key)? && terms.omission(rows, &key)?.is_none() => {
+                Some(key) if is_current(rows, &key)? && check.omission(rows, &key)?.is_none() => {
                     covered.push(key)
                 }
                 _ => return Ok(None),
@@ -347,7 +352,7 @@ impl ManyRequest {
         Ok(Some(covered))
     }
 
-    /// Whether `key` was stored, or has moved, since the request was made.
+    /// Whether the request is older than `key`, that is, the key was escrowed or has moved since the request was made.
     pub fn is_older_than<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
         Ok(key.escrowed_at > self.request.asked_at
             || KeySources::read(rows, key.id)?.refiled_at > self.request.asked_index.unwrap_or(0))
@@ -357,8 +362,8 @@ impl ManyRequest {
 /// A key to show, or what is left out and why.
 type Line = Result<KeyId, (Option<KeyId>, Omission)>;
 
-/// What decides whether a grant covers a key.
-struct Terms<'a> {
+/// Checks which keys a grant covers.
+struct GrantCheck<'a> {
     many: &'a ManyRequest,
     policy: &'a Policy,
     demands: Demands<'a>,
@@ -366,16 +371,16 @@ struct Terms<'a> {
     at: Timestamp,
 }
 
-impl Terms<'_> {
-    /// At least one line, and fewer than a page has.
+impl GrantCheck<'_> {
+    /// The lines for `machine`: at least one, and fewer than fit on a page.
     fn lines_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<Vec<Line>, StateError> {
         if !self.members.has(rows, machine)? {
             return Ok(vec![Err((None, Omission::Scope))]);
         }
         let mut current = Vec::new();
-        for known in recent_keys_of(rows, machine)? {
-            if is_current(rows, &known.key)? {
-                current.push(known.key);
+        for recent in recent_keys_of(rows, machine)? {
+            if is_current(rows, &recent.key)? {
+                current.push(recent.key);
             }
         }
         current.order_by_key(|key| Reverse(key.escrowed_at));
@@ -395,7 +400,7 @@ impl Terms<'_> {
         if !self.members.may_decide(rows, key.id)? {
             return Ok(Some(Omission::Scope));
         }
-        // Its own machine is one of these. So the second person has seen every machine that the key opens.
+        // The approver must have seen every computer that the key opens, including the key's own.
         for machine in opened_by(rows, key)? {
             if !self.many.lists(rows, &machine.id)? {
                 return Ok(Some(Omission::Shared));
@@ -412,8 +417,9 @@ impl Terms<'_> {
         })
     }
 
-    /// One person could gather the keys of many machines on a few, or rename one, and ask for those. With the control off, she
-    /// needs no such trick.
+    /// Whether `key` has moved here from a computer or a name that is not on the list. One person could otherwise move
+    /// the keys of many computers to a few, or rename a computer, and request those. Always false if two-person control
+    /// is off, because a single person then needs no such trick.
     fn is_from_elsewhere<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
         for former in KeyPast::of(rows, key.id)?.machines {
             if !self.many.lists(rows, &former)? {
@@ -424,7 +430,8 @@ impl Terms<'_> {
     }
 }
 
-/// Whether `key` may open a built-in drive now. A pending key may: its device confirms it only afterwards.
+/// Whether `key` may open a built-in drive now. A pending key counts, because a device confirms a key only after it has
+/// put it on the drive.
 fn is_current<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(key.kind.opens_volume()
         && matches!(key.state, KeyState::Active | KeyState::Disclosed | KeyState::Pending)

@@ -1,4 +1,4 @@
-//! The machines that names or filters stand for. As for a scope, no report of a device counts.
+//! Selects the computers of a bulk reveal by names or filters. As with a scope, agents' reports have no influence.
 
 use crate::access::credentials::scope::Members;
 use crate::access::names::find_by_name;
@@ -8,19 +8,19 @@ use crate::policy::patterns::{PatternSet, PatternTargets, UNIT_MAX_BYTES, is_of_
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Invalid, MachineId};
 
-/// Machines that one step of a search reads. Writes to the database wait during a step.
+/// Computers that one step of a search reads. Writes to the database wait during a step.
 const STEP_MACHINES: usize = 2_000;
 
-/// Filters on the machines that are not retired.
+/// Selects among the computers that are not retired.
 #[derive(Debug)]
 pub struct Filter {
     members: Members,
-    /// A machine must match each.
+    /// A computer must match all of these.
     patterns: Vec<PatternSet>,
 }
 
 impl Filter {
-    /// The filter for those of `members` that match everything that is not empty.
+    /// The filter for the `members` that match `pattern`, `group` and the OU `unit`. An empty string matches all.
     ///
     /// # Errors
     /// [`Invalid`] for the field `pattern`, `group` or `unit`.
@@ -41,17 +41,17 @@ impl Filter {
         Ok(Self { members: members.narrowed(group, policy)?, patterns })
     }
 
-    /// The matches among the next machines after `after`, and where to go on if there may be more.
+    /// The matches in the next batch of computers after `after`, and where to continue if there may be more.
     pub fn step<R: Rows>(
         &self,
         rows: &R,
         after: Option<&MachineId>,
     ) -> Result<(Vec<MachineId>, Option<MachineId>), StateError> {
         let after = after.map(MachineId::row_key);
-        let read: Vec<MachineRecord> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
-        let next = read.get(STEP_MACHINES - 1).map(|last| last.id.clone());
+        let batch: Vec<MachineRecord> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
+        let next = batch.get(STEP_MACHINES - 1).map(|last| last.id.clone());
         let mut found = Vec::new();
-        for MachineRecord { id, .. } in read {
+        for MachineRecord { id, .. } in batch {
             let (imported, access) =
                 (machines::lookup::inventory(rows, &id)?, crate::access::lookup::access(rows, &id)?);
             let targets = PatternTargets::without_reports(&id, imported.as_ref(), access.as_ref());
@@ -66,16 +66,16 @@ impl Filter {
     }
 }
 
-/// The one of `members` that `name` stands for; `None` if there is none, or several.
+/// The computer among `members` that `name` refers to; `None` if there is none, or several.
 pub fn named<R: Rows>(rows: &R, members: &Members, name: &str) -> Result<Option<MachineId>, StateError> {
     let Ok(name) = MachineId::called(name) else { return Ok(None) };
-    let own = members.over(rows);
-    if machines::lookup::machine(&own, &name)?.is_some() {
+    let scoped = members.over(rows);
+    if machines::lookup::machine(&scoped, &name)?.is_some() {
         return Ok(Some(name));
     }
     let mut found = Vec::new();
-    for id in find_by_name(&own, &name)? {
-        found.extend(machines::lookup::machine(&own, &id)?.map(|machine| machine.id));
+    for id in find_by_name(&scoped, &name)? {
+        found.extend(machines::lookup::machine(&scoped, &id)?.map(|machine| machine.id));
     }
     Ok(found.pop().filter(|_| found.is_empty()))
 }
