@@ -1,10 +1,10 @@
-//! Who gets a key, and which keys need an approval, at feature levels 1 to 11.
+//! Who gets a key at feature levels 1 to 11.
 
 use crate::machines::MachineRecord;
 use crate::policy::document::Policy;
 use crate::values::ids::{Timestamp, UserName};
 
-/// Every user in the machine's list gets all its keys, however old they are.
+/// Every user in the computer's list gets all its keys, however old they are.
 pub(super) fn assigned_since(policy: &Policy, machine: &MachineRecord, user: &UserName) -> Option<Timestamp> {
     policy.domains.have(&machine.users, user).then_some(Timestamp(0))
 }

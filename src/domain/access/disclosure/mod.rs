@@ -1,9 +1,15 @@
-//! The rules of a reveal: who may see which key.
+//! The checks of a reveal: whether a caller may see a key.
 //!
-//! [`decide`] reads the state, the policy and the request, and changes nothing. Apply uses it, and so does a
-//! node that has lost its quorum. The rules are checked in this order, and the first one that fails gives the
-//! answer: role, key, scope, user, kind of secret, limits, approval. The text of a refusal reveals no more about a
-//! key or its machine than the caller may know.
+//! `judge` reads the state, the policy and the request, and changes nothing; [`decide`] is its released form. Apply and
+//! a node that has lost its quorum run the same checks, in this order, and the first one that fails gives the answer:
+//! role, key, scope, user, kind of secret, limits, approval. The check of the user asks the decision
+//! (`access::decision`). The text of a refusal reveals no more about a key or its computer than the caller may know.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`tallies`] | the counts of recent reveals and denials, for the limits |
+//! | `wave` | what the cluster's status shows about bulk reveals and limits |
+//! | `earlier` | who gets a key up to feature level 11 |
 
 mod earlier;
 pub mod tallies;
@@ -40,7 +46,7 @@ use crate::values::ids::{Identity, KeyId, MachineId, Role, Timestamp, UserName};
 use crate::values::refusal::Refusal;
 use crate::values::tally::{DAY_MS, HOUR_MS, Slots};
 
-/// Longest time in which a repeated request shows its key again without a new record, in milliseconds.
+/// How long a repeated request shows its key again without a new audit record, in milliseconds.
 pub const REPEAT_MAX_MS: u64 = 10 * 60 * 1_000;
 
 /// A request to reveal a key.
@@ -50,7 +56,7 @@ pub struct RevealRequest<'a> {
     pub by: &'a Identity,
     /// The key.
     pub key_id: KeyId,
-    /// The user it is for, if named.
+    /// The user whom the key is for, if the caller named one.
     pub user: Option<&'a UserName>,
     /// The reason, without white space around it.
     pub reason: &'a str,
@@ -63,7 +69,7 @@ pub struct RevealRequest<'a> {
 pub enum Disclosure {
     /// The key may be shown.
     Granted(Box<Granted>),
-    /// A second person must approve it first.
+    /// The reveal must be approved first.
     NeedsApproval {
         /// The key.
         key: Box<KeyRecord>,
@@ -74,9 +80,9 @@ pub enum Disclosure {
     Denied {
         /// The reason that the caller is told.
         refusal: Refusal,
-        /// The machine of the key, if the key exists.
+        /// The key's computer, if the key exists.
         machine: Option<MachineId>,
-        /// The caller could not avoid it, so it does not count towards the caller's limits.
+        /// The caller could not have avoided the denial, so it does not count towards the caller's limits.
         is_no_fault: bool,
     },
 }
@@ -86,7 +92,7 @@ pub enum Disclosure {
 pub struct Granted {
     /// The key; its secret is sealed.
     pub key: KeyRecord,
-    /// Its machine.
+    /// The key's computer.
     pub machine: MachineRecord,
     /// The approval that this uses up, if one was needed.
     pub approval: Option<Approval>,
@@ -97,13 +103,13 @@ pub struct Granted {
 pub struct RevealGrounds<'a> {
     /// The policy in force.
     pub policy: &'a Policy,
-    /// The machines that the caller's role reaches.
+    /// The computers that the caller's role may access.
     pub members: Members,
     /// Recent reveals to the caller.
     pub person: RevealTally,
     /// Recent reveals to everybody.
     pub cluster: RevealTally,
-    /// A second person must approve the reveal, whatever the machine.
+    /// The reveal requires approval, whichever computer the key belongs to.
     pub always_approve: bool,
     /// The feature level of the cluster: every member must decide alike.
     pub level: FeatureLevel,
@@ -114,7 +120,7 @@ pub struct RevealGrounds<'a> {
 pub struct RepeatLimit {
     /// When the key was shown.
     pub shown_at: Timestamp,
-    /// The end of the approval that was used for it, if there was one.
+    /// When the approval of the reveal expires, if it had one.
     pub approved_until: Option<Timestamp>,
     /// The version of the policy that allowed it.
     pub policy_version: u64,
@@ -129,8 +135,8 @@ impl RepeatLimit {
             || Mutation::RepeatForEver.is_active()
     }
 
-    /// Whether `asked` is within the limit, and its user still has the assignment that allowed the reveal. The reveal
-    /// was decided by the state at the log index `index`.
+    /// Whether `asked` is within the limit, and its user still has the assignment that allowed the reveal. `index` is
+    /// the log index of the state in which the original reveal was decided.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -145,9 +151,9 @@ impl RepeatLimit {
         {
             return Ok(false);
         }
-        // A replica that lacks the key shows nothing.
+        // A replica that lacks the key cannot show it anyway.
         let Some(key) = keys::lookup::key(rows, asked.key_id)? else { return Ok(true) };
-        // The key of a lost machine is shown only with an approval.
+        // The key of a lost computer is shown only with an approval, and never in self-service.
         if is_lost(rows, &key)? && (self.approved_until.is_none() || asked.by.role == Role::SelfService) {
             return Ok(false);
         }
@@ -158,7 +164,8 @@ impl RepeatLimit {
 }
 
 impl RevealRequest<'_> {
-    /// The user whose assignment the request needs, if its role needs one.
+    /// The user who must be assigned to the computer: the caller in self-service, or the named user if the role needs
+    /// one.
     fn beneficiary(&self) -> Option<UserName> {
         self.by.user().or_else(|| self.user.filter(|_| must_name_user(self.by.role)).cloned())
     }
@@ -179,9 +186,9 @@ pub fn assigned_since<R: Rows>(
     if legacy::NO_ASSIGNMENTS.holds(rows)? {
         return Ok(earlier::assigned_since(policy, &machine, user));
     }
-    let (rights, key) = (Computer::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
+    let (computer, key) = (Computer::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
     let names = UserNames::of(rows, &policy.domains, user)?;
-    Ok(rights.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
+    Ok(computer.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
 }
 
 /// Why `user` does or does not get `key`.
@@ -206,10 +213,10 @@ pub fn reason_for<R: Rows>(
     Computer::read(rows, &machine, at)?.reason(rows, &names, &key)
 }
 
-/// Decides about a reveal. A denial comes with its rule, unless the key does not exist.
+/// Decides a reveal. A refusal comes with the [`Denial`] that caused it, unless it says that the key does not exist.
 ///
 /// # Errors
-/// [`StateError`] if the storage fails or the machine of a key is not there.
+/// [`StateError`] if the storage fails or the computer of a key is missing.
 #[doc(hidden)]
 pub fn judge<R: Rows>(
     rows: &R,
@@ -221,8 +228,8 @@ pub fn judge<R: Rows>(
     Ok((decision, denial.filter(|_| is_denied)))
 }
 
-/// As [`judge`]. If `is_escalated`, a denial that a second person can overrule becomes a need for approval. Such a need comes with
-/// that denial.
+/// Like [`judge`]. If `is_escalated`, a denial that an approver can overrule becomes [`Disclosure::NeedsApproval`],
+/// which is returned together with that denial.
 pub(crate) fn judge_or_escalate<R: Rows>(
     rows: &R,
     grounds: &RevealGrounds<'_>,
@@ -234,11 +241,11 @@ pub(crate) fn judge_or_escalate<R: Rows>(
         let is_no_fault = denial == Denial::NoUsers;
         Ok((Disclosure::Denied { refusal: denial.into(), machine, is_no_fault }, Some(denial)))
     };
-    let may = allows(role, Operation::Recover);
+    let may_recover = allows(role, Operation::Recover);
     let Some(key) = rows.row::<KeyRecord>(&asked.key_id.row_key())? else {
-        // An end user or a limited desk must not learn whether somebody else's key exists.
+        // An end user or a help desk with a limited scope must not learn whether somebody else's key exists.
         return match role {
-            _ if !may => denied(Denial::Role(role), None),
+            _ if !may_recover => denied(Denial::Role(role), None),
             _ if grounds.members.is_limited() => denied(Denial::NotInGroups, None),
             Role::SelfService => denied(Denial::NotYourMachine, None),
             _ => {
@@ -257,26 +264,28 @@ pub(crate) fn judge_or_escalate<R: Rows>(
     let approval = rows.row::<Approval>(&Approval::row_key(key.id, &asked.by.person()))?;
     let approval = approval.filter(|approval| approval_matches(approval, asked));
     let overruled = approval.as_ref().map(|approval| approval.overrules(rows)).transpose()?.flatten();
-    let is_asked = |denial: Denial| {
-        denial.can_be_overruled() && (is_escalated || overruled.is_some_and(|own| own.covers(denial)))
+    // Whether the caller asks an approver to overrule `denial`, now or in the stored request.
+    let is_appealed = |denial: Denial| {
+        denial.can_be_overruled() && (is_escalated || overruled.is_some_and(|earlier| earlier.covers(denial)))
     };
-    let of_user = (may && must_name_user(role) && !is_assigned)
+    let user_denial = (may_recover && must_name_user(role) && !is_assigned)
         .then(|| deny_named_user(grounds.level, &machine, asked, reason));
-    // That refusal points to the advanced desk, and the caller may be a removed user whose name was mistyped.
-    let of_user = match of_user {
+    // `NoUsers` refers the caller to the advanced help desk. Avoid that if an officer has removed a user, because the
+    // person who wants the key may be that user, with a mistyped name.
+    let user_denial = match user_denial {
         Some(Denial::NoUsers) if has_removed_user(rows, &machine)? => {
             Some(asked.user.map_or(Denial::NoUserNamed(role), |_| Denial::WrongUser(role)))
         }
         other => other,
     };
-    if let Some(denial) = of_user.filter(|denial| !is_asked(*denial)) {
+    if let Some(denial) = user_denial.filter(|denial| !is_appealed(*denial)) {
         return denied(denial, Some(machine.id));
     }
-    // Naming another user does not help an end user.
+    // An end user cannot get a key by naming another user.
     let names_another = asked.user.is_some_and(|user| Some(user) != asked.by.user().as_ref());
     let is_controlled = approvals::is_on(rows)?;
     let limit = check_limits(grounds, is_controlled, asked.at).err();
-    let denial = if !may {
+    let denial = if !may_recover {
         Some(Denial::Role(role))
     } else if role == Role::SelfService && (!is_assigned || names_another) {
         Some(Denial::NotYourMachine)
@@ -285,20 +294,21 @@ pub(crate) fn judge_or_escalate<R: Rows>(
     } else if !grounds.policy.allows_kind(role, key.kind) {
         Some(Denial::Kind(role, key.kind))
     } else {
-        limit.filter(|limit| !is_controlled && !is_asked(*limit))
+        // Under two-person control, a reveal beyond the limit requires approval instead of being denied.
+        limit.filter(|limit| !is_controlled && !is_appealed(*limit))
     };
     if let Some(denial) = denial {
         return denied(denial, Some(key.machine));
     }
-    let cause = of_user.or(limit);
+    let cause = user_denial.or(limit);
     if cause.is_none()
         && !grounds.always_approve
         && !needs_second_person_under(rows, (grounds.policy, grounds.level), &key, asked.at)?
     {
         return Ok((Disclosure::Granted(Box::new(Granted { key, machine, approval: None })), None));
     }
-    // Whoever has approved the key for its user has not approved it for somebody else.
-    let approval = approval.filter(|_| of_user.is_none() || overruled == of_user);
+    // An approval that was given for an assigned user does not cover somebody who is not assigned.
+    let approval = approval.filter(|_| user_denial.is_none() || overruled == user_denial);
     Ok(match approval {
         Some(approval) if grounds.policy.grants(&approval) => {
             (Disclosure::Granted(Box::new(Granted { key, machine, approval: Some(approval) })), None)
@@ -307,7 +317,7 @@ pub(crate) fn judge_or_escalate<R: Rows>(
     })
 }
 
-/// The denial for a key that opens a machine outside `members`.
+/// The denial for a key that opens a computer outside `members`.
 fn check_scope<R: Rows>(rows: &R, members: &Members, key: &KeyRecord) -> Result<Option<Denial>, StateError> {
     if !members.is_limited() {
         return Ok(None);
@@ -324,8 +334,8 @@ fn check_scope<R: Rows>(rows: &R, members: &Members, key: &KeyRecord) -> Result<
 }
 
 impl Members {
-    /// Whether the scope includes every machine that a key opens. Only then may an approver with this scope decide
-    /// about it.
+    /// Whether the scope includes every computer that a key opens. Only then may an approver with this scope decide a
+    /// request for the key.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -340,7 +350,9 @@ impl Members {
 fn has_removed_user<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<bool, StateError> {
     let access = lookup::access(rows, &machine.id)?;
     Ok(!legacy::RIGHTS_BY_NAME.holds(rows)?
-        && access.is_some_and(|access| access.assignments.iter().any(|own| own.ended_by_officer().is_some())))
+        && access.is_some_and(|access| {
+            access.assignments.iter().any(|assignment| assignment.ended_by_officer().is_some())
+        }))
 }
 
 /// Whether `approval` is for this request. The reason and the user must be the same, since they were approved
@@ -352,7 +364,8 @@ pub(crate) fn approval_matches(approval: &Approval, asked: &RevealRequest<'_>) -
         && approval.reason == asked.reason
 }
 
-/// Denies a request that names no user who gets the key. The refusal says why the named user does not, and nothing of others.
+/// The denial for a request that names no user who gets the key. It says why the named user does not get it, and
+/// nothing about other users.
 fn deny_named_user(
     level: FeatureLevel,
     machine: &MachineRecord,

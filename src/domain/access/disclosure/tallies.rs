@@ -1,4 +1,4 @@
-//! The recent reveals and denials of a person, for their limits.
+//! Counts of recent reveals and denials, which the rate limits are checked against.
 
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +33,7 @@ pub struct DenialTally {
     pub person: String,
     /// How many were audited, by time.
     pub slots: Slots,
-    /// How many came after them and were not audited.
+    /// How many further denials exceeded the limit and were not audited.
     pub unrecorded: u64,
 }
 

@@ -1,4 +1,5 @@
-//! What the status says about reveals of many keys.
+//! What the cluster's status shows about [bulk reveals](crate::access::approvals::many), the key rotations that follow
+//! them, and the reveal limits that have been reached.
 
 use std::collections::BTreeMap;
 
@@ -19,22 +20,23 @@ use crate::values::tally::{DAY_MS, Slots};
 
 /// Most grants that are remembered.
 pub(crate) const GRANTS_MAX: usize = 64;
-/// For so many days after its last key, the rotations of a wave are counted.
+/// For how many days after the last bulk reveal the status counts the rotations that are due.
 const FOLLOWED_DAYS: u64 = 7;
-/// Most people whose limits are looked at.
+/// Most people whose limits are checked.
 const PEOPLE_MAX: usize = 10_000;
-/// Machines that one step of a count reads.
+/// Computers that one step of [`count_rotations`] reads.
 pub const STEP_MACHINES: usize = 10_000;
 
-/// The recent reveals of many keys.
+/// The recent bulk reveals.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wave {
     /// One count for each key.
     pub shown: Slots,
-    /// When the last one was shown.
+    /// When the last key was shown.
     pub last_at: Option<Timestamp>,
-    /// The newest grants, with their second persons. A key from a journal may go on record after its request has ended.
+    /// The newest granted requests, with their approvers. A reveal that a node journalled without a quorum may be
+    /// audited after its request has ended.
     pub grants: Vec<(RequestId, Identity)>,
 }
 
@@ -43,7 +45,7 @@ impl AddedRow for Wave {
 }
 
 impl Wave {
-    /// That of the cluster, which may be empty.
+    /// The cluster's row, or an empty one.
     pub fn of<R: Rows>(rows: &R) -> Result<Self, StateError> {
         Ok(Self::read(rows, ONLY_ROW)?.unwrap_or_default())
     }
@@ -53,24 +55,25 @@ impl Wave {
         self.shown.within(DAY_MS, at)
     }
 
-    /// Whether its rotations are still worth counting.
+    /// Whether the last bulk reveal is recent enough for the status to count the rotations that are due.
     pub fn is_recent(&self, at: Timestamp) -> bool {
         self.last_at.is_some_and(|last| at.0 < last.0.saturating_add(FOLLOWED_DAYS * DAY_MS))
     }
 }
 
-/// How many of the next machines after `after` are due for a rotation, and where to go on if there may be more.
+/// How many computers in the next batch after `after` are due for a rotation, and where to continue if there may be
+/// more.
 pub fn count_rotations<R: Rows>(
     rows: &R,
     after: Option<&MachineId>,
 ) -> Result<(u64, Option<MachineId>), StateError> {
     let after = after.map(MachineId::row_key);
-    let read: Vec<MachineRecord> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
-    let due = read.iter().filter(|machine| machine.rotation_owed_since.is_some()).count();
-    Ok((due as u64, read.get(STEP_MACHINES - 1).map(|last| last.id.clone())))
+    let batch: Vec<MachineRecord> = rows.rows(&[], after.as_deref(), STEP_MACHINES)?;
+    let due = batch.iter().filter(|machine| machine.rotation_owed_since.is_some()).count();
+    Ok((due as u64, batch.get(STEP_MACHINES - 1).map(|last| last.id.clone())))
 }
 
-/// The limits of reveals that are reached at the time `at`, a sentence each. They name nobody.
+/// One sentence for each reveal limit that is reached at the time `at`. The sentences name no person.
 pub fn limits_reached<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<String>, StateError> {
     let (policy, is_controlled) = (policy::lookup::policy(rows)?, approvals::is_on(rows)?);
     let level = features::feature_level(rows)?;
@@ -88,16 +91,16 @@ pub fn limits_reached<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<String>, S
         Some((format!("{limit} keys {period}"), again))
     };
     let none = || RevealTally::none(None);
-    let of_all =
+    let cluster_limit =
         reached(none(), rows.row(&RevealTally::row_key(None))?.unwrap_or_else(|| RevealTally::none(None)));
-    let mut sentences = Vec::from_iter(of_all.map(|(limit, again)| {
+    let mut sentences = Vec::from_iter(cluster_limit.map(|(limit, again)| {
         format!("the limit of {limit} for everybody together is reached, until {again}")
     }));
     if is_controlled || policy.limits.person_per_hour.or(policy.limits.person_per_day).is_some() {
         let mut people: BTreeMap<String, u64> = BTreeMap::new();
         let tallies: Vec<RevealTally> = rows.rows(&[], None, PEOPLE_MAX)?;
-        let own = tallies.into_iter().filter(|tally| tally.person.is_some());
-        for (limit, _) in own.filter_map(|tally| reached(tally, none())) {
+        let personal = tallies.into_iter().filter(|tally| tally.person.is_some());
+        for (limit, _) in personal.filter_map(|tally| reached(tally, none())) {
             *people.entry(limit).or_default() += 1;
         }
         sentences.extend(people.into_iter().map(|(limit, count)| match count {
