@@ -1,5 +1,5 @@
-//! The marks on single keys of a machine: proved, withheld, confirmed, shared, closed and reused. They follow a key to
-//! another id or machine.
+//! What a computer records about each of its keys: whether the key is proved, withheld, confirmed, shared, closed or
+//! reused. [`MachineAccess`] explains these marks. They follow a key that gets a new ID or moves to another computer.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,13 @@ use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
 
-/// Most archived keys that are read for a first report, or for a change of owner in an import.
+/// Most archived keys that are read for a computer's first report, or for a change of owner in an import.
 pub(super) const ARCHIVED_KEYS_READ_MAX: usize = KEYS_PER_MACHINE_MAX;
-/// Most replaced keys that are remembered as in use; the oldest is forgotten first.
+/// Most replaced keys that are remembered as being in use again. The oldest is forgotten first.
 const USED_AGAIN_MAX: usize = 64;
 
 impl Computer {
-    /// Gives the marks of the key `old` to the id `new`.
+    /// Moves the marks of a key from its `old` ID to its `new` one.
     pub(crate) fn rename_key(&mut self, old: KeyId, new: KeyId) {
         self.released.rename_key(old, new);
         self.usage.rename_key(old, new);
@@ -27,9 +27,9 @@ impl Computer {
 }
 
 impl Usage {
-    /// Gives the marks of the key `old` to the id `new`.
+    /// Moves the marks of a key from its `old` ID to its `new` one.
     fn rename_key(&mut self, old: KeyId, new: KeyId) {
-        let learnt = self.installations.iter_mut().flat_map(|own| &mut own.learnt);
+        let learnt = self.installations.iter_mut().flat_map(|installation| &mut installation.learnt);
         let locked = self.locked.iter_mut().map(|locked| &mut locked.key_id);
         let doubted = self.renames.accepted.iter_mut().chain(&mut self.renames.unsorted);
         learnt.chain(locked).chain(doubted).filter(|key| **key == old).for_each(|key| *key = new);
@@ -42,6 +42,7 @@ impl MachineAccess {
         self.closed_keys.retain(|closed| closed.key_id != key);
     }
 
+    /// Closes a key that has left the computer. Assignments that begin at the time `at` or later do not grant it.
     pub(crate) fn close(&mut self, key_id: KeyId, at: Timestamp) {
         self.add_closed_key(ClosedKey { key_id, at, by_import: false });
     }
@@ -53,8 +54,8 @@ impl MachineAccess {
         }
     }
 
-    /// If more than [`KEYS_PER_MACHINE_MAX`] keys are closed, forgets those that have left the machine or are archived.
-    /// Later owners [still do not get](Self::holders_of_any) an archived key.
+    /// If more than [`KEYS_PER_MACHINE_MAX`] keys are closed, forgets those that have moved to another computer or are
+    /// archived. Later owners [still do not get](Self::holders_of_any) an archived key.
     pub(crate) fn bound_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
         if self.closed_keys.len() > KEYS_PER_MACHINE_MAX {
             let index: Vec<MachineKey> =
@@ -65,43 +66,43 @@ impl MachineAccess {
         Ok(())
     }
 
-    /// Stops withholding the keys that an authoritative device has proved.
+    /// Stops withholding the keys that the device `id` has proved. The device must be authoritative.
     pub(crate) fn release_keys_of(&mut self, id: Option<DeviceId>) {
         if let Some(device) = self.devices.iter().find(|device| Some(device.id) == id) {
             self.withheld.retain(|key| !device.proved.contains(key));
         }
     }
 
-    /// Keeps `keys` from all users but those of the devices that have proved them.
+    /// Withholds `keys` from everybody except the users of the devices that have proved them.
     pub(crate) fn withhold(&mut self, keys: &[KeyId]) {
         self.withheld.retain(|key| !keys.contains(key));
         self.withheld.extend(keys);
         self.withheld.drain(..self.withheld.len().saturating_sub(WITHHELD_MAX));
     }
 
-    /// Stops withholding `key` if it [has no sender](Self::is_withheld_without_sender), and returns whether that was
-    /// so.
+    /// Stops withholding `key` if it [has no sender](Self::is_withheld_without_sender). Returns whether it was
+    /// released.
     pub(crate) fn release_if_without_sender(&mut self, key: KeyId) -> bool {
         let is_withheld_without_sender = self.is_withheld_without_sender(key);
         self.withheld.retain(|withheld| !is_withheld_without_sender || *withheld != key);
         is_withheld_without_sender
     }
 
-    /// Notes that `device` has sent the secret of `key`.
+    /// Marks an imported `key` as confirmed, if the `device` that has sent its secret is authoritative.
     pub(crate) fn confirm(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
         if self.is_authoritative(device) && key.escrowed_by.role == Role::Importer {
             remember_key(&mut self.confirmed, key.id);
         }
     }
 
-    /// Notes that a device uses `key`, although another key has replaced it at some time.
+    /// Records that a device uses `key`, although another key had replaced it.
     pub(crate) fn note_reuse(&mut self, key: KeyId, now: Timestamp) {
         self.used_again.retain(|(old, _)| *old != key);
         self.used_again.push((key, now));
         self.used_again.drain(..self.used_again.len().saturating_sub(USED_AGAIN_MAX));
     }
 
-    /// Gives the marks of the key `old` to the id `new`.
+    /// Moves the marks of a key from its `old` ID to its `new` one.
     pub(crate) fn rename_key(&mut self, old: KeyId, new: KeyId) {
         let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
         let listed = proofs.chain([&mut self.withheld, &mut self.confirmed, &mut self.shared]).flatten();
@@ -110,15 +111,17 @@ impl MachineAccess {
         listed.chain(closed).chain(used).filter(|key| **key == old).for_each(|key| *key = new);
     }
 
-    /// Forgets the proofs of a key that goes to another machine, since its id may come back with another secret. Its
-    /// restrictions stay, in case the move is undone.
+    /// Forgets the proofs of a key that moves to another computer, because its ID may come back with a different
+    /// secret. The key stays withheld or closed, in case the move is undone.
     pub(crate) fn forget_proofs_of(&mut self, key: KeyId) {
         let proofs = self.devices.iter_mut().map(|device| &mut device.proved);
-        proofs.chain([&mut self.confirmed, &mut self.shared]).for_each(|keys| keys.retain(|own| *own != key));
+        proofs
+            .chain([&mut self.confirmed, &mut self.shared])
+            .for_each(|keys| keys.retain(|marked| *marked != key));
     }
 
-    /// Withholds or closes `key` here if `other` does, which is another record of the same computer. A merge moves the
-    /// keys first, and the rest of `other` only at its end.
+    /// Withholds or closes `key` if it is withheld or closed in `other`, another record of the same computer. This is
+    /// needed because a merge moves the keys first, and the rest of `other` only at the end.
     pub(crate) fn copy_restrictions(&mut self, other: &Self, key: KeyId) {
         if other.withheld.contains(&key) {
             self.withhold(&[key]);

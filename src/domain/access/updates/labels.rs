@@ -1,7 +1,7 @@
-//! The serial number of a machine, the state of its TPM, its organisational unit, and every name that it has had.
+//! Updates a computer's labels: its serial number, the state of its TPM, its OU, and every name that it has had.
 //!
-//! A serial number tells two machines of one name apart. It alone never joins two names: cloned virtual machines and cheap
-//! boards share their serial numbers.
+//! A serial number distinguishes two computers with the same name. It is never enough to merge two names, because
+//! cloned virtual machines and cheap mainboards share serial numbers.
 
 use crate::access::computer::Computer;
 use crate::access::records::labels::{MachineLabel, NAMES_MAX, has, is_same};
@@ -17,15 +17,16 @@ use crate::values::typed::lower;
 impl Computer {
     /// Whether a `label` from `device` would change anything.
     pub fn is_new_label(&self, device: Option<DeviceId>, label: &MachineLabel) -> bool {
-        let stated = self.usage.of(device).filter(|_| device.is_some()).map(|own| &own.serial);
-        let is_own_name =
+        let stated =
+            self.usage.of(device).filter(|_| device.is_some()).map(|installation| &installation.serial);
+        let is_known_id =
             self.former_ids.iter().chain([&self.machine]).any(|id| id.has_host_of(&label.machine));
         self.released.is_new_label(device, label)
-            || (device.is_none() && !is_own_name && self.is_called(label.machine.as_str()))
+            || (device.is_none() && !is_known_id && self.is_called(label.machine.as_str()))
             || (label.serial.is_some() && stated.is_some_and(|stated| *stated != label.serial))
     }
 
-    /// Notes the `serial` that `device` or an import states. Returns whether it replaces the machine's.
+    /// Records the `serial` that `device` or an import states. Returns whether it should replace the computer's.
     pub(crate) fn note_serial(
         &mut self,
         device: Option<DeviceId>,
@@ -38,9 +39,10 @@ impl Computer {
         if device.is_some() {
             self.usage.entry(device).serial = Some(serial.clone());
         }
-        let is_new = self.serial.as_ref().is_none_or(|known| !is_same(known, serial));
+        let is_new = self.serial.as_ref().is_none_or(|stored| !is_same(stored, serial));
         if is_import {
-            // An inventory may have the old mainboard for a long time.
+            // An inventory may list the serial number of a replaced mainboard for a long time. So once a device has
+            // changed the number, imports are ignored until one of them has the new number.
             self.usage.listed_serial.take_if(|_| !is_new);
             return is_new && self.usage.listed_serial.is_none();
         }
@@ -74,7 +76,7 @@ impl MachineAccess {
     pub(crate) fn accepts_serial(&self, device: Option<DeviceId>, serial: &MachineId) -> bool {
         match &self.serial {
             None => self.is_authoritative(device),
-            Some(known) => self.is_trusted(device) && !is_same(known, serial),
+            Some(stored) => self.is_trusted(device) && !is_same(stored, serial),
         }
     }
 
@@ -82,15 +84,15 @@ impl MachineAccess {
         self.is_new_name(name) && (self.is_authoritative(device) || !has(&self.claimed_names, name))
     }
 
-    /// Adds a name that a device gives the machine while it is not authoritative.
+    /// Adds a name that a device reports for the computer while the device is not authoritative.
     pub(crate) fn claim_name(&mut self, name: &str) {
         if self.is_new_name(name) && !has(&self.claimed_names, name) {
             self.claimed_names.push(name.to_owned());
         }
     }
 
-    /// Moves the machine to `unit`. A former unit that needs approvals is remembered, so that an import cannot lift
-    /// that rule.
+    /// Moves the computer to the OU `unit`. If the former OU requires approval, it is remembered, so that an import
+    /// cannot lift that requirement by moving the computer.
     pub(crate) fn move_to(&mut self, unit: &str, policy: &Policy) {
         let former = std::mem::replace(&mut self.unit, unit.to_owned());
         if former != unit && policy.guards_unit(&former) {
@@ -98,14 +100,14 @@ impl MachineAccess {
         }
     }
 
-    /// Adds a former unit. The oldest ones stay, so that no series of moves can push them out.
+    /// Adds a former OU. When the list is full the oldest entries stay, so that repeated moves cannot push them out.
     pub(super) fn remember_unit(&mut self, unit: &str) {
         if !unit.is_empty() && !has(&self.former_units, unit) && self.former_units.len() < NAMES_MAX {
             self.former_units.push(unit.to_owned());
         }
     }
 
-    /// Adds a name of the machine.
+    /// Adds a name of the computer.
     pub(crate) fn note_name(&mut self, name: &str) {
         if Mutation::ForgetFormerNames.is_active() && !name.is_empty() {
             self.names.clear();
@@ -119,19 +121,20 @@ impl MachineAccess {
         !name.is_empty() && lower(self.machine.as_str()) != lower(name) && !has(&self.names, name)
     }
 
-    /// Drops names beyond the bound, and returns them. A device cannot leave a group by renaming itself often.
+    /// Drops the names that exceed the limit, and returns those dropped from `names`. Names that the policy matches are
+    /// dropped last, so that a device cannot leave a group by renaming itself many times.
     pub(crate) fn bound_names(&mut self, policy: &Policy) -> Vec<String> {
-        let listed = PatternSet::new(policy.patterns());
-        bound(&mut self.claimed_names, &listed);
-        bound(&mut self.names, &listed)
+        let patterns = PatternSet::new(policy.patterns());
+        drop_excess_names(&mut self.claimed_names, &patterns);
+        drop_excess_names(&mut self.names, &patterns)
     }
 }
 
-fn bound(names: &mut Vec<String>, listed: &PatternSet) -> Vec<String> {
+fn drop_excess_names(names: &mut Vec<String>, patterns: &PatternSet) -> Vec<String> {
     let excess = names.len().saturating_sub(NAMES_MAX);
-    // The first name is most often that of an import.
+    // Keep the first name, which usually comes from an import.
     let spare =
-        names.extract_if(names.len().min(1).., |name| !listed.matches(&PatternTargets::of_name(name)));
+        names.extract_if(names.len().min(1).., |name| !patterns.matches(&PatternTargets::of_name(name)));
     let mut dropped: Vec<String> = spare.take(excess).collect();
     dropped.extend(names.drain(names.len().min(NAMES_MAX)..));
     dropped

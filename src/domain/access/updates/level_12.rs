@@ -1,5 +1,5 @@
-//! The rules of feature level 12. Rights hang on the name of a machine: the last user who was seen never lapses, a trusted
-//! device gives all keys, and a new device or serial number ends every assignment.
+//! The updates of feature level 12, where access depends only on a computer's name: the user who was seen last never
+//! expires, the users of a trusted device get all keys, and a new device or serial number ends every assignment.
 
 use super::agent::sign_ins::{Call, Sighting};
 use crate::access::computer::level_12::SAME_REPORT_MS;
@@ -13,13 +13,13 @@ use crate::machines::reported::record::in_order;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, Identity, KeyId, Timestamp, UserName};
 
-/// Most assignments from devices that chose their own names. Such a device must not push the other assignments out.
+/// Most assignments from devices that chose their own names, so that such a device cannot push out the others.
 const SELF_NAMED_MAX: usize = ASSIGNMENTS_MAX / 2;
 
 impl MachineAccess {
     pub(crate) fn note_users_by_name(&mut self, sighting: Sighting<'_>, now: Timestamp) {
         let Sighting { device, users, at, call, .. } = sighting;
-        // An escrow names one user of perhaps several. It is the whole statement only of a device that sends no reports.
+        // An escrow names only one of perhaps several users. It is taken as complete only if there are no reports.
         let is_escrow = matches!(call, Call::NewKey | Call::StoredKey);
         if matches!(call, Call::Report(_)) || (is_escrow && self.reporter.is_none()) {
             self.note_omitted_users(device, users);
@@ -32,25 +32,25 @@ impl MachineAccess {
         }
     }
 
-    /// Notes that `device` saw `user` at the time `seen`. The cluster learns of it at the time `now`.
+    /// Records that `device` saw `user` at the time `seen`. The cluster learns of it at the time `now`.
     fn note_user(&mut self, device: Option<DeviceId>, user: &UserName, seen: Timestamp, now: Timestamp) {
         if !self.may_assign(device, user) {
             return;
         }
         let source = AssignedBy::Device(device);
-        match self.assignments.iter_mut().rfind(|own| own.user == *user && own.source == source) {
-            Some(own) if own.end.is_none() => {
-                own.extend_to(seen);
-                (own.user, own.is_still_named) = (user.clone(), true);
+        match self.assignments.iter_mut().rfind(|old| old.user == *user && old.source == source) {
+            Some(old) if old.end.is_none() => {
+                old.extend_to(seen);
+                (old.user, old.is_still_named) = (user.clone(), true);
             }
             // The device only repeats what was known when the assignment ended.
-            Some(own) if seen <= own.last && !matches!(own.end, Some((_, EndCause::DeviceGone))) => {}
+            Some(old) if seen <= old.last && !matches!(old.end, Some((_, EndCause::DeviceGone))) => {}
             _ => self.assignments.push(Assignment::new(user.clone(), source, seen, now)),
         }
     }
 
-    /// As [`MachineAccess::note_user`], for a report that arrives after a newer one. It assigns no user whose
-    /// assignment has ended.
+    /// Like [`MachineAccess::note_user`], for a report that arrives after a newer one. Such a report does not reassign
+    /// a user whose assignment has ended.
     fn note_user_of_late_report(
         &mut self,
         device: Option<DeviceId>,
@@ -58,14 +58,14 @@ impl MachineAccess {
         seen: Timestamp,
         now: Timestamp,
     ) {
-        let latest = self.assignments.iter().rfind(|own| own.user == *user && !own.is_undone());
-        if seen >= self.new_volume_at && latest.is_none_or(|own| own.end.is_none()) {
+        let latest = self.assignments.iter().rfind(|old| old.user == *user && !old.is_undone());
+        if seen >= self.new_volume_at && latest.is_none_or(|old| old.end.is_none()) {
             self.note_user(device, user, seen, now);
         }
     }
 
-    /// Notes that `device` has left out everybody but `users`. If it names one of the others later, an earlier removal
-    /// no longer blocks that.
+    /// Records that `device` no longer names anybody but `users`. If it names one of the others again later, an earlier
+    /// removal by an officer no longer blocks that user.
     fn note_omitted_users(&mut self, device: Option<DeviceId>, users: &[UserName]) {
         let is_authoritative = self.is_authoritative(device);
         for other in
@@ -77,61 +77,69 @@ impl MachineAccess {
         }
     }
 
-    /// As [`MachineAccess::end`], and also ends the other names under which a device last reported the same Windows
-    /// account. Otherwise a removed user would keep the keys under a UPN or SID that is not linked yet. This links
-    /// no names: it only takes rights away, so a device gains nothing by it.
+    /// Like [`MachineAccess::end`], but also ends the assignments under the other names that a device last reported for
+    /// the same Windows account. Otherwise a removed user would keep the keys under a UPN or SID that is not linked
+    /// yet. This does not link the names. It only takes access away, so a device gains nothing by reporting false ones.
     pub(crate) fn end_with_names_of_report(
         &mut self,
         at: Timestamp,
         cause: EndCause,
-        ends: impl Fn(&Assignment) -> bool,
+        should_end: impl Fn(&Assignment) -> bool,
     ) {
         let mut others: Vec<Assignment> = Vec::new();
-        for own in self.current().filter(|own| matches!(own.source, AssignedBy::Device(_)) && ends(own)) {
-            let is_beside = |other: &&Assignment| {
-                other.source == own.source && other.last.0.abs_diff(own.last.0) <= SAME_REPORT_MS
+        for ending in self
+            .current()
+            .filter(|ending| matches!(ending.source, AssignedBy::Device(_)) && should_end(ending))
+        {
+            let is_in_same_report = |other: &&Assignment| {
+                other.source == ending.source && other.last.0.abs_diff(ending.last.0) <= SAME_REPORT_MS
             };
-            let reported: Vec<&Assignment> = self.current().filter(is_beside).collect();
-            let sids = reported.iter().filter(|one| one.user.is_sid()).count();
+            let reported: Vec<&Assignment> = self.current().filter(is_in_same_report).collect();
+            let sids = reported.iter().filter(|other| other.user.is_sid()).count();
             if sids == 1 && reported.len() <= ACCOUNT_NAMES_MAX {
                 others.extend(reported.into_iter().cloned());
             }
         }
-        self.end(at, cause, |own| ends(own) || others.contains(own));
+        self.end(at, cause, |old| should_end(old) || others.contains(old));
     }
 
-    /// Drops assignments beyond the bounds: the least important first, and of those the oldest.
+    /// Drops the assignments that exceed the limits: the least important first, and of those the oldest.
     pub(crate) fn bound_by_name(&mut self) {
-        let is_self_named = |access: &Self, own: &Assignment| !access.is_trusted(own.source.device());
+        let is_self_named =
+            |access: &Self, assignment: &Assignment| !access.is_trusted(assignment.source.device());
         while self.assignments.len() > SELF_NAMED_MAX {
             let only_self_named =
-                self.assignments.iter().filter(|own| is_self_named(self, own)).count() > SELF_NAMED_MAX;
+                self.assignments.iter().filter(|assignment| is_self_named(self, assignment)).count()
+                    > SELF_NAMED_MAX;
             if !only_self_named && self.assignments.len() <= ASSIGNMENTS_MAX {
                 return;
             }
-            let weight = |own: &Assignment| match &own.source {
-                AssignedBy::Officer(_) if own.end.is_none() => 3,
-                _ if own.is_blocked_by_officer() => 2,
-                _ if own.end.is_some() || is_self_named(self, own) => 0,
+            let weight = |assignment: &Assignment| match &assignment.source {
+                AssignedBy::Officer(_) if assignment.end.is_none() => 3,
+                _ if assignment.is_blocked_by_officer() => 2,
+                _ if assignment.end.is_some() || is_self_named(self, assignment) => 0,
                 _ => 1,
             };
-            let all = self.assignments.iter().enumerate();
-            let least = all
-                .filter(|(_, own)| !only_self_named || is_self_named(self, own))
-                .min_by_key(|(_, own)| (weight(own), own.end.is_none(), own.last, own.user.folded()));
+            let candidates = self.assignments.iter().enumerate();
+            let least = candidates
+                .filter(|(_, assignment)| !only_self_named || is_self_named(self, assignment))
+                .min_by_key(|(_, assignment)| {
+                    (weight(assignment), assignment.end.is_none(), assignment.last, assignment.user.folded())
+                });
             let Some((place, _)) = least else { return };
             self.assignments.remove(place);
         }
     }
 
-    /// Notes that `device` has stored a new key.
+    /// Records that `device` has escrowed a new key.
     pub(crate) fn note_new_key_by_name(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
         let is_authoritative = self.is_authoritative(device);
-        if let Some(known) = self.devices.iter_mut().find(|known| Some(known.id) == device) {
-            // A fleet key calls under a serial number. If one of its keys already goes to the users, this is their Mac.
-            let is_known = known.is_fleet() && known.proved.iter().any(|own| !self.withheld.contains(own));
-            remember_key(&mut known.proved, key.id);
-            if !is_authoritative && !is_known {
+        if let Some(sender) = self.devices.iter_mut().find(|sender| Some(sender.id) == device) {
+            // A fleet key calls under a serial number. If the users already get one of its keys, this is their Mac.
+            let is_users_mac =
+                sender.is_fleet() && sender.proved.iter().any(|proved| !self.withheld.contains(proved));
+            remember_key(&mut sender.proved, key.id);
+            if !is_authoritative && !is_users_mac {
                 self.withhold(&[key.id]);
             }
         }
@@ -141,7 +149,7 @@ impl MachineAccess {
         self.request_volume_check();
     }
 
-    /// Notes that a new computer has taken the machine's name. Closes the `keys` of the old one, and ends all
+    /// Records that a new computer has taken over this name. Closes the old computer's `keys`, and ends all
     /// assignments.
     pub(crate) fn replace_computer(&mut self, keys: Vec<KeyId>, now: Timestamp) {
         let system = self.system_volume.take().map(|system| system.keys).unwrap_or_default();
@@ -150,7 +158,7 @@ impl MachineAccess {
         (self.new_volume_at, self.reporter) = (now, None);
     }
 
-    /// Notes that `device` has sent the secret of `key`, which is one of the stored `keys`.
+    /// Records that `device` has sent the secret of `key`, which is one of the escrowed `keys`.
     pub(crate) fn note_resent_key_by_name<R: Rows>(
         &mut self,
         rows: &R,
@@ -159,27 +167,27 @@ impl MachineAccess {
         keys: &[MachineKeyState],
     ) -> Result<(), StateError> {
         let (is_trusted, copies) = (self.is_trusted(device), || {
-            keys.iter().filter(|known| known.key.fingerprint == key.fingerprint)
+            keys.iter().filter(|stored| stored.key.fingerprint == key.fingerprint)
         });
         let is_evidence = self.is_evidence(rows, device, key, keys)?;
         // If another device has proved the key, it stays withheld until all keys of that device are released.
-        let is_awaited = |known: &KnownDevice| {
-            Some(known.id) != device
-                && known.standing != TrustLevel::Rejected
-                && known.proved.contains(&key.id)
+        let is_other_sender = |other: &KnownDevice| {
+            Some(other.id) != device
+                && other.standing != TrustLevel::Rejected
+                && other.proved.contains(&key.id)
         };
-        if is_trusted && !self.devices.iter().any(is_awaited) {
+        if is_trusted && !self.devices.iter().any(is_other_sender) {
             self.withheld.retain(|withheld| copies().all(|copy| copy.key.id != *withheld));
         }
         let mut confirmed = Vec::new();
-        for known in &mut self.devices {
-            let is_sender = Some(known.id) == device;
+        for candidate in &mut self.devices {
+            let is_sender = Some(candidate.id) == device;
             if is_sender {
-                copies().for_each(|copy| remember_key(&mut known.proved, copy.key.id));
+                copies().for_each(|copy| remember_key(&mut candidate.proved, copy.key.id));
             }
-            let is_confirmed = is_sender || (is_trusted && known.proved.contains(&key.id));
-            if is_confirmed && is_evidence && known.standing.can_be_promoted() {
-                confirmed.push(known.id);
+            let is_confirmed = is_sender || (is_trusted && candidate.proved.contains(&key.id));
+            if is_confirmed && is_evidence && candidate.standing.can_be_promoted() {
+                confirmed.push(candidate.id);
             }
         }
         for id in confirmed {
@@ -189,7 +197,7 @@ impl MachineAccess {
         Ok(())
     }
 
-    /// Adds a device at its first call. `keys` are the keys of the machine.
+    /// Adds a device at its first call. `keys` are the computer's keys.
     pub(crate) fn add_device_by_name<R: Rows>(
         &mut self,
         rows: &R,
@@ -202,8 +210,8 @@ impl MachineAccess {
         while self.devices.len() > DEVICES_MAX {
             let earlier = &self.devices[..DEVICES_MAX];
             let place = earlier.iter().position(|device| device.standing != TrustLevel::Accepted);
-            let gone = self.devices.remove(place.unwrap_or(0)).id;
-            self.end(now, EndCause::DeviceGone, |own| own.source.device() == Some(gone));
+            let dropped = self.devices.remove(place.unwrap_or(0)).id;
+            self.end(now, EndCause::DeviceGone, |old| old.source.device() == Some(dropped));
         }
         Ok(())
     }

@@ -1,4 +1,16 @@
-//! TODO
+//! How events change a computer's record. Most functions here change a loaded `Computer` in memory. Their callers in
+//! `apply` check permissions, store the result and write the audit trail.
+//!
+//! | module | what it is for |
+//! |---|---|
+//! | `agent` | what devices send: keys, sign-ins and reports |
+//! | `import` | the rows of an import, and the undo of an import |
+//! | `officer` | an officer's commands |
+//! | `salvage` | what a salvage has found out about changes that a restore lost |
+//! | `assignments` | ends assignments, and limits their number |
+//! | `key_marks` | marks keys as proved, withheld, closed and so on |
+//! | `labels` | the names, serial number, OU and TPM state |
+//! | `level_12` | the rules of feature level 12, where they differ |
 
 pub(crate) mod agent;
 pub(crate) mod assignments;
