@@ -1,4 +1,7 @@
-//! TODO
+//! Adds the devices that call under a computer's name, and raises or lowers their [`TrustLevel`].
+//!
+//! A *sole* device ([`TrustLevel::Alone`]) is authoritative only because nobody else has escrowed a current key of the
+//! computer. It is demoted to unverified when another source shows that it may have taken the name first.
 
 use crate::access::computer::Computer;
 use crate::access::credentials::enrolment::{DeviceRecord, EnrolmentScope, Namesakes};
@@ -16,29 +19,30 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, Identity, KeyId, Role, Timestamp};
 use crate::values::tally::DAY_MS;
 
-/// An unproved device that has been silent for so long is forgotten before a newer one.
+/// When a computer has too many devices, an unverified one that has been silent for this long is dropped before a newer
+/// one.
 const FORGOTTEN_DAYS: u64 = 90;
 
 impl Computer {
-    /// Makes a known device the most recent caller. Returns whether it is known.
+    /// Makes the device `id` the most recent caller. Returns `false` if the device is not known.
     pub(crate) fn note_caller(&mut self, id: DeviceId, now: Timestamp) -> bool {
         let was_last = self.devices.last().is_some_and(|last| last.id == id);
         let is_known = self.note_known_caller(id);
         if !is_known || self.is_level_12 {
             return is_known;
         }
-        // It may have taken the name before the real computer came.
+        // A replaced device calls again. It may be a stranger that took the name before the real computer called.
         if self.replacement_of(Some(id)).is_some_and(|later| self.is_vouched_for(later.device)) {
-            self.demote_sole_devices(|own| own.id == id);
+            self.demote_sole_devices(|device| device.id == id);
         }
-        let own = self.usage.entry(Some(id));
-        if !was_last || is_contact_due(Some(own.heard_at), now) {
-            (own.heard_at, own.successor) = (now, None);
+        let installation = self.usage.entry(Some(id));
+        if !was_last || is_contact_due(Some(installation.heard_at), now) {
+            (installation.heard_at, installation.successor) = (now, None);
         }
         true
     }
 
-    /// Adds a device at its first call. `keys` are the keys of the machine.
+    /// Adds a device at its first call. `keys` are the computer's keys.
     pub(crate) fn add_device<R: Rows>(
         &mut self,
         rows: &R,
@@ -58,7 +62,7 @@ impl Computer {
             new.standing = TrustLevel::Unproved;
         }
         self.released.devices.push(new);
-        // A fleet key is the same device through all installations, and the cluster cannot tell them apart.
+        // A fleet key stays the same device when a Mac is reinstalled, so the cluster cannot tell installations apart.
         let began_at = (!is_first && !is_fleet).then_some(now);
         *self.usage.entry(Some(id)) = Installation {
             device: Some(id),
@@ -68,18 +72,19 @@ impl Computer {
             ..Installation::default()
         };
         while self.devices.len() > DEVICES_MAX {
-            let earlier = self.devices.iter().filter(|own| own.id != id);
-            let gone = earlier.min_by_key(|own| self.worth_of(own, now)).map(|own| own.id);
-            self.released.devices.retain(|own| Some(own.id) != gone);
-            self.usage.installations.retain(|own| own.device != gone);
-            self.end(now, EndCause::DeviceGone, |own| own.source.device() == gone);
+            let earlier = self.devices.iter().filter(|device| device.id != id);
+            let dropped =
+                earlier.min_by_key(|device| self.retention_rank(device, now)).map(|device| device.id);
+            self.released.devices.retain(|device| Some(device.id) != dropped);
+            self.usage.installations.retain(|installation| installation.device != dropped);
+            self.end(now, EndCause::DeviceGone, |old| old.source.device() == dropped);
         }
         Ok(())
     }
 
-    /// The device with the least worth loses its place. Of unproved ones that is the youngest, so that a stranger with many
-    /// key pairs displaces only his own.
-    fn worth_of(&self, device: &KnownDevice, now: Timestamp) -> (u8, u64) {
+    /// The device with the lowest rank is dropped first. Among active unverified devices that is the newest, so that a
+    /// stranger with many key pairs displaces only their own devices.
+    fn retention_rank(&self, device: &KnownDevice, now: Timestamp) -> (u8, u64) {
         let (id, heard_at) = (Some(device.id), self.heard_at(Some(device.id)));
         match () {
             () if self.gone_since(id).is_some() => (0, heard_at.0),
@@ -89,14 +94,15 @@ impl Computer {
         }
     }
 
-    /// Notes the name in a report of `device`.
+    /// Records the host name that `device` has reported.
     pub(crate) fn note_own_name(&mut self, device: Option<DeviceId>, name: &str) {
         if !self.is_level_12 && device.is_some() && !name.is_empty() {
             self.usage.entry(device).name = host_of(name);
         }
     }
 
-    /// Notes that a device has enrolled, with a key for this one machine if `is_named`. It may have called before.
+    /// Records that a device has enrolled, which may be after its first call. `is_named` means that its enrolment key
+    /// was issued for this one computer.
     pub(crate) fn note_enrolled(&mut self, id: DeviceId, is_named: bool) {
         if self.device(id).is_some() {
             self.usage.entry(Some(id)).is_revoked = false;
@@ -106,7 +112,7 @@ impl Computer {
         }
     }
 
-    /// Raises a device to a trust level at which it is believed. Its keys are no longer withheld.
+    /// Raises a device to a trust level at which it is authoritative, and stops withholding its keys.
     pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
         self.released.promote_device(id, standing);
         if !self.is_level_12 {
@@ -115,19 +121,24 @@ impl Computer {
         }
     }
 
-    /// Demotes the sole devices that `is_doubted` selects, but for a renamed computer: the doubt is about its old name.
+    /// Demotes the sole devices that `is_doubted` selects. A renamed computer is spared if another computer has taken
+    /// its old name, because the doubt concerns only that name.
     pub(crate) fn doubt_sole_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
-        let all = || self.usage.installations.iter();
-        let renamed = all().filter(|earlier| all().any(|later| self.is_second_computer(later, earlier)));
-        let renamed = Vec::from_iter(renamed.filter_map(|own| own.device));
-        self.demote_sole_devices(|own| !renamed.contains(&own.id) && is_doubted(own));
+        let installations = || self.usage.installations.iter();
+        let renamed = installations()
+            .filter(|earlier| installations().any(|later| self.is_second_computer(later, earlier)));
+        let renamed = Vec::from_iter(renamed.filter_map(|earlier| earlier.device));
+        self.demote_sole_devices(|device| !renamed.contains(&device.id) && is_doubted(device));
     }
 }
 
 impl MachineAccess {
     /// Raises a device to a trust level at which it is authoritative.
     pub(crate) fn promote_device(&mut self, id: DeviceId, standing: TrustLevel) {
-        self.devices.iter_mut().filter(|own| own.id == id).for_each(|own| own.standing = standing);
+        self.devices
+            .iter_mut()
+            .filter(|device| device.id == id)
+            .for_each(|device| device.standing = standing);
         // If another device sent the stored report, the keys stay withheld: only this device's next report shows
         // whether it has a new disk.
         if self.reporter.and_then(|(device, _)| device).is_none_or(|reporter| reporter == id) {
@@ -135,13 +146,14 @@ impl MachineAccess {
         }
     }
 
-    /// Makes a known device the most recent caller. Returns whether it is known.
+    /// Makes the device `id` the most recent caller. Returns `false` if the device is not known.
     pub(crate) fn note_known_caller(&mut self, id: DeviceId) -> bool {
         let place = self.devices.iter().position(|device| device.id == id);
         place.map(|place| self.devices[place..].rotate_left(1)).is_some()
     }
 
-    /// A device at its first call, and whether no other source has a key in use. `keys` are the keys of the machine.
+    /// Builds the entry for a device at its first call. Also returns whether the device has proved all of the
+    /// computer's `keys` that are in use.
     pub(crate) fn first_call<R: Rows>(
         &self,
         rows: &R,
@@ -160,7 +172,7 @@ impl MachineAccess {
             None => false,
         };
         // Closed keys count too. Otherwise a stranger who calls between two installations would become the sole device.
-        let is_alone = keys.iter().all(|known| !is_in_use(&known.key) || proved.contains(&known.key.id));
+        let is_alone = keys.iter().all(|stored| !is_in_use(&stored.key) || proved.contains(&stored.key.id));
         let standing = match (is_named, is_alone) {
             (true, _) => TrustLevel::Accepted,
             (_, true) => TrustLevel::Alone,
@@ -169,8 +181,8 @@ impl MachineAccess {
         Ok((KnownDevice { id, identity: identity.clone(), standing, first_seen: now, proved }, is_alone))
     }
 
-    /// Demotes the sole devices that `is_doubted` selects. Such a device may have taken the name before the real
-    /// machine called, so its keys are withheld as if it had come second.
+    /// Demotes the sole devices that `is_doubted` selects to unverified. Such a device may have taken the name before
+    /// the real computer called, so its keys are withheld as if it had come second.
     pub(crate) fn demote_sole_devices(&mut self, is_doubted: impl Fn(&KnownDevice) -> bool) {
         let mut keys = Vec::new();
         for device in self
@@ -187,30 +199,31 @@ impl MachineAccess {
     }
 }
 
-/// The keys that a device stored before the cluster recorded proofs. A device with a certificate of another CA gets
-/// none, and must send its keys again: they cannot be told from those of another device with its name.
+/// The keys that a device escrowed before the cluster began to record proofs. A device with a certificate from another
+/// CA is credited with none, and must send its keys again: they cannot be distinguished from the keys of another device
+/// with the same name.
 fn keys_stored_before_proofs<R: Rows>(
     rows: &R,
     identity: &Identity,
     enrolled: Option<&DeviceRecord>,
     keys: &[MachineKeyState],
 ) -> Result<Vec<KeyId>, StateError> {
-    let own = || keys.iter().map(|known| &known.key).filter(|key| key.escrowed_by == *identity);
+    let escrowed = || keys.iter().map(|stored| &stored.key).filter(|key| key.escrowed_by == *identity);
     let mut proved = Vec::new();
     // A fleet key is the only credential of its identity.
     if identity.role == Role::Importer {
-        own().for_each(|key| remember_key(&mut proved, key.id));
-    } else if let Some(enrolled) = enrolled.filter(|_| own().next().is_some()) {
+        escrowed().for_each(|key| remember_key(&mut proved, key.id));
+    } else if let Some(enrolled) = enrolled.filter(|_| escrowed().next().is_some()) {
         let (level, since): (FeatureLevelRecord, _) = (rows.required(ONLY_ROW)?, proofs_since(rows)?);
         let is_earlier = |at| level.level < FeatureLevel::VERSION_0_2 || at < since;
         let earlier =
-            own().filter(|key| key.escrowed_at >= enrolled.enrolled_at && is_earlier(key.escrowed_at));
+            escrowed().filter(|key| key.escrowed_at >= enrolled.enrolled_at && is_earlier(key.escrowed_at));
         earlier.for_each(|key| remember_key(&mut proved, key.id));
     }
     Ok(proved)
 }
 
-/// Since when the cluster records which device has sent a key. Meaningless below feature level 12.
+/// Since when the cluster has recorded which device sent a key. Meaningless below feature level 12.
 pub(crate) fn proofs_since<R: Rows>(rows: &R) -> Result<Timestamp, StateError> {
     let level: FeatureLevelRecord = rows.required(ONLY_ROW)?;
     Ok(LevelFields::read(rows, ONLY_ROW)?.map_or(level.raised_at, |fields| fields.proofs_since))

@@ -1,4 +1,5 @@
-//! What a report says of the drives: which are locked, and which keys have left.
+//! Compares the drives in a device's report with the escrowed keys, to find out which drives are locked and which keys
+//! have left the computer.
 
 use crate::access::computer::Computer;
 use crate::access::credentials::enrolment::DeviceRecord;
@@ -18,15 +19,15 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
 use crate::values::secrets::SecretKind;
 
-/// Keys that the real computer no longer has. They are retired, and so owe no rotation.
+/// Keys that the real computer no longer has. The caller retires them, so that they need no rotation.
 #[derive(Debug)]
 pub(crate) struct History {
     pub keys: Vec<KeyId>,
-    /// The newest key of its system drive.
+    /// The newest key of the computer's system drive, which is recorded as their replacement.
     pub successor: KeyId,
 }
 
-/// A locked drive shows its protectors, and nothing else.
+/// Whether a reported drive is locked. A locked drive shows its protectors, but not its protection or encryption state.
 pub(crate) fn is_locked(volume: &VolumeReport) -> bool {
     volume.kind != VolumeKind::Os
         && (volume.protection, volume.conversion) == (Protection::Unknown, Conversion::Unknown)
@@ -40,14 +41,15 @@ pub(crate) fn locked_in(report: &MachineReport) -> Vec<VolumeId> {
 /// The reported volume that `key` is on.
 fn volume_of<'r>(report: &'r MachineReport, key: &KeyRecord) -> Option<&'r VolumeReport> {
     let is_named = |volume: &&VolumeReport| {
-        // No device lists a key under an id that the cluster derived.
+        // No device lists a key under an ID that the cluster derived, so such a key is matched by its volume's name.
         (volume.recovery_keys.is_none() || key.id.is_derived()) && volume.volume.is_same(&key.volume)
     };
     report.volumes.iter().find(|volume| volume.lists(key.id)).or_else(|| report.volumes.iter().find(is_named))
 }
 
 impl Computer {
-    /// Compares the drives in the `report` of `device` with the stored keys. `at` is the time of the report.
+    /// Compares the drives in the `report` of `device` with the escrowed keys. `at` is the time of the report. Returns
+    /// the keys to retire, if any.
     pub(crate) fn note_drives<R: Rows>(
         &mut self,
         rows: &R,
@@ -60,7 +62,7 @@ impl Computer {
         let keys = if needs_keys { keys_of(rows, machine)? } else { Vec::new() };
         let Some(id) = device else {
             self.note_locks(device, report, &keys, now);
-            // A certificate that was issued by hand may outlast its installation, so only the keys can tell of a new one.
+            // A manually issued certificate may survive a reinstallation, so only the keys can show that one happened.
             let before = self.new_volume_at;
             self.check_volume(rows, (machine, None), (report, at), now)?;
             if self.new_volume_at > before {
@@ -71,12 +73,12 @@ impl Computer {
         if self.is_rejected(device) {
             return Ok(None);
         }
-        self.believe_lists(rows, id, report, &keys)?;
+        self.prove_listed_keys(rows, id, report, &keys)?;
         self.note_locks(device, report, &keys, now);
         let salvaged = self.salvaged_keys_of(rows, id, &keys)?;
         if self.trust_level(device) == TrustLevel::Unproved {
-            // Only a device from before the upgrade has a certificate and is still unproved.
-            if self.usage.of(device).is_some_and(|own| own.has_certificate) {
+            // A device with a computer certificate is unverified only if it dates from before feature level 13.
+            if self.usage.of(device).is_some_and(|installation| installation.has_certificate) {
                 self.promote_device(id, TrustLevel::Proved);
             } else if self.is_only_claimant(id, &keys, &salvaged) {
                 self.promote_device(id, TrustLevel::Alone);
@@ -86,39 +88,42 @@ impl Computer {
             return Ok(None);
         }
         self.release_keys_of(device);
-        let mut gone = Vec::new();
-        for key in keys.iter().map(|known| &known.key).filter(|key| is_in_use(key)) {
-            let is_own = self.has_proved(device, key.id);
+        let mut to_retire = Vec::new();
+        for key in keys.iter().map(|stored| &stored.key).filter(|key| is_in_use(key)) {
+            let is_proved = self.has_proved(device, key.id);
             match volume_of(report, key) {
-                Some(volume) if is_own && !is_locked(volume) => self.reopen(key.id),
-                // The device may have escrowed it after it made this report.
+                Some(volume) if is_proved && !is_locked(volume) => self.reopen(key.id),
+                // The key must be older than the report, or the device may have escrowed it after making the report.
                 None if made_at(rows, key)? < at && self.has_left(device, report, key, &salvaged) => {
-                    // The users of this device never had a key that it has not sent.
-                    let closed_at = if is_own { now } else { self.came_at(device) };
+                    // If this device has not sent the key, none of its users ever had it.
+                    let closed_at = if is_proved { now } else { self.came_at(device) };
                     self.close(key.id, closed_at);
-                    gone.extend((!is_own || self.has_learnt(device, key.id)).then_some(key.id));
+                    to_retire.extend((!is_proved || self.has_learnt(device, key.id)).then_some(key.id));
                 }
                 _ => {}
             }
         }
         let Some(system) = system_volume_of(report) else { return Ok(None) };
-        let on_it = keys.iter().map(|known| &known.key).filter(|key| volume_of(report, key) == Some(system));
-        let own =
-            on_it.clone().filter(|key| key.state == KeyState::Active && self.has_proved(device, key.id));
-        let successor = own.max_by_key(|key| key.position).map(|key| key.id);
-        let listed = system.recovery_keys.clone().unwrap_or_else(|| on_it.map(|key| key.id).collect());
+        let system_keys =
+            keys.iter().map(|stored| &stored.key).filter(|key| volume_of(report, key) == Some(system));
+        let proved = system_keys
+            .clone()
+            .filter(|key| key.state == KeyState::Active && self.has_proved(device, key.id));
+        let successor = proved.max_by_key(|key| key.position).map(|key| key.id);
+        let listed = system.recovery_keys.clone().unwrap_or_else(|| system_keys.map(|key| key.id).collect());
         self.system_volume = Some(SystemVolume {
             volume: system.volume.clone(),
             keys: listed,
             is_checked: true,
             doubted_since: None,
         });
-        let successor = successor.filter(|_| !gone.is_empty() && !Mutation::KeepHistoryDue.is_active());
-        Ok(successor.map(|successor| History { keys: gone, successor }))
+        let successor = successor.filter(|_| !to_retire.is_empty() && !Mutation::KeepHistoryDue.is_active());
+        Ok(successor.map(|successor| History { keys: to_retire, successor }))
     }
 
-    /// A trusted device need not send a key to prove it, unless another device in use has that key.
-    fn believe_lists<R: Rows>(
+    /// Credits a trusted device with the keys that it lists for its unlocked drives, as if it had sent their secrets.
+    /// This does not apply to a key that another device in use has sent.
+    fn prove_listed_keys<R: Rows>(
         &mut self,
         rows: &R,
         id: DeviceId,
@@ -126,21 +131,22 @@ impl Computer {
         keys: &[MachineKeyState],
     ) -> Result<(), StateError> {
         let device = Some(id);
-        for key in keys.iter().map(|known| &known.key) {
+        for key in keys.iter().map(|stored| &stored.key) {
             let open = report.volumes.iter().find(|volume| volume.lists(key.id) && !is_locked(volume));
             let Some(volume) = open.filter(|_| self.is_trusted(device) && !self.has_proved(device, key.id))
             else {
                 continue;
             };
             let others = Vec::from_iter(self.senders(key.id).filter_map(|other| other.device));
-            // It may have another secret under this id.
+            // The device may have sent a different secret under this ID.
             let has_rival =
                 KeySources::read(rows, key.id)?.rivals.iter().any(|rival| self.has_proved(device, *rival));
             if has_rival || others.iter().any(|other| self.is_in_use(Some(*other))) {
                 continue;
             }
             self.note_proof(id, key.id, false);
-            // A stranger may have stored any secret under this ID. As a predecessor, he would get the drive's next keys.
+            // A stranger may have escrowed a made-up secret under this ID. If the stranger's device became this one's
+            // predecessor, its users would get the drive's next keys.
             if others.iter().all(|other| self.is_vouched_for(Some(*other)))
                 || legacy::LISTS_LINK_STRANGERS.holds(rows)?
             {
@@ -150,6 +156,7 @@ impl Computer {
         Ok(())
     }
 
+    /// Updates the list of keys whose drives are locked.
     fn note_locks(
         &mut self,
         device: Option<DeviceId>,
@@ -158,9 +165,9 @@ impl Computer {
         now: Timestamp,
     ) {
         let mut locked = Vec::new();
-        for key in keys.iter().map(|known| &known.key) {
+        for key in keys.iter().map(|stored| &stored.key) {
             let before = self.usage.locked(key.id).cloned();
-            // A stranger must not lock the system drive by its id.
+            // A stranger must not be able to mark the system drive as locked by listing its key ID.
             let may_lock = self.is_authoritative(device) || is_data_drive(&key.volume);
             locked.extend(match volume_of(report, key) {
                 Some(volume) if is_locked(volume) && may_lock => before.or_else(|| {
@@ -173,7 +180,7 @@ impl Computer {
         self.usage.locked = locked;
     }
 
-    /// The keys that have come back by salvage, and that the device `id` may have stored: it had enrolled by then.
+    /// The salvaged keys that the device `id` may have escrowed: they have its identity, and it had enrolled by then.
     fn salvaged_keys_of<R: Rows>(
         &self,
         rows: &R,
@@ -181,26 +188,27 @@ impl Computer {
         keys: &[MachineKeyState],
     ) -> Result<Vec<KeyId>, StateError> {
         let mut salvaged = Vec::new();
-        let Some(known) = self.device(id) else { return Ok(salvaged) };
-        for key in keys.iter().map(|own| &own.key).filter(|key| key.escrowed_by == known.identity) {
+        let Some(device) = self.device(id) else { return Ok(salvaged) };
+        for key in keys.iter().map(|stored| &stored.key).filter(|key| key.escrowed_by == device.identity) {
             if self.is_withheld_without_sender(key.id) {
-                let enrolled = DeviceRecord::of(rows, &known.identity, id)?.map(|own| own.enrolled_at);
-                salvaged.extend((enrolled.unwrap_or(known.first_seen) <= key.escrowed_at).then_some(key.id));
+                let enrolled = DeviceRecord::of(rows, &device.identity, id)?.map(|record| record.enrolled_at);
+                salvaged.extend((enrolled.unwrap_or(device.first_seen) <= key.escrowed_at).then_some(key.id));
             }
         }
         Ok(salvaged)
     }
 
-    /// Whether nothing of the machine is another's, and the device has not come by a revealed secret.
+    /// Whether the device `id` can become the sole device: no other device is in use, every key in use is its own, and
+    /// it has sent no secret that had been revealed.
     fn is_only_claimant(&self, id: DeviceId, keys: &[MachineKeyState], salvaged: &[KeyId]) -> bool {
-        let mut in_use = keys.iter().map(|known| &known.key).filter(|key| is_in_use(key));
-        let learnt = self.usage.of(Some(id)).map_or(&[][..], |own| &own.learnt);
+        let mut in_use = keys.iter().map(|stored| &stored.key).filter(|key| is_in_use(key));
+        let learnt = self.usage.of(Some(id)).map_or(&[][..], |installation| &installation.learnt);
         !self.has_other_device(id)
             && learnt.is_empty()
             && in_use.all(|key| self.has_proved(Some(id), key.id) || salvaged.contains(&key.id))
     }
 
-    /// Whether `key` has left the computer, whose believed `device` does not report it.
+    /// Whether `key`, which is missing from the `report` of an authoritative `device`, has left the computer.
     fn has_left(
         &self,
         device: Option<DeviceId>,
@@ -216,24 +224,26 @@ impl Computer {
         match senders.peek() {
             _ if key.volume.is_removable() || system_volume_of(report).is_none() => false,
             _ if self.has_proved(device, key.id) => true,
-            // Its drive may be in the other computer.
+            // The locked drive may be in another computer with the same name.
             _ if self.usage.locked(key.id).is_some()
                 && device.is_some_and(|id| self.has_other_device(id)) =>
             {
                 false
             }
-            // Its agent has replaced a salvaged key, because it could not prove it.
+            // The agent has replaced a salvaged key, because it could not prove that key.
             None if salvaged.contains(&key.id) => is_present,
             None if key.escrowed_by.role == Role::Agent && !would_be_listed => {
                 self.is_vouched_for(device) && !is_present
             }
             None => {
-                // A sole device may have had only a revealed key to show.
-                let has_shown_key = self.usage.of(device).is_some_and(|own| !own.learnt.is_empty());
-                (self.is_vouched_for(device) || has_shown_key)
+                // A sole device may be unable to verify itself, because the only key that it could send was revealed.
+                let sent_revealed_key =
+                    self.usage.of(device).is_some_and(|installation| !installation.learnt.is_empty());
+                (self.is_vouched_for(device) || sent_revealed_key)
                     && would_be_listed
                     && (is_complete || !key.volume.is_of_directory())
             }
+            // Other devices have sent the key. It has left only if all of them have been replaced.
             Some(_) => {
                 (would_be_listed || !is_present)
                     && senders.all(|other| self.replacement_of(other.device).is_some())
@@ -241,16 +251,17 @@ impl Computer {
         }
     }
 
-    /// The sign-ins on an earlier disk do not make anybody the main user of this one.
+    /// Clears the days of use of former users, so that sign-ins on an earlier disk make nobody the primary user of this
+    /// one. Only callers with manually issued certificates need this.
     fn forget_days_of_former_users(&mut self) {
         let Self { released, usage, .. } = self;
         for account in usage
             .installations
             .iter_mut()
-            .filter(|own| own.device.is_none())
-            .flat_map(|own| &mut own.accounts)
+            .filter(|installation| installation.device.is_none())
+            .flat_map(|installation| &mut installation.accounts)
         {
-            if !released.current().any(|own| account.names.contains(&own.user)) {
+            if !released.current().any(|assignment| account.names.contains(&assignment.user)) {
                 account.days.clear();
             }
         }

@@ -1,6 +1,7 @@
-//! What a key proves about the device that sends it, and which keys a device may confirm or retire.
+//! What the cluster concludes about a device from the keys that it sends.
 //!
-//! A device that sends a stored secret has that drive, unless a person has seen the secret before.
+//! A device that sends an escrowed secret *proves* the key, and shows that it has the drive. The exception is a secret
+//! that has been revealed, because whoever saw it can send it from any computer.
 
 use crate::access::computer::Computer;
 use crate::access::records::devices::{KnownDevice, PROVED_KEYS_MAX, TrustLevel, remember_key};
@@ -15,7 +16,7 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
 
 impl Computer {
-    /// Notes that `device` has stored a new key.
+    /// Records that `device` has escrowed a new key.
     pub(crate) fn note_new_key<R: Rows>(
         &mut self,
         rows: &R,
@@ -33,13 +34,14 @@ impl Computer {
         };
         let mut holders = self.earlier_holders_of_drive(rows, id, &key.volume)?;
         holders.push(id);
-        // A flood of new keys must not push out those that an earlier holder has sent itself.
-        let has_room = |known: &KnownDevice| known.id == id || known.proved.len() < PROVED_KEYS_MAX / 2;
-        for known in self.released.devices.iter_mut().filter(|own| holders.contains(&own.id) && has_room(own))
+        // A flood of new keys must not push out the keys that an earlier holder has sent itself.
+        let has_room = |holder: &KnownDevice| holder.id == id || holder.proved.len() < PROVED_KEYS_MAX / 2;
+        for holder in
+            self.released.devices.iter_mut().filter(|other| holders.contains(&other.id) && has_room(other))
         {
-            remember_key(&mut known.proved, key.id);
+            remember_key(&mut holder.proved, key.id);
         }
-        // A fleet key names no users, so its keys are of use only to those of imports and officers.
+        // A fleet key names no users, so its keys are useful only if imported and officer-assigned users get them.
         let is_only_fleet = self.is_fleet(id) && !self.has_agent(rows)?;
         if !is_only_fleet && !self.is_authoritative(device) {
             self.withhold(&[key.id]);
@@ -47,14 +49,14 @@ impl Computer {
         Ok(())
     }
 
-    /// Whether a believed agent has stored a key of the machine.
+    /// Whether an authoritative agent has escrowed a current key of the computer.
     fn has_agent<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
         let keys = crate::keys::rotation::recent_keys_of(rows, &self.machine)?;
-        let mut current = self.current_keys(&keys).map(|known| &known.key);
+        let mut current = self.current_keys(&keys).map(|stored| &stored.key);
         Ok(current.any(|key| key.escrowed_by.role == Role::Agent && !self.withheld.contains(&key.id)))
     }
 
-    /// The devices from which `id` has taken over the drive `volume`. Their users get its next keys too.
+    /// The devices from which the device `id` has taken over the drive `volume`. Their users also get its next keys.
     fn earlier_holders_of_drive<R: Rows>(
         &self,
         rows: &R,
@@ -62,30 +64,32 @@ impl Computer {
         volume: &VolumeId,
     ) -> Result<Vec<DeviceId>, StateError> {
         let mut holders = Vec::new();
-        for earlier in self.usage.installations.iter().filter(|own| self.leads_to(own, Some(id))) {
-            let Some(known) = earlier.device.and_then(|id| self.device(id)) else { continue };
-            // Its system drive may have become a data drive beside the new one.
+        for earlier in self.usage.installations.iter().filter(|other| self.leads_to(other, Some(id))) {
+            let Some(holder) = earlier.device.and_then(|id| self.device(id)) else { continue };
+            // Skip a different installation: its system drive may have become a data drive beside the new system drive.
             if !is_data_drive(volume)
-                && Some(earlier.began_at) != self.usage.of(Some(id)).map(|own| own.began_at)
+                && Some(earlier.began_at) != self.usage.of(Some(id)).map(|later| later.began_at)
             {
                 continue;
             }
-            let (mut shared, mut learnt) = (Vec::new(), Vec::new());
-            for key in known.proved.iter().filter(|key| self.has_proved(Some(id), **key)) {
+            let (mut shared, mut revealed) = (Vec::new(), Vec::new());
+            for key in holder.proved.iter().filter(|key| self.has_proved(Some(id), **key)) {
                 shared.extend(lookup::key(rows, *key)?.filter(|key| key.volume.is_same(volume)));
             }
-            // A revealed secret may have come again under another id.
+            // Compare fingerprints, because a revealed secret may have been sent again under another ID.
             for key in &earlier.learnt {
-                learnt.extend(lookup::key(rows, *key)?.map(|key| key.fingerprint));
+                revealed.extend(lookup::key(rows, *key)?.map(|key| key.fingerprint));
             }
-            if shared.iter().any(|key| !learnt.contains(&key.fingerprint)) {
-                holders.push(known.id);
+            if shared.iter().any(|key| !revealed.contains(&key.fingerprint)) {
+                holders.push(holder.id);
             }
         }
         Ok(holders)
     }
 
-    /// Notes that `device` has sent the secret of `key`, which is one of the stored `keys`, for its drive `volume`.
+    /// Records that `device` has sent the secret of `key`, one of the escrowed `keys`, for its drive `volume`. This can
+    /// verify the device, make it the successor of the key's earlier senders, and demote sole devices that lack the
+    /// key.
     pub(crate) fn note_resent_key<R: Rows>(
         &mut self,
         rows: &R,
@@ -96,32 +100,33 @@ impl Computer {
         if self.is_level_12 {
             return self.released.note_resent_key_by_name(rows, device, key, keys);
         }
-        let copies = Vec::from_iter(keys.iter().filter(|known| known.key.fingerprint == key.fingerprint));
+        let copies = Vec::from_iter(keys.iter().filter(|stored| stored.key.fingerprint == key.fingerprint));
         let others = Vec::from_iter(
-            self.senders(key.id).filter_map(|own| own.device).filter(|id| Some(*id) != device),
+            self.senders(key.id).filter_map(|sender| sender.device).filter(|id| Some(*id) != device),
         );
         let is_evidence = self.is_evidence(rows, device, key, keys)?;
         if self.is_trusted(device) && others.is_empty() {
             self.released.withheld.retain(|withheld| copies.iter().all(|copy| copy.key.id != *withheld));
         }
-        // An importer who has the key too vouches for its senders.
+        // If an importer has the key too, that verifies the devices that have sent it.
         let (mut vouched, mut standing) = (others.clone(), TrustLevel::Proved);
         if let Some(id) = device {
-            let is_seen = key.state == KeyState::Disclosed
-                || copies.iter().any(|own| own.history.disclosed_at.is_some());
+            let is_revealed = key.state == KeyState::Disclosed
+                || copies.iter().any(|copy| copy.history.disclosed_at.is_some());
             for copy in copies.iter().map(|copy| copy.key.id).chain([key.id]) {
-                self.note_proof(id, copy, is_seen);
+                self.note_proof(id, copy, is_revealed);
             }
-            // Whoever has seen a secret can send it, without having the drive.
-            let is_hearsay = is_seen && !Mutation::BelieveRevealedKeys.is_active();
-            // But so a data drive is opened after a reinstallation, and a key may be revealed before the first agent comes.
-            let is_first = is_hearsay
+            // Anybody who has seen a secret can send it without having the drive.
+            let is_hearsay = is_revealed && !Mutation::BelieveRevealedKeys.is_active();
+            // There are two honest cases, though: a key is revealed before the computer's first agent calls, or to
+            // unlock a data drive after a reinstallation.
+            let is_first_agent = is_hearsay
                 && is_evidence
                 && others.is_empty()
                 && self.is_only_imported(key)
                 && !self.has_other_device(id)
                 && !self.has_agent(rows)?;
-            if is_first && self.trust_level(device) == TrustLevel::Unproved {
+            if is_first_agent && self.trust_level(device) == TrustLevel::Unproved {
                 self.promote_device(id, TrustLevel::Alone);
             }
             if !is_hearsay || self.is_authoritative(device) || is_data_drive(&key.volume) {
@@ -131,15 +136,15 @@ impl Computer {
             if is_hearsay {
                 return Ok(());
             }
-            // A secret that a device has stored says no more of this one than is known of its other senders.
-            let is_of_device = others
+            // If another device escrowed the secret, this device earns no more trust than the other senders have.
+            let is_from_device = others
                 .iter()
                 .filter_map(|other| self.device(*other))
                 .any(|other| other.identity == key.escrowed_by);
-            if is_of_device && !others.iter().any(|other| self.is_authoritative(Some(*other))) {
+            if is_from_device && !others.iter().any(|other| self.is_authoritative(Some(*other))) {
                 return Ok(());
             }
-            if is_of_device && !others.iter().any(|other| self.is_vouched_for(Some(*other))) {
+            if is_from_device && !others.iter().any(|other| self.is_vouched_for(Some(*other))) {
                 standing = TrustLevel::Alone;
             }
             vouched.retain(|_| self.is_trusted(device));
@@ -157,19 +162,21 @@ impl Computer {
         Ok(())
     }
 
-    pub(crate) fn note_proof(&mut self, id: DeviceId, key: KeyId, is_seen: bool) {
-        if is_seen && !self.has_proved(Some(id), key) {
+    /// Records that the device `id` has proved `key`, and whether the secret had been revealed before.
+    pub(crate) fn note_proof(&mut self, id: DeviceId, key: KeyId, is_revealed: bool) {
+        if is_revealed && !self.has_proved(Some(id), key) {
             remember_key(&mut self.usage.entry(Some(id)).learnt, key);
         }
         self.released
             .devices
             .iter_mut()
-            .filter(|own| own.id == id)
-            .for_each(|own| remember_key(&mut own.proved, key));
+            .filter(|device| device.id == id)
+            .for_each(|device| remember_key(&mut device.proved, key));
     }
 
-    /// Notes that `id` has a drive whose key the `others` have sent before. If that is its system drive, it is no later
-    /// installation than they are. The key was made at the time `made_at`.
+    /// Records that the device `id` has a drive whose key, created at `made_at`, the `others` have sent before. It
+    /// becomes the successor of those that have been silent since it came. If the drive is its system drive, it is the
+    /// same installation as theirs, and not a later one.
     pub(super) fn take_over(
         &mut self,
         id: DeviceId,
@@ -177,16 +184,17 @@ impl Computer {
         is_system: bool,
         made_at: Timestamp,
     ) {
-        let Some(own) = self.usage.of(Some(id)).cloned() else { return };
-        let mut began_at = own.began_at;
+        let Some(installation) = self.usage.of(Some(id)).cloned() else { return };
+        let mut began_at = installation.began_at;
         for other in others {
             let Some(earlier) = self.usage.of(Some(*other)) else { continue };
             began_at = began_at.min(earlier.began_at);
-            if self.is_silent_since(earlier, &own) && !self.leads_to(earlier, Some(id)) {
+            if self.is_silent_since(earlier, &installation) && !self.leads_to(earlier, Some(id)) {
                 self.usage.entry(Some(*other)).successor = Some(id);
             }
         }
-        // An import may bring the key of a reinstalled computer before its agent calls.
+        // An import may bring the new key of a reinstalled computer before its agent calls. So an imported key shows
+        // the first installation only if no other authoritative device is older than the key.
         let is_older = |other: &KnownDevice| {
             other.id != id && other.first_seen < made_at && self.is_authoritative(Some(other.id))
         };
@@ -200,7 +208,7 @@ impl Computer {
 }
 
 impl MachineAccess {
-    /// Whether the secret of `key`, which is one of the stored `keys`, shows that `device` has the machine's disk.
+    /// Whether sending the secret of `key`, one of the escrowed `keys`, shows that `device` has the computer's disk.
     pub(crate) fn is_evidence<R: Rows>(
         &self,
         rows: &R,
@@ -209,15 +217,16 @@ impl MachineAccess {
         keys: &[MachineKeyState],
     ) -> Result<bool, StateError> {
         let is_trusted = self.is_trusted(device);
-        let mut copies = keys.iter().filter(|known| known.key.fingerprint == key.fingerprint);
+        let mut copies = keys.iter().filter(|stored| stored.key.fingerprint == key.fingerprint);
         // Only a current key that is not withheld is evidence: a former user may know an old secret, and a stranger
-        // knows a secret that they have made up.
-        let mut is_evidence = self.current_keys(keys).any(|known| known.key.fingerprint == key.fingerprint)
+        // knows a secret that they made up.
+        let mut is_evidence = self.current_keys(keys).any(|stored| stored.key.fingerprint == key.fingerprint)
             && (is_trusted || copies.all(|copy| !self.withheld.contains(&copy.key.id)));
         let made = made_at(rows, key)?;
+        // Nor is the key evidence if its volume has a newer key that the device has not proved.
         for other in self.current_keys(keys).filter(|other| other.key.volume.is_same(&key.volume)) {
-            let is_own = self.has_proved(device, other.key.id) || other.key.fingerprint == key.fingerprint;
-            let is_rival = !is_trusted && !is_own && !self.withheld.contains(&other.key.id);
+            let is_proved = self.has_proved(device, other.key.id) || other.key.fingerprint == key.fingerprint;
+            let is_rival = !is_trusted && !is_proved && !self.withheld.contains(&other.key.id);
             is_evidence &= !is_rival || made_at(rows, &other.key)? <= made;
         }
         Ok(is_evidence)

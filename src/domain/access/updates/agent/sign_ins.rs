@@ -1,4 +1,7 @@
-//! The people whom a device names, and the word of an officer about them.
+//! Turns the users that a device reports into accounts and assignments.
+//!
+//! A user whom an officer has removed is not reassigned by the next report. A sign-in counts again only if it suggests
+//! that the user has got the computer back: it follows a week's absence, or a sign-in by somebody else.
 
 use crate::access::computer::Computer;
 use crate::access::computer::primary_user::{DAYS_OF_USE, SETTLED_DAYS};
@@ -11,18 +14,18 @@ use crate::values::ids::{DeviceId, Timestamp, UserName, VolumeId};
 use crate::values::tally::DAY_MS;
 use crate::values::typed::lower;
 
-/// A removed person who signs in after so many days without a sign-in has got the computer again.
+/// A removed user who signs in after this many days without a sign-in is assumed to have got the computer back.
 const ABSENCE_DAYS: u64 = 7;
 
-/// The users in one call of a device.
+/// The users that a device names in one call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sighting<'a> {
     pub device: Option<DeviceId>,
     pub users: &'a [UserName],
-    /// When it saw them.
+    /// When the device saw the users.
     pub at: Timestamp,
     pub call: Call<'a>,
-    /// The caller is the computer itself. An importer may repeat an old report every week.
+    /// Whether the caller is the computer itself. An importer, by contrast, may repeat an old report every week.
     pub is_of_agent: bool,
 }
 
@@ -31,23 +34,24 @@ pub(crate) struct Sighting<'a> {
 pub(crate) enum Call<'a> {
     /// An escrow or a check-in with a new key.
     NewKey,
-    /// One with a stored key.
+    /// An escrow or a check-in with a key that is already escrowed.
     StoredKey,
     /// A report, with the drives that are locked.
     Report(&'a [VolumeId]),
-    /// A report that arrives after a newer one. It assigns no user whose assignment has ended.
+    /// A report that arrives after a newer one. It does not reassign a user whose assignment has ended.
     LateReport,
 }
 
-/// Splits the users of one call into accounts. They are one if there is one SID, and at most two names of different domains.
+/// Groups the user names of one call into accounts. The names are one account if they are one SID and at most two names
+/// with different domains, such as `CORP\ada` and `ada@corp.example`. Otherwise each name is an account.
 pub(crate) fn accounts_in(users: &[UserName]) -> Vec<&[UserName]> {
     let domains: std::collections::BTreeSet<String> = users.iter().map(|user| lower(user.domain())).collect();
-    let is_one = users.iter().any(UserName::is_sid) && users.len() <= ACCOUNT_NAMES_MAX;
-    if is_one && domains.len() == users.len() { vec![users] } else { users.chunks(1).collect() }
+    let may_be_one_account = users.iter().any(UserName::is_sid) && users.len() <= ACCOUNT_NAMES_MAX;
+    if may_be_one_account && domains.len() == users.len() { vec![users] } else { users.chunks(1).collect() }
 }
 
 impl Computer {
-    /// Notes the users of a call. The cluster learns of them at the time `now`.
+    /// Records the users that a call names. The cluster learns of them at the time `now`.
     pub(crate) fn note_users(&mut self, sighting: Sighting<'_>, now: Timestamp) {
         if self.is_level_12 {
             return self.released.note_users_by_name(sighting, now);
@@ -60,7 +64,7 @@ impl Computer {
         if !accounts.is_empty() {
             let installation = self.usage.entry(sighting.device);
             installation.counts_days |= matches!(sighting.call, Call::StoredKey | Call::Report(_));
-            // Of the users who come with keys that are months apart, only the last one counts.
+            // This device names a user only with each new key. Those can be months apart, so only the last user counts.
             if !installation.counts_days && matches!(sighting.call, Call::NewKey) {
                 installation.accounts.iter_mut().for_each(|account| account.days.clear());
             }
@@ -75,28 +79,30 @@ impl Computer {
         }
     }
 
-    /// Whether an officer has ended an assignment of this account, and nothing shows that it has got the computer again.
+    /// Whether an officer has ended an assignment of the account with these `names`, and nothing shows that the user
+    /// has got the computer back.
     fn is_still_removed(&self, sighting: Sighting<'_>, names: &[UserName]) -> bool {
         let source = AssignedBy::Device(sighting.device);
         let sid = names.iter().find(|name| name.is_sid());
-        let is_of_namesake = |old: &Assignment| {
-            let mut accounts =
-                self.usage.installations.iter().filter(|own| self.is_authoritative(own.device));
-            let seen = self.account_of(old).or_else(|| accounts.find_map(|own| own.account_of(&old.user)));
+        let has_other_sid = |old: &Assignment| {
+            let mut installations =
+                self.usage.installations.iter().filter(|other| self.is_authoritative(other.device));
+            let seen =
+                self.account_of(old).or_else(|| installations.find_map(|other| other.account_of(&old.user)));
             seen.and_then(Account::sid).zip(sid).is_some_and(|(seen, sid)| seen != sid)
         };
         let blocks = |old: &&Assignment| {
-            names.contains(&old.user) && old.blocks_reassignment(&source) && !is_of_namesake(old)
+            names.contains(&old.user) && old.blocks_reassignment(&source) && !has_other_sid(old)
         };
         let Some(removed_at) =
             self.assignments.iter().filter(blocks).filter_map(Assignment::ended_by_officer).max()
         else {
             return false;
         };
-        let accounts = self.usage.of(sighting.device).map_or(&[][..], |own| &own.accounts);
+        let accounts = self.usage.of(sighting.device).map_or(&[][..], |installation| &installation.accounts);
         let last = accounts.iter().find(|account| account.is_called(names)).map(|account| account.last);
         let away_since = last.unwrap_or_default().max(removed_at).max(self.usage.observed_since);
-        // A leaver who has kept the laptop may still sign in on it.
+        // A leaver who has kept the laptop may still sign in on it, so an absence does not lift a release.
         let is_released = self
             .assignments
             .iter()
@@ -106,37 +112,43 @@ impl Computer {
             && sighting.is_of_agent
             && sighting.at.0 >= away_since.0.saturating_add(ABSENCE_DAYS * DAY_MS);
         let mut others =
-            accounts.iter().map(|other| other.last).chain(self.last_of_successor(sighting.device, names));
+            accounts.iter().map(|other| other.last).chain(self.last_use_by_next_user(sighting.device, names));
         let was_with_others = others.any(|last| away_since < last && last < sighting.at);
         !(was_away || was_with_others) || Mutation::KeepRemovedUsersOut.is_active()
     }
 
-    /// The last sign-in before `device` was installed of somebody who had taken over from the account with these `names`.
-    fn last_of_successor(&self, device: Option<DeviceId>, names: &[UserName]) -> Option<Timestamp> {
-        let believed = self.usage.installations.iter().filter(|own| self.is_authoritative(own.device));
-        let accounts = believed.flat_map(|own| &own.accounts).filter(|own| !own.is_from_importer);
-        let (theirs, others): (Vec<_>, Vec<_>) =
-            accounts.partition(|own| own.names.iter().any(|name| names.contains(name)));
+    /// The last sign-in, before `device` was installed, of somebody who had taken the computer over from the account
+    /// with these `names`.
+    fn last_use_by_next_user(&self, device: Option<DeviceId>, names: &[UserName]) -> Option<Timestamp> {
+        let authoritative =
+            self.usage.installations.iter().filter(|installation| self.is_authoritative(installation.device));
+        let accounts = authoritative
+            .flat_map(|installation| &installation.accounts)
+            .filter(|account| !account.is_from_importer);
+        let (same_user, others): (Vec<_>, Vec<_>) =
+            accounts.partition(|account| account.names.iter().any(|name| names.contains(name)));
         let last =
             others.iter().map(|other| other.last).filter(|last| *last <= self.came_at(device)).max()?;
-        let has_returned = self.current().any(|own| {
-            matches!(own.source, AssignedBy::Device(other) if self.is_authoritative(other))
-                && names.contains(&own.user)
+        let has_returned = self.current().any(|assignment| {
+            matches!(assignment.source, AssignedBy::Device(other) if self.is_authoritative(other))
+                && names.contains(&assignment.user)
         });
-        (has_returned || theirs.iter().all(|own| own.last < last)).then_some(last)
+        (has_returned || same_user.iter().all(|account| account.last < last)).then_some(last)
     }
 
+    /// Records a sign-in on the account with these `names`, and ends the assignments under names that have changed
+    /// hands or are no longer used.
     fn note_account(&mut self, sighting: Sighting<'_>, names: &[UserName], now: Timestamp) {
         let Sighting { device, at, call, is_of_agent, .. } = sighting;
         let installation = self.usage.entry(device);
         let place = installation.accounts.iter().position(|account| account.is_called(names));
         let mut account = place.map(|place| installation.accounts.remove(place)).unwrap_or_default();
-        // A name that comes with another SID has gone to a successor, who inherits nothing.
+        // A name that now comes with a different SID has gone to a new person, who inherits nothing.
         let (mut taken, mut given_up) = (Vec::new(), Vec::new());
         for other in &mut installation.accounts {
-            let is_namesake = other.sid().is_some();
+            let has_sid = other.sid().is_some();
             let shared = other.names.extract_if(.., |name| names.contains(name));
-            taken.extend(shared.filter(|_| is_namesake));
+            taken.extend(shared.filter(|_| has_sid));
         }
         installation.accounts.retain(|other| !other.names.is_empty());
         if at >= account.last {
@@ -169,14 +181,16 @@ impl Computer {
         if installation.settled_at.is_none() && installation.days_of_use().len() >= SETTLED_DAYS {
             installation.settled_at = Some(now);
         }
-        let is_believed = self.is_authoritative(device);
-        self.end(now, EndCause::Lapsed, |own| {
-            let is_own = own.source == AssignedBy::Device(device);
-            (is_own && given_up.contains(&own.user))
-                || (taken.contains(&own.user) && (is_own || (is_believed && own.source.is_import())))
+        let is_authoritative = self.is_authoritative(device);
+        self.end(now, EndCause::Lapsed, |old| {
+            let is_same_device = old.source == AssignedBy::Device(device);
+            (is_same_device && given_up.contains(&old.user))
+                || (taken.contains(&old.user)
+                    && (is_same_device || (is_authoritative && old.source.is_import())))
         });
     }
 
+    /// Extends the device's assignment of `user`, or makes a new one unless an officer's removal blocks it.
     fn assign(
         &mut self,
         sighting: Sighting<'_>,
@@ -185,19 +199,19 @@ impl Computer {
         now: Timestamp,
     ) {
         let source = AssignedBy::Device(sighting.device);
-        let latest = self.assignments.iter().rfind(|own| own.user == *user && !own.is_undone());
-        let has_ended = seen < self.new_volume_at || latest.is_some_and(|own| own.end.is_some());
+        let latest = self.assignments.iter().rfind(|old| old.user == *user && !old.is_undone());
+        let has_ended = seen < self.new_volume_at || latest.is_some_and(|old| old.end.is_some());
         if has_ended && matches!(sighting.call, Call::LateReport) {
             return;
         }
-        match self.released.assignments.iter_mut().rfind(|own| own.user == *user && own.source == source) {
-            Some(own) if own.end.is_none() => {
-                own.extend_to(seen);
-                own.user = user.clone();
+        match self.released.assignments.iter_mut().rfind(|old| old.user == *user && old.source == source) {
+            Some(old) if old.end.is_none() => {
+                old.extend_to(seen);
+                old.user = user.clone();
             }
             _ if is_blocked => {}
             // The device only repeats what was known when the assignment ended.
-            Some(own) if seen <= own.last && !matches!(own.end, Some((_, EndCause::DeviceGone))) => {}
+            Some(old) if seen <= old.last && !matches!(old.end, Some((_, EndCause::DeviceGone))) => {}
             _ => self.released.assignments.push(Assignment::new(user.clone(), source, seen, now)),
         }
     }
