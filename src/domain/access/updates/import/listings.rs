@@ -1,4 +1,5 @@
-//! TODO
+//! Records which Entra devices imports have listed under a computer's name, and which devices a key belongs to. The
+//! decision uses these [listings](crate::access::records::listings) to keep devices with the same name apart.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use crate::keys::sources::CLAIMS_MAX;
 use crate::state::{Rows, StateError};
 
 impl Computer {
-    /// The listings of the machine, once an import has stated `new`.
+    /// The computer's listings after adding `new`.
     pub(crate) fn listings_with<R: Rows>(
         &self,
         rows: &R,
@@ -20,61 +21,63 @@ impl Computer {
         Ok(self.bounded(new.added_to(rows, &self.usage.listings)?))
     }
 
-    /// Drops the oldest listings beyond the bound. The newest, and those that limit a current user, go last.
-    pub(crate) fn bounded(&self, mut all: Vec<Stated<Listing>>) -> Vec<Stated<Listing>> {
-        while all.len() > LISTINGS_MAX {
+    /// Drops the oldest listings that exceed the limit. The newest listing, and those that restrict a current user, are
+    /// dropped last.
+    pub(crate) fn bounded(&self, mut listings: Vec<Stated<Listing>>) -> Vec<Stated<Listing>> {
+        while listings.len() > LISTINGS_MAX {
             let users = BTreeSet::from_iter(self.current().map(|assignment| hash(&assignment.user)));
-            let newest = all.iter().map(|own| own.fact.seen_at).max().flatten();
-            let worth = |place: &usize| {
-                let own = &all[*place].fact;
-                let is_repeated = all.iter().map(|other| &other.fact).any(|other| {
-                    (other.device, &other.users, other.tie) == (own.device, &own.users, own.tie)
-                        && other.seen_at > own.seen_at
+            let newest = listings.iter().map(|stated| stated.fact.seen_at).max().flatten();
+            let importance = |place: &usize| {
+                let listing = &listings[*place].fact;
+                let is_repeated = listings.iter().map(|other| &other.fact).any(|other| {
+                    (other.device, &other.users, other.tie) == (listing.device, &listing.users, listing.tie)
+                        && other.seen_at > listing.seen_at
                 });
-                let is_needed = own.users.iter().any(|user| users.contains(user))
-                    || (newest.is_some() && own.seen_at == newest);
-                (!is_repeated, is_needed, own.tie >= Tie::Own, own.seen_at)
+                let is_needed = listing.users.iter().any(|user| users.contains(user))
+                    || (newest.is_some() && listing.seen_at == newest);
+                (!is_repeated, is_needed, listing.tie >= Tie::Own, listing.seen_at)
             };
-            let least = (0..all.len()).min_by_key(worth).unwrap_or_default();
-            all.remove(least);
+            let least = (0..listings.len()).min_by_key(importance).unwrap_or_default();
+            listings.remove(least);
         }
-        all
+        listings
     }
 }
 
 impl KeyPast {
-    /// The devices of the key, once an import has stated `new`.
+    /// The key's Entra devices after adding `new`.
     pub(crate) fn devices_with<R: Rows>(
         &self,
         rows: &R,
         new: Stated<Uuid>,
     ) -> Result<Vec<Stated<Uuid>>, StateError> {
-        let mut all = new.added_to(rows, &self.devices)?;
-        // The first ones stay, so that no series of rows takes the key from its user.
-        all.truncate(DEVICES_OF_KEY_MAX);
-        Ok(all)
+        let mut devices = new.added_to(rows, &self.devices)?;
+        // The first devices stay, so that further rows cannot take the key away from its user.
+        devices.truncate(DEVICES_OF_KEY_MAX);
+        Ok(devices)
     }
 }
 
 impl<T: Clone + PartialEq> Stated<T> {
-    /// `known` with this statement, and without what is undone.
-    fn added_to<R: Rows>(self, rows: &R, known: &[Self]) -> Result<Vec<Self>, StateError> {
-        let mut all = Vec::new();
-        for own in known {
-            all.extend((own.is_full() || own.is_sure(rows)?).then(|| own.clone()));
+    /// The `stored` facts with this one added, and without those whose imports are all undone.
+    fn added_to<R: Rows>(self, rows: &R, stored: &[Self]) -> Result<Vec<Self>, StateError> {
+        let mut facts = Vec::new();
+        for old in stored {
+            facts.extend((old.is_full() || old.is_sure(rows)?).then(|| old.clone()));
         }
-        match all.iter_mut().find(|own| own.fact == self.fact) {
-            Some(own) => {
-                own.waits_since = own.waits_since.min(self.waits_since);
-                let new = Vec::from_iter(self.imports.into_iter().filter(|new| !own.imports.contains(new)));
-                if !own.is_sure(rows)? {
-                    own.imports.drain(..new.len());
+        match facts.iter_mut().find(|old| old.fact == self.fact) {
+            Some(old) => {
+                old.waits_since = old.waits_since.min(self.waits_since);
+                let new = Vec::from_iter(self.imports.into_iter().filter(|new| !old.imports.contains(new)));
+                // The list is full of undone imports, so make room for the new ones.
+                if !old.is_sure(rows)? {
+                    old.imports.drain(..new.len());
                 }
-                own.imports.extend(new);
-                own.imports.truncate(CLAIMS_MAX);
+                old.imports.extend(new);
+                old.imports.truncate(CLAIMS_MAX);
             }
-            None => all.push(self),
+            None => facts.push(self),
         }
-        Ok(all)
+        Ok(facts)
     }
 }

@@ -1,6 +1,8 @@
-//! Sources spell one person differently: MBAM has `CORP\ada`, and Entra has `ada@corp.example`. The rules for imports compare
-//! names, so they take that for a change of owner. This keeps her from replacing herself, and from coming back after a lapse or a
-//! removal. [`tenure`](super::tenure) leaves her the older keys.
+//! Handles sources that name one person differently: MBAM has `CORP\ada`, and Entra has `ada@corp.example`.
+//!
+//! The rules for imports compare names, so they would take this for a change of owner. This module keeps Ada from
+//! replacing herself, and from coming back under her other name after her access has expired or an officer has removed
+//! her. The decision makes sure that she keeps the older keys.
 
 use crate::access::computer::Computer;
 use crate::access::computer::other_names::is_bar;
@@ -10,7 +12,8 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{Timestamp, UserName};
 
 impl Computer {
-    /// Ends the users whom an importer has named with single keys before the time `at`, unless an import has one of their names.
+    /// Ends the assignments that an importer made by escrowing single keys before the time `at`, unless the imported
+    /// `users` include one of that person's names.
     pub(crate) fn replace_users_of_single_keys<R: Rows>(
         &mut self,
         rows: &R,
@@ -19,19 +22,20 @@ impl Computer {
         now: Timestamp,
     ) -> Result<(), StateError> {
         let mut replaced = Vec::new();
-        for own in
-            self.current().filter(|own| self.is_single_key_replaced(own, &UserNames::default(), (users, at)))
+        for old in
+            self.current().filter(|old| self.is_single_key_replaced(old, &UserNames::default(), (users, at)))
         {
-            let names = UserNames::in_force(rows, &own.user)?;
-            if !names.have(own) || self.is_single_key_replaced(own, &names, (users, at)) {
-                replaced.push(own.clone());
+            let names = UserNames::in_force(rows, &old.user)?;
+            if !names.have(old) || self.is_single_key_replaced(old, &names, (users, at)) {
+                replaced.push(old.clone());
             }
         }
-        self.end(now, EndCause::NewerImport, |own| replaced.contains(own));
+        self.end(now, EndCause::NewerImport, |old| replaced.contains(old));
         Ok(())
     }
 
-    /// The `users` of an imported row. One who is barred under another name gets that name, and so no new assignment.
+    /// The `users` of an imported row. A user whose ended assignment under another name blocks imports is given that
+    /// name instead, so that the row makes no new assignment.
     pub(crate) fn under_barred_names<R: Rows>(
         &self,
         rows: &R,
@@ -40,39 +44,42 @@ impl Computer {
         if self.is_level_12 || !self.believed().any(is_bar) {
             return Ok(users.to_vec());
         }
-        let respelt = |user: &UserName| {
-            if self.believed().any(|own| own.user == *user && own.end.is_none()) {
+        let name_to_use = |user: &UserName| {
+            if self.believed().any(|old| old.user == *user && old.end.is_none()) {
                 return Ok(user.clone());
             }
             let bar = self.bar_under_other_name(&UserNames::in_force(rows, user)?, user);
             Ok(bar.map_or(user, |bar| &bar.user).clone())
         };
-        users.iter().map(respelt).collect()
+        users.iter().map(name_to_use).collect()
     }
 
-    /// Gives the assignments that were made under `old` up to the time `until` to `new`, and changes what would bring them back.
+    /// Renames the user from `old` to `new` in the assignments that were made up to the time `until`, and in the
+    /// statements, orders and listings that could bring those assignments back.
     pub(crate) fn rename_user(&mut self, old: &UserName, new: &UserName, until: Timestamp) {
-        // A device's account with a SID tells the two people apart by itself.
-        let moves = |own: &Assignment| {
-            own.user == *old
-                && own.rights_from <= until
-                && !(matches!(own.source, AssignedBy::Device(_)) && self.sid_of(own).is_some())
+        // A sign-in with a SID stays: the SID already distinguishes the renamed user from the name's next holder.
+        let moves = |assignment: &Assignment| {
+            assignment.user == *old
+                && assignment.rights_from <= until
+                && !(matches!(assignment.source, AssignedBy::Device(_)) && self.sid_of(assignment).is_some())
         };
         let moved = Vec::from_iter(self.assignments.iter().map(moves));
         if !moved.contains(&true) {
             return;
         }
         let Self { released, usage, .. } = self;
-        let of_successor =
-            released.assignments.iter().filter(|own| own.user == *old && own.rights_from > until);
-        let successor_since = of_successor.map(|own| own.rights_from).min();
+        let of_successor = released
+            .assignments
+            .iter()
+            .filter(|assignment| assignment.user == *old && assignment.rights_from > until);
+        let successor_since = of_successor.map(|assignment| assignment.rights_from).min();
         let assigned = released.assignments.iter_mut().zip(moved).filter(|(_, moves)| *moves);
-        let repeated = usage.repetitions.iter_mut().map(|own| &mut own.statement);
+        let repeated = usage.repetitions.iter_mut().map(|repetition| &mut repetition.statement);
         let stated = (released.imports.iter_mut().chain(repeated))
             .filter(|row| successor_since.is_none_or(|since| row.at < since))
             .flat_map(|row| &mut row.users);
         let ordered = usage.orders.iter_mut().map(|order| &mut order.user);
-        for user in assigned.map(|(own, _)| &mut own.user).chain(stated).chain(ordered) {
+        for user in assigned.map(|(assignment, _)| &mut assignment.user).chain(stated).chain(ordered) {
             if user == old {
                 user.clone_from(new);
             }

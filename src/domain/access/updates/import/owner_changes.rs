@@ -1,4 +1,7 @@
-//! TODO
+//! Closes the previous owner's keys when the dates in imports show that a computer has changed hands.
+//!
+//! For example, an import has a key from January with the user Ada, and a key from June for the same volume with the
+//! user Bob. The January key may open Ada's old disk, so it is closed, and Bob does not get it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +18,7 @@ use crate::order::Order as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, Timestamp, UserName};
 
-/// A period in which a machine went to another user. It excludes its start and includes its end.
+/// A period during which a computer went to another user. It excludes its start and includes its end.
 pub(crate) type OwnerChange = (Timestamp, Timestamp);
 
 impl MachineAccess {
@@ -30,39 +33,42 @@ impl MachineAccess {
             return Ok(());
         }
         let (keys, mut dated) = (keys_of(rows, &rows.required(&self.machine.row_key())?)?, Vec::new());
-        // Archived keys need no closing, but one of them may be the first key of an owner.
+        // Archived keys need not be closed, but one of them may be an owner's first key.
         let older = archived_keys_of(rows, &self.machine, ARCHIVED_KEYS_READ_MAX)?;
-        let all = keys.iter().chain(older.iter().filter(|known| !known.key.state.is_disputed_or_withdrawn()));
-        for known in all.filter(|known| known.key.kind.opens_volume()) {
-            // A withheld key may be a stranger's, unless an import has dated it.
-            if !self.withheld.contains(&known.key.id) || lookup::origin(rows, known.key.id)?.is_some() {
-                dated.push((&known.key, made_at(rows, &known.key)?));
+        let candidates =
+            keys.iter().chain(older.iter().filter(|stored| !stored.key.state.is_disputed_or_withdrawn()));
+        for stored in candidates.filter(|stored| stored.key.kind.opens_volume()) {
+            // A withheld key may be a stranger's, so it counts only if an import has given its date.
+            if !self.withheld.contains(&stored.key.id) || lookup::origin(rows, stored.key.id)?.is_some() {
+                dated.push((&stored.key, made_at(rows, &stored.key)?));
             }
         }
         dated.order_by_key(|(_, made)| *made);
         let listed: BTreeSet<KeyId> =
             self.system_volume.iter().flat_map(|system| &system.keys).copied().collect();
-        // For each volume, the keys that were made at a change: when, and whether the last report lists them.
+        // For each volume, the keys that were created during a change: when, and whether the last report lists them.
         let mut newer: BTreeMap<String, Vec<(Timestamp, bool)>> = BTreeMap::new();
         for (new, made) in &dated {
             if changes.iter().any(|(after, until)| after < made && made <= until) {
                 newer.entry(new.volume.folded()).or_default().push((*made, listed.contains(&new.id)));
             }
         }
-        // If some keys were not read, any volume may have got a new one at each change.
+        // If there were too many archived keys to read, assume that every volume got a new key at each change.
         let unread = if older.len() < ARCHIVED_KEYS_READ_MAX { &[][..] } else { changes };
-        let skipped: BTreeSet<KeyId> = older.iter().map(|known| known.key.id).collect();
+        let skipped: BTreeSet<KeyId> = older.iter().map(|stored| stored.key.id).collect();
         let mut closings = BTreeMap::new();
         for (old, made) in dated.iter().filter(|(old, _)| !skipped.contains(&old.id)) {
             let newer = newer.get(&old.volume.folded()).map_or(&[][..], Vec::as_slice);
             let (newer, is_listed) =
                 (&newer[newer.partition_point(|(at, _)| at <= made)..], listed.contains(&old.id));
+            // If the last report lists both keys, they are on the same disk, so the newer does not close the older.
             let next = newer.iter().find(|(_, is_listed_too)| !(is_listed && *is_listed_too));
             let possible = unread.iter().map(|(_, until)| until).filter(|until| made < *until);
             let at = next.map(|(at, _)| at).into_iter().chain(possible).min();
             closings.extend(at.map(|at| (old.id, *at)));
         }
-        // A later row may show that the owner began earlier. The old time would then open the key to them.
+        // A later row may show that the new owner began earlier. Keep the earlier time, or that owner would get the
+        // key.
         for closed in &mut self.closed_keys {
             closed.at = closings.remove(&closed.key_id).map_or(closed.at, |at| at.min(closed.at));
         }
@@ -71,21 +77,21 @@ impl MachineAccess {
         Ok(())
     }
 
-    /// The periods in which the machine went to a user whom an import has dated. Each runs from the first time at which
-    /// anybody else was seen to the first time at which that user was seen.
+    /// The periods in which the computer went to a user whose assignment starts at the date of an imported key. Each
+    /// runs from when anybody else was first seen to when that user was first seen.
     fn changes_in_assignments(&self) -> Vec<OwnerChange> {
         let period = |new: &Assignment| {
             let others =
                 self.assignments.iter().filter(|other| other.first < new.first && !other.is_undone());
             let others = others.filter(|other| other.user != new.user).map(|other| other.first);
-            // For a user who got the machine back, `first` is the time of the return. So the statements are read too.
+            // For a user who got the computer back, `first` is the time of the return. So read the statements too.
             let earlier = dated_users(&self.imports).filter(|(_, users)| !users.contains(&new.user));
             Some((others.chain(earlier.map(|(at, _)| at).filter(|at| *at < new.first)).min()?, new.first))
         };
-        self.assignments.iter().filter(|own| own.starts_at_key_date()).filter_map(period).collect()
+        self.assignments.iter().filter(|new| new.starts_at_key_date()).filter_map(period).collect()
     }
 
-    /// The further periods that only the statements show, because a list without dates has assigned the new user.
+    /// The changes of owner that only the statements show, because a list without dates has assigned the new user.
     pub(crate) fn changes_only_in_statements(&self) -> Vec<OwnerChange> {
         let mut dated = Vec::from_iter(dated_users(&self.imports));
         dated.order_by_key(|(at, _)| *at);
@@ -94,7 +100,10 @@ impl MachineAccess {
             let at = after[0].0;
             let is_new = |user: &UserName| before.iter().all(|(_, users)| !users.contains(user));
             if after.iter().flat_map(|(_, users)| *users).any(is_new)
-                && !self.assignments.iter().any(|own| own.first == at && own.starts_at_key_date())
+                && !self
+                    .assignments
+                    .iter()
+                    .any(|assignment| assignment.first == at && assignment.starts_at_key_date())
             {
                 changes.push((dated[0].0, at));
             }
@@ -102,26 +111,26 @@ impl MachineAccess {
         changes
     }
 
-    /// The periods of both kinds.
+    /// The changes of owner that the assignments or the statements show.
     pub(crate) fn all_changes_of_owner(&self) -> Vec<OwnerChange> {
         [self.changes_in_assignments(), self.changes_only_in_statements()].concat()
     }
 }
 
 impl Computer {
-    /// The periods in which imports show that the machine went to another user.
+    /// The changes of owner that count at the current feature level.
     pub(crate) fn changes_of_owner(&self) -> Vec<OwnerChange> {
         if self.is_level_12 { self.changes_in_assignments() } else { self.all_changes_of_owner() }
     }
 
-    /// Recomputes which keys the imports close, after a correction.
+    /// Recomputes which keys the imports close, after an undo or a correction.
     pub(crate) fn recompute_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
-        let (was_closed, mut shown) = (self.closed_ids(), BTreeSet::new());
+        let (was_closed, mut past_changes) = (self.closed_ids(), BTreeSet::new());
         self.closed_keys.retain(|closed| !closed.by_import);
-        // A later row may have moved or hidden a change of owner. That change still keeps keys closed, but it closes no
-        // key that a report has reopened.
-        self.replayed(|so_far| shown.extend(so_far.all_changes_of_owner()));
-        self.close_keys_at(rows, &Vec::from_iter(shown))?;
+        // A later row may have moved or hidden a change of owner. That change still keeps closed keys closed, but does
+        // not close a key that a report has reopened.
+        self.replayed(|so_far| past_changes.extend(so_far.all_changes_of_owner()));
+        self.close_keys_at(rows, &Vec::from_iter(past_changes))?;
         self.closed_keys.retain(|closed| was_closed.contains(&closed.key_id));
         let changes = self.changes_of_owner();
         self.close_keys_at(rows, &changes)

@@ -1,4 +1,4 @@
-//! TODO
+//! Tracks whether it was an import that retired a computer, because its source lists it as deleted or disabled.
 
 use crate::access::computer::Computer;
 use crate::access::records::life::RetiredBy;
@@ -6,20 +6,23 @@ use crate::access::records::releases::recorded_since;
 use crate::state::{Rows, StateError};
 
 impl Computer {
-    /// Whether an import began the current retirement, and its source still says so. An officer may have confirmed it.
+    /// Whether an import began the current retirement, and its source still lists the computer as retired. This stays
+    /// true if an officer has confirmed the retirement.
     pub(crate) fn is_retired_by_import<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
-        let Some(own) = self.life.retirement().filter(|_| self.life.is_retired_in_source) else {
+        let Some(retirement) = self.life.retirement().filter(|_| self.life.is_retired_in_source) else {
             return Ok(false);
         };
-        // Level 12 has stored only these signs. From level 13 on, the cause may come from a salvage.
-        let seems_so = own.cause == RetiredBy::Import || self.imports.iter().any(|row| row.at == own.since);
-        Ok(self.usage.retired_by_import_at == Some(own.since)
-            || (seems_so && own.since <= recorded_since(rows)?))
+        // Feature level 12 stored only these hints. From level 13 on they are not enough, because a salvage may have
+        // set the cause.
+        let has_hint = retirement.cause == RetiredBy::Import
+            || self.imports.iter().any(|row| row.at == retirement.since);
+        Ok(self.usage.retired_by_import_at == Some(retirement.since)
+            || (has_hint && retirement.since <= recorded_since(rows)?))
     }
 
-    /// Notes that an import began the current retirement.
+    /// Records that an import began the current retirement.
     pub(crate) fn note_retired_by_import(&mut self) {
         self.usage.retired_by_import_at =
-            self.life.retirement().filter(|_| !self.is_level_12).map(|own| own.since);
+            self.life.retirement().filter(|_| !self.is_level_12).map(|retirement| retirement.since);
     }
 }

@@ -1,5 +1,7 @@
-//! What imports have said about the users of a machine. An undo removes the statements of one import and replays the
-//! others. The result is the same as if the cluster had never seen that import.
+//! Stores what each imported row said about a computer's users, as an [`ImportStatement`].
+//!
+//! An undo removes the statements of one import and replays the others. The result is the same as if the cluster had
+//! never seen that import.
 
 use super::users::ImportedUsers;
 use crate::access::computer::Computer;
@@ -9,7 +11,7 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::keys::sources::UNRECORDED;
 use crate::values::ids::{RequestId, Timestamp};
 
-/// Most statements about a machine. Redundant ones are dropped first, and then the oldest.
+/// Most statements about a computer. Redundant ones are dropped first, and then the oldest.
 const STATEMENTS_MAX: usize = 32;
 
 impl ImportStatement {
@@ -21,14 +23,16 @@ impl ImportStatement {
     /// Whether `others` name the same users for an older key and for a newer one.
     fn is_enclosed_by<'a>(&self, others: impl Iterator<Item = &'a Self> + Clone) -> bool {
         let mut dates = others.filter(|other| other.users == self.users).filter_map(|other| other.made_at);
-        self.made_at.is_some_and(|own| dates.clone().any(|at| at < own) && dates.any(|at| at > own))
+        self.made_at.is_some_and(|date| dates.clone().any(|at| at < date) && dates.any(|at| at > date))
     }
 
-    /// Whether a replay needs it after newer imports are undone: it overrules, or the previous key has other users.
-    fn is_needed_for_replay(&self, all: &[Self]) -> bool {
-        // Overruled statements count again after an undo.
-        let signs = all.iter().filter(|other| !other.users.is_empty() || other.is_of_forgotten_person());
-        let older = signs.filter(|other| other.made_at.is_some() && other.made_at < self.made_at);
+    /// Whether a replay would need this statement after newer imports are undone: it overrules earlier imports, or the
+    /// previous key has other users.
+    fn is_needed_for_replay(&self, statements: &[Self]) -> bool {
+        // Overruled statements are included, because they count again after an undo.
+        let with_users =
+            statements.iter().filter(|other| !other.users.is_empty() || other.is_of_forgotten_person());
+        let older = with_users.filter(|other| other.made_at.is_some() && other.made_at < self.made_at);
         self.overrules
             || older.max_by_key(|other| other.made_at).is_none_or(|other| other.users != self.users)
     }
@@ -37,12 +41,12 @@ impl ImportStatement {
 impl Computer {
     /// Applies a row of an import to the assignments, and stores it for later replays.
     pub(crate) fn apply_statement(&mut self, new: ImportStatement) {
-        // The same file has the same id. If another import came between, the file counts as new.
+        // Importing the same file again gives the same ID. If another import came in between, the file counts as new.
         if self.imports.last().is_some_and(|last| last.import != new.import) && new.overrules {
             self.imports.retain(|old| old.import != new.import);
         }
-        let mut own = self.imports.iter().rev().take_while(|old| old.import == new.import);
-        let is_known = own.any(|old| new.users.is_empty() || old.says_the_same(&new));
+        let mut same_import = self.imports.iter().rev().take_while(|old| old.import == new.import);
+        let is_known = same_import.any(|old| new.users.is_empty() || old.says_the_same(&new));
         let replays = new.overrules && !new.users.is_empty();
         if !replays {
             let statements = std::mem::take(&mut self.imports);
@@ -63,7 +67,8 @@ impl Computer {
         self.begin_after_other_owners();
     }
 
-    /// Forgets what `import` has said. The caller must then [recompute the closed keys](Self::recompute_closed_keys).
+    /// Removes the statements of `import`, and rebuilds the imported assignments. The caller must then [recompute the
+    /// closed keys](Self::recompute_closed_keys).
     pub(crate) fn undo_import(&mut self, import: RequestId, now: Timestamp) {
         let had_users = self.imports.iter().any(|old| old.import == import && !old.users.is_empty())
             || (!self.is_level_12 && self.has_user_of(import));
@@ -74,10 +79,11 @@ impl Computer {
         }
     }
 
-    /// Ends the assignments that imports have replaced during a retirement.
+    /// Ends the assignments that imports replaced while the computer was retired.
     pub(crate) fn end_replaced_users(&mut self, now: Timestamp) {
         let replaced = Vec::from_iter(self.current().filter(|old| old.is_replaced()).cloned());
-        // A newer key of the same user has made a second assignment. It gets the start of the first, if nobody came between.
+        // A row with a newer key may have made a second assignment for the same user. The second takes over the start
+        // of the first, unless somebody else had the computer in between.
         for old in &replaced {
             let came_between = |other: &Assignment| {
                 other.source.is_import()
@@ -93,29 +99,30 @@ impl Computer {
             {
                 (new.first, new.rights_from) =
                     (new.first.min(old.first), new.rights_from.min(old.rights_from));
-                self.assignments.retain(|own| own != old);
+                self.assignments.retain(|other| other != old);
                 self.begin_after_other_owners();
             }
         }
         self.end(now, EndCause::NewerImport, Assignment::is_replaced);
     }
 
-    /// The assignments that the statements alone make. `look` sees them after each statement, and from level 13 on the
-    /// statements so far.
-    pub(crate) fn replayed(&self, mut look: impl FnMut(&MachineAccess)) -> MachineAccess {
+    /// Builds the assignments that the statements alone would make. `inspect` is called with the result after each
+    /// statement. From feature level 13 on, that result also has the statements so far.
+    pub(crate) fn replayed(&self, mut inspect: impl FnMut(&MachineAccess)) -> MachineAccess {
         let mut replayed =
             MachineAccess { new_volume_at: self.new_volume_at, ..MachineAccess::none(self.machine.clone()) };
         let statements = in_effect(&self.imports);
-        for (place, own) in statements.iter().enumerate() {
+        for (place, statement) in statements.iter().enumerate() {
             let earlier = (!self.is_level_12).then(|| &statements[..place]);
-            replayed.apply_import_row(own.row(earlier), own.at);
-            replayed.imports.extend(earlier.map(|_| own.clone()));
-            look(&replayed);
+            replayed.apply_import_row(statement.row(earlier), statement.at);
+            replayed.imports.extend(earlier.map(|_| statement.clone()));
+            inspect(&replayed);
         }
         replayed
     }
 
-    /// Rebuilds the imported assignments from the statements. An assignment that ended for another cause stays ended.
+    /// Rebuilds the imported assignments from the statements. An assignment that something other than an import has
+    /// ended stays ended.
     fn replay_imports(&mut self, now: Timestamp) {
         let mut replayed = self.replayed(|_| ());
         for new in replayed.assignments.iter_mut().filter(|new| new.end.is_none()) {
@@ -143,67 +150,75 @@ impl Computer {
 }
 
 impl MachineAccess {
-    /// Notes that the machine was known before its first recorded import, with the users that it has now.
+    /// Stores statements for what was known before the computer's first recorded import: that it existed, and its
+    /// imported users. No undo removes these.
     pub(crate) fn note_state_before_imports(&mut self, first_seen: Timestamp) {
-        let none = ImportStatement::without_users(UNRECORDED, first_seen, None);
-        let imported = self.current().filter(|own| own.source.is_import());
-        let users = imported.map(|own| ImportStatement {
-            at: own.rights_from,
-            users: vec![own.user.clone()],
-            ..none.clone()
+        let base = ImportStatement::without_users(UNRECORDED, first_seen, None);
+        let imported = self.current().filter(|assignment| assignment.source.is_import());
+        let users = imported.map(|assignment| ImportStatement {
+            at: assignment.rights_from,
+            users: vec![assignment.user.clone()],
+            ..base.clone()
         });
-        let earlier: Vec<_> = users.chain([none.clone()]).take(STATEMENTS_MAX / 2).collect();
+        let earlier: Vec<_> = users.chain([base.clone()]).take(STATEMENTS_MAX / 2).collect();
         self.imports.extend(earlier);
         self.bound_statements();
     }
 
     pub(crate) fn bound_statements(&mut self) {
         while self.imports.len() > STATEMENTS_MAX {
-            // Many keys of one owner must not push out the only sign of the previous owner. An undo removes a whole
-            // import, so it is safest to drop a statement whose neighbours are in the same import.
-            let all = &self.imports;
-            let in_its_import = |own: &ImportStatement| {
-                own.is_enclosed_by(all.iter().filter(|other| other.import == own.import))
+            // Many keys of one owner must not push out the only trace of the previous owner. An undo removes a whole
+            // import, so it is safest to drop a statement that lies between two others of the same import.
+            let statements = &self.imports;
+            let is_redundant_in_import = |row: &ImportStatement| {
+                row.is_enclosed_by(statements.iter().filter(|other| other.import == row.import))
             };
-            let in_all = |own: &ImportStatement| {
-                !own.is_of_forgotten_person()
-                    && own.is_enclosed_by(all.iter())
-                    && !own.is_needed_for_replay(all)
+            let is_redundant = |row: &ImportStatement| {
+                !row.is_of_forgotten_person()
+                    && row.is_enclosed_by(statements.iter())
+                    && !row.is_needed_for_replay(statements)
             };
-            let needless = all.iter().position(in_its_import).or_else(|| all.iter().position(in_all));
-            let place = needless.or_else(|| all.iter().position(|own| !own.is_of_forgotten_person()));
+            let needless = statements
+                .iter()
+                .position(is_redundant_in_import)
+                .or_else(|| statements.iter().position(is_redundant));
+            let place = needless.or_else(|| statements.iter().position(|row| !row.is_of_forgotten_person()));
             self.imports.remove(place.unwrap_or(0));
         }
     }
 
-    /// If a user got the machine back, moves the start of their assignment behind the owner in between. They must not
-    /// get that owner's keys.
+    /// If a user got the computer back, moves the start of their assignment to the time of the return. Otherwise they
+    /// would get the keys of the owner in between.
     fn begin_after_other_owners(&mut self) {
         let dated: Vec<_> = dated_users(&self.imports).collect();
-        for own in self.assignments.iter_mut().filter(|own| own.end.is_none() && own.starts_at_key_date()) {
-            let user = &own.user;
+        for assignment in self
+            .assignments
+            .iter_mut()
+            .filter(|assignment| assignment.end.is_none() && assignment.starts_at_key_date())
+        {
+            let user = &assignment.user;
             let times = |is_named: bool| {
                 let rows = dated.iter().filter(move |(_, users)| users.contains(user) == is_named);
                 rows.map(|(at, _)| *at)
             };
             let Some(last) = times(true).max() else { continue };
-            let between = times(false).filter(|at| own.first < *at && *at < last).max();
-            let back = between.and_then(|between| times(true).filter(|at| *at > between).min());
-            own.first = back.unwrap_or(own.first);
+            let between = times(false).filter(|at| assignment.first < *at && *at < last).max();
+            let returned_at = between.and_then(|between| times(true).filter(|at| *at > between).min());
+            assignment.first = returned_at.unwrap_or(assignment.first);
         }
     }
 
-    /// The end that a replayed assignment inherits from those of its user.
+    /// The end that a replayed assignment inherits from the existing assignments of the same user.
     fn inherited_end(&self, new: &Assignment) -> Option<(Timestamp, EndCause)> {
-        let same = || self.assignments.iter().filter(|old| old.user == new.user && !old.is_undone());
+        let of_user = || self.assignments.iter().filter(|old| old.user == new.user && !old.is_undone());
         let still_counts = |old: &Assignment| match old.source {
             AssignedBy::Import { run, .. } => old.end.is_none() && self.is_named_by(run),
             _ => false,
         };
-        if same().any(still_counts) {
+        if of_user().any(still_counts) {
             return None;
         }
-        same().filter(|old| old.source.is_import() || old.ended_by_officer().is_some()).find_map(|old| {
+        of_user().filter(|old| old.source.is_import() || old.ended_by_officer().is_some()).find_map(|old| {
             old.end.filter(|(at, cause)| {
                 let is_the_same = old.is_still_named || old.rights_from == new.rights_from;
                 *cause != EndCause::NewerImport && (is_the_same || *at >= new.rights_from)

@@ -1,4 +1,6 @@
-//! TODO
+//! Applies one imported row to a computer's assignments: assigns its users, and ends those of older imports.
+//!
+//! A row is *dated* if it says when its key was created. A row without a date comes from a list of today's users.
 
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::imports::ImportStatement;
@@ -9,15 +11,14 @@ use crate::values::ids::{RequestId, Timestamp, UserName};
 /// The users that one row of an import names.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ImportedUsers<'a> {
-    /// The users.
     pub users: &'a [UserName],
-    /// The import.
+    /// The ID of the import.
     pub run: RequestId,
-    /// When the key in the row was made, if the row says so.
+    /// When the key in the row was created, if the row says so.
     pub made_at: Option<Timestamp>,
-    /// The row has a key that was not stored before, so it is no repetition.
+    /// Whether the row has a key that was not escrowed before, and so does not merely repeat an earlier row.
     pub has_new_key: bool,
-    /// The rows that came before it. `None` up to feature level 12.
+    /// The rows that came before this one. `None` up to feature level 12.
     pub earlier: Option<&'a [ImportStatement]>,
 }
 
@@ -27,29 +28,31 @@ impl ImportedUsers<'_> {
         self.earlier.unwrap_or_default().iter().rev().filter(|row| !row.users.is_empty())
     }
 
-    /// Whether `old` rests on an older key than this row. A list names the users of today, whatever keys came before it.
+    /// Whether `old` comes from a row with an older key than this row's. Rows before the last undated one are ignored,
+    /// because a list names today's users, whatever keys came before it.
     fn is_newer_than(&self, old: &Assignment) -> bool {
         let since_list = self.earlier().take_while(|row| row.made_at.is_some());
-        let theirs = since_list.filter(|row| row.users.contains(&old.user)).filter_map(|row| row.made_at);
+        let dates = since_list.filter(|row| row.users.contains(&old.user)).filter_map(|row| row.made_at);
         old.is_dated()
             .then_some(old.last)
-            .or_else(|| theirs.max())
+            .or_else(|| dates.max())
             .is_some_and(|date| self.made_at > Some(date))
     }
 
     /// The dates that the earlier rows of this import have for `user`.
     fn earlier_dates_of(&self, user: &UserName) -> impl Iterator<Item = Timestamp> {
-        let own = self.earlier().take_while(|row| row.import == self.run);
-        own.filter(move |row| row.users.contains(user)).filter_map(|row| row.made_at)
+        let same_import = self.earlier().take_while(|row| row.import == self.run);
+        same_import.filter(move |row| row.users.contains(user)).filter_map(|row| row.made_at)
     }
 }
 
 impl MachineAccess {
-    /// Notes the users of an imported row, and ends those of older imports. Of two rows with dates, the one with the
-    /// newer key counts, in whatever order they are imported.
+    /// Assigns the users of an imported row, and ends the assignments from older imports. Of two dated rows, the one
+    /// with the newer key wins, in whichever order they are imported.
     pub(super) fn apply_import_row(&mut self, row: ImportedUsers<'_>, now: Timestamp) {
         let ImportedUsers { users, run, made_at, .. } = row;
-        // From level 13 on, a removal outlasts a row without that user, because another source may still name them.
+        // From feature level 13 on, a row without a removed user does not lift the removal, because another source may
+        // still name that user.
         let competes = |old: &Assignment| old.is_still_named && (row.earlier.is_none() || !old.is_removed());
         let dated = self.assignments.iter().filter(|old| competes(old) && old.is_dated());
         let newest = dated.map(|old| old.last).chain(row.earlier().filter_map(|row| row.made_at)).max();
@@ -70,6 +73,8 @@ impl MachineAccess {
         }
     }
 
+    /// Extends the imported assignment of `user`, or makes a new one. `is_outdated` means that another row has a newer
+    /// key, so a new assignment is ended at once.
     fn import_user(&mut self, user: &UserName, row: ImportedUsers<'_>, is_outdated: bool, now: Timestamp) {
         let (seen, is_dated) = (row.made_at.unwrap_or(now), row.made_at.is_some());
         let source = AssignedBy::Import { run: row.run, is_dated };
@@ -83,34 +88,34 @@ impl MachineAccess {
         {
             return;
         }
-        if let Some(own) = self
+        if let Some(old) = self
             .assignments
             .iter_mut()
-            .rfind(|own| own.user == *user && own.source.is_import() && !own.is_undone())
+            .rfind(|old| old.user == *user && old.source.is_import() && !old.is_undone())
         {
             if is_outdated {
-                if own.is_dated() || row.earlier.is_none() {
-                    own.first = own.first.min(seen);
+                if old.is_dated() || row.earlier.is_none() {
+                    old.first = old.first.min(seen);
                 }
                 return;
             }
-            if own.ended_by_officer().is_some_and(|at| seen <= at) {
+            if old.ended_by_officer().is_some_and(|at| seen <= at) {
                 return;
             }
             // An earlier row of the same file may have ended the assignment, because that row did not name the user.
-            if own.is_still_named || matches!(own.source, AssignedBy::Import { run, .. } if run == row.run) {
-                own.end.take_if(|(_, cause)| *cause == EndCause::NewerImport);
-                own.is_still_named = true;
-                let is_news = seen > own.last && (is_dated || row.has_new_key || own.is_dated());
-                if !is_news || own.is_blocked_by_officer() {
-                    own.source = AssignedBy::Import { run: row.run, is_dated: own.is_dated() };
+            if old.is_still_named || matches!(old.source, AssignedBy::Import { run, .. } if run == row.run) {
+                old.end.take_if(|(_, cause)| *cause == EndCause::NewerImport);
+                old.is_still_named = true;
+                let is_news = seen > old.last && (is_dated || row.has_new_key || old.is_dated());
+                if !is_news || old.is_blocked_by_officer() {
+                    old.source = AssignedBy::Import { run: row.run, is_dated: old.is_dated() };
                     return;
                 }
-                if own.end.is_none() {
-                    (own.source, own.last) = (source, seen);
+                if old.end.is_none() {
+                    (old.source, old.last) = (source, seen);
                     return;
                 }
-                own.is_still_named = false;
+                old.is_still_named = false;
             }
         }
         let end = match seen < self.new_volume_at {
