@@ -1,4 +1,4 @@
-//! TODO
+//! Merges two records of the same computer, for example after a rename.
 
 use crate::access::computer::Computer;
 use crate::access::records::devices::KnownDevice;
@@ -11,10 +11,10 @@ use crate::order::Order as _;
 use crate::state::growth::AddedRow as _;
 
 impl MachineAccess {
-    /// Adds what is known of `other`, which is the same machine under another id.
+    /// Adds the contents of `other`, which is the same computer under another ID.
     pub(crate) fn absorb(&mut self, other: Self) {
         self.absorbing.take_if(|from| *from == other.machine);
-        // A request to purge ends, because it did not cover the keys of `other`.
+        // A pending purge request is cancelled, because it did not cover the keys of `other`.
         (self.life.loss, self.life.purge_request) = (self.life.loss.take().or(other.life.loss), None);
         self.note_name(other.machine.as_str());
         self.former_ids.extend(other.former_ids.into_iter().chain([other.machine]));
@@ -41,7 +41,7 @@ impl MachineAccess {
             self.tpm = other.tpm;
         }
         self.new_volume_at = self.new_volume_at.max(other.new_volume_at);
-        // If both have a report, either may be the stored one now. The next report of the device settles that.
+        // If both have a report, either may be the stored one now. The device's next report settles that.
         (self.reporter, self.system_volume) = match (self.reporter, other.reporter) {
             (None, reporter) => (reporter, other.system_volume),
             (reporter, None) => (reporter, self.system_volume.take()),
@@ -51,7 +51,7 @@ impl MachineAccess {
 }
 
 impl Computer {
-    /// As [`MachineAccess::absorb`].
+    /// Like [`MachineAccess::absorb`], for both rows.
     pub(crate) fn absorb(&mut self, mut other: Self) {
         self.note_installations_after(&other);
         other.note_installations_after(self);
@@ -63,28 +63,32 @@ impl Computer {
             .retain(|id, _| *id == self.released.machine || self.released.former_ids.contains(id));
     }
 
-    /// Before a merge: a device was the first of its own record, but may be a reinstallation of the `other`'s.
+    /// Prepares a merge. A device that was the first installation in this record becomes a later one if `other` has an
+    /// older agent, and no agent of `other` is the same device or shares a key with it.
     fn note_installations_after(&mut self, other: &Self) {
         let Self { released, usage, .. } = self;
-        let agents =
-            || other.devices.iter().filter(|own| !own.is_fleet() && other.is_authoritative(Some(own.id)));
-        for own in usage.installations.iter_mut().filter(|own| own.began_at.is_none()) {
-            let Some(known) = own.device.and_then(|id| released.device(id)) else { continue };
+        let agents = || {
+            other.devices.iter().filter(|agent| !agent.is_fleet() && other.is_authoritative(Some(agent.id)))
+        };
+        for installation in
+            usage.installations.iter_mut().filter(|installation| installation.began_at.is_none())
+        {
+            let Some(device) = installation.device.and_then(|id| released.device(id)) else { continue };
             let is_same = |old: &KnownDevice| {
-                old.id == known.id || old.proved.iter().any(|key| known.proved.contains(key))
+                old.id == device.id || old.proved.iter().any(|key| device.proved.contains(key))
             };
-            if !known.is_fleet()
-                && agents().any(|old| old.first_seen < known.first_seen)
+            if !device.is_fleet()
+                && agents().any(|old| old.first_seen < device.first_seen)
                 && !agents().any(is_same)
             {
-                own.began_at = Some(known.first_seen);
+                installation.began_at = Some(device.first_seen);
             }
         }
     }
 }
 
 impl Usage {
-    /// Adds what is known of `other`, which is the same machine under another id.
+    /// Adds the contents of `other`, which is the same computer under another ID.
     pub(crate) fn absorb(&mut self, other: Self) {
         self.listed_serial = self.listed_serial.take().or(other.listed_serial);
         self.retired_by_import_at = self.retired_by_import_at.or(other.retired_by_import_at);
@@ -94,45 +98,46 @@ impl Usage {
         self.repetitions.extend(other.repetitions);
         self.listings.extend(other.listings);
         self.renames.absorb(other.renames);
-        other.lost_users.into_iter().for_each(|theirs| self.note_lost_user(theirs));
-        for (user, theirs) in other.waiting_ends {
-            let own = self.waiting_ends.entry(user).or_insert(theirs);
-            *own = own.with(theirs);
+        other.lost_users.into_iter().for_each(|lost| self.note_lost_user(lost));
+        for (user, time) in other.waiting_ends {
+            let merged = self.waiting_ends.entry(user).or_insert(time);
+            *merged = merged.with(time);
         }
         if let Some((time, patterns)) = other.imported_needs {
-            let own = self.imported_needs.get_or_insert((time, Vec::new()));
-            own.0 = own.0.with(time);
-            own.1.extend(Vec::from_iter(patterns.into_iter().filter(|pattern| !own.1.contains(pattern))));
-            own.1.truncate(KEPT_PATTERNS_MAX);
+            let needs = self.imported_needs.get_or_insert((time, Vec::new()));
+            needs.0 = needs.0.with(time);
+            needs.1.extend(Vec::from_iter(patterns.into_iter().filter(|pattern| !needs.1.contains(pattern))));
+            needs.1.truncate(KEPT_PATTERNS_MAX);
         }
-        for theirs in other.former_users {
-            match self.former_users.iter_mut().find(|own| own.pattern == theirs.pattern) {
-                Some(own) if own.end.0 < theirs.end.0 => *own = theirs,
+        for former in other.former_users {
+            match self.former_users.iter_mut().find(|existing| existing.pattern == former.pattern) {
+                Some(existing) if existing.end.0 < former.end.0 => *existing = former,
                 Some(_) => {}
-                None => self.former_users.push(theirs),
+                None => self.former_users.push(former),
             }
         }
-        for theirs in other.installations {
-            match self.installations.iter_mut().find(|own| own.device == theirs.device) {
-                Some(own) => {
-                    own.heard_at = own.heard_at.max(theirs.heard_at);
-                    own.learnt.extend(theirs.learnt);
-                    let is_new =
-                        |new: &Account| !own.accounts.iter().any(|known| known.is_called(&new.names));
-                    let new = Vec::from_iter(theirs.accounts.into_iter().filter(is_new));
-                    own.accounts.extend(new);
+        for installation in other.installations {
+            match self.installations.iter_mut().find(|existing| existing.device == installation.device) {
+                Some(existing) => {
+                    existing.heard_at = existing.heard_at.max(installation.heard_at);
+                    existing.learnt.extend(installation.learnt);
+                    let is_new = |new: &Account| {
+                        !existing.accounts.iter().any(|account| account.is_called(&new.names))
+                    };
+                    let new = Vec::from_iter(installation.accounts.into_iter().filter(is_new));
+                    existing.accounts.extend(new);
                 }
-                None => self.installations.push(theirs),
+                None => self.installations.push(installation),
             }
         }
-        for theirs in other.locked {
-            if self.locked(theirs.key_id).is_none() {
-                self.locked.push(theirs);
+        for locked in other.locked {
+            if self.locked(locked.key_id).is_none() {
+                self.locked.push(locked);
             }
         }
-        for theirs in other.orders {
-            if self.order_for(&theirs.user).is_none() {
-                self.orders.push(theirs);
+        for order in other.orders {
+            if self.order_for(&order.user).is_none() {
+                self.orders.push(order);
             }
         }
     }

@@ -1,4 +1,9 @@
-//! TODO
+//! Keeps a leaver from getting a computer back after an officer has released their name.
+//!
+//! A release ends only the name's current assignments. One that had already ended can come back later: through an undo,
+//! the reactivation of a retired computer, or a stale source. This module then ends it again, using the [stored time of
+//! the release](crate::access::records::releases). It must tell the leaver from the *successor*, a new person with the
+//! same name, whose assignments stay.
 
 use std::collections::BTreeMap;
 
@@ -10,45 +15,51 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{Timestamp, UserName};
 
 impl Computer {
-    /// Makes rehired people ordinary former users of this machine. They do not get it back, but an import or a sign-in can assign them
-    /// again. No index leads from a name to its ended assignments, so this happens whenever the machine is read.
+    /// Turns rehired people into ordinary former users. They do not get the computer back, but an import or a sign-in
+    /// can assign them again. No index leads from a name to its ended assignments, so this runs whenever the computer
+    /// is read.
     pub(crate) fn unblock_rehires<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
-        for own in &mut self.assignments {
-            if let Some((at, EndCause::Released)) = own.end
-                && NameDigest::of(&own.user).rehired_at(rows)? > Some(at)
+        for assignment in &mut self.assignments {
+            if let Some((at, EndCause::Released)) = assignment.end
+                && NameDigest::of(&assignment.user).rehired_at(rows)? > Some(at)
             {
-                (own.end, own.is_still_named) = (Some((at, EndCause::NewerImport)), false);
+                (assignment.end, assignment.is_still_named) = (Some((at, EndCause::NewerImport)), false);
             }
         }
         Ok(())
     }
 
-    /// Ends the assignments of leavers that came back before the cluster knew of their release. `is_meant` selects them, by the
-    /// time of that release too. Returns whether any has ended.
+    /// Ends the assignments of leavers that came back before the cluster knew of the release. `is_selected` is given
+    /// each assignment and the time of its name's release. Returns whether any assignment has ended.
     pub(crate) fn end_overlooked_leavers<R: Rows>(
         &mut self,
         rows: &R,
-        is_meant: impl Fn(&Self, &Assignment, Timestamp) -> bool,
+        is_selected: impl Fn(&Self, &Assignment, Timestamp) -> bool,
         now: Timestamp,
     ) -> Result<bool, StateError> {
+        // Reconstruct the assignments as they would be if the release had been known, and then compare with those.
         let (current, mut before_return) = (self.current().count(), Vec::new());
-        for own in &self.assignments {
-            let is_overruled = |at| own.source.is_officer() && own.last > at;
-            let release = released_at(rows, &own.user)?;
-            match release.filter(|at| own.end.is_none() && !is_overruled(*at) && is_meant(self, own, *at)) {
-                Some(at) if own.rights_from < at => {
-                    before_return.push(Assignment { end: Some((at, EndCause::Released)), ..own.clone() });
+        for assignment in &self.assignments {
+            let is_overruled = |at| assignment.source.is_officer() && assignment.last > at;
+            let release = released_at(rows, &assignment.user)?;
+            match release.filter(|at| {
+                assignment.end.is_none() && !is_overruled(*at) && is_selected(self, assignment, *at)
+            }) {
+                Some(at) if assignment.rights_from < at => {
+                    before_return
+                        .push(Assignment { end: Some((at, EndCause::Released)), ..assignment.clone() });
                 }
-                Some(at) if own.source.is_import() && !self.has_replaced_own_name(rows, own, at)? => {}
-                Some(at) if self.is_sign_in_of_lost_leaver(rows, own, at)? => {}
-                _ => before_return.push(own.clone()),
+                Some(at)
+                    if assignment.source.is_import() && !self.has_replaced_alias(rows, assignment, at)? => {}
+                Some(at) if self.is_sign_in_of_lost_leaver(rows, assignment, at)? => {}
+                _ => before_return.push(assignment.clone()),
             }
         }
         self.end_returned_leavers(rows, &before_return, now)?;
         Ok(self.current().count() < current)
     }
 
-    /// Ends the assignments of leavers that have come back since the assignments were as `before`.
+    /// Ends the assignments of leavers that have come back, compared with the assignments `before` a change.
     pub(crate) fn end_returned_leavers<R: Rows>(
         &mut self,
         rows: &R,
@@ -59,42 +70,46 @@ impl Computer {
             return Ok(());
         }
         let mut suspects = Vec::new();
-        for (place, own) in self.assignments.iter().enumerate().filter(|(_, own)| own.end.is_none()) {
+        for (place, new) in self.assignments.iter().enumerate().filter(|(_, new)| new.end.is_none()) {
             let was_current = before.get(place).is_some_and(|old| {
-                old.end.is_none() && (old.rights_from, &old.user) == (own.rights_from, &own.user)
+                old.end.is_none() && (old.rights_from, &old.user) == (new.rights_from, &new.user)
             });
-            if !was_current && let Some(at) = released_at(rows, &own.user)? {
-                suspects.push((own.clone(), at));
+            if !was_current && let Some(at) = released_at(rows, &new.user)? {
+                suspects.push((new.clone(), at));
             }
         }
         let mut by_release: BTreeMap<Option<Timestamp>, Vec<&Assignment>> = BTreeMap::new();
         for old in before.iter().filter(|_| !suspects.is_empty()) {
             by_release.entry(released_at(rows, &old.user)?).or_default().push(old);
         }
-        for (own, at) in suspects {
+        for (suspect, at) in suspects {
             let earlier = by_release.get(&Some(at)).into_iter().flatten().copied();
-            if own.rights_from < at || self.is_sign_in_of_lost_leaver(rows, &own, at)? {
-                if self.are_of_leaver(rows, earlier.filter(|old| old.rights_from < at), at)? {
-                    self.end_account(rows, &own, now)?;
+            if suspect.rights_from < at || self.is_sign_in_of_lost_leaver(rows, &suspect, at)? {
+                if self.show_only_leaver(rows, earlier.filter(|old| old.rights_from < at), at)? {
+                    self.end_account(rows, &suspect, now)?;
                 }
-            } else if own.source.is_import() {
-                let believed = earlier.filter(|old| self.is_authoritative(old.source.device()));
+            } else if suspect.source.is_import() {
+                let authoritative = earlier.filter(|old| self.is_authoritative(old.source.device()));
                 let others = by_release
                     .iter()
                     .filter(|(release, _)| **release != Some(at))
-                    .flat_map(|(_, all)| all)
+                    .flat_map(|(_, group)| group)
                     .copied();
-                // The import may be stale, or mean the successor. After a removal, her sign-in still counts.
-                if self.are_of_leaver(rows, believed, at)? && !self.had_other_name(rows, &own.user, others)? {
-                    self.end(now, EndCause::Removed, |other| *other == own);
+                // The import may be stale, or may mean the successor. So the cause is `Removed` and not `Released`,
+                // which lets the successor become a user by signing in.
+                if self.show_only_leaver(rows, authoritative, at)?
+                    && !self.had_other_name(rows, &suspect.user, others)?
+                {
+                    self.end(now, EndCause::Removed, |other| *other == suspect);
                 }
             }
         }
         Ok(())
     }
 
-    /// Whether the `earlier` assignments of names that were released at the time `at` show the leaver, and no successor.
-    fn are_of_leaver<'a, R: Rows>(
+    /// Whether the `earlier` assignments, whose names were released at the time `at`, show that the leaver had the
+    /// computer and no successor did.
+    fn show_only_leaver<'a, R: Rows>(
         &self,
         rows: &R,
         earlier: impl Iterator<Item = &'a Assignment>,
@@ -107,16 +122,17 @@ impl Computer {
                 (None, _) => !self.awaits_release(rows, old, at)?,
                 (Some((end, _)), _) if end <= at || old.ended_by_officer().is_some() => false,
                 _ if self.is_sign_in_of_lost_leaver(rows, old, at)? => false,
-                // An outdated row or a replay also ends an import late, so only a retirement shows that it was current.
-                // While the release was unknown, a leaver's import could also become current again.
+                // An outdated row or a replay can also end an imported assignment after the release, so only a
+                // retirement shows that it was current then. And while the release was unknown, the leaver's own
+                // assignment could have become current again.
                 (Some((_, cause)), _) if old.source.is_import() => {
-                    let by = |by| found_at(rows, by, &old.user);
-                    let found = by(FoundBy::Salvage)?.max(by(FoundBy::Upgrade)?).max(salvaged_at);
+                    let found_by = |finder| found_at(rows, finder, &old.user);
+                    let found = found_by(FoundBy::Salvage)?.max(found_by(FoundBy::Upgrade)?).max(salvaged_at);
                     cause == EndCause::Retired
                         && old.rights_from > at
-                        && (Some(old.rights_from) > found || self.has_replaced_own_name(rows, old, at)?)
+                        && (Some(old.rights_from) > found || self.has_replaced_alias(rows, old, at)?)
                 }
-                // A late release has spared it.
+                // A release that came after the name was reused has spared the assignment with the successor's SID.
                 (_, Some(_)) => self.successors_sid(rows, old, at)?.is_some(),
                 (_, None) => old.rights_from > at,
             };
@@ -129,28 +145,36 @@ impl Computer {
         Ok(has_leaver)
     }
 
-    /// The SID of the user of `own`, unless it was part of the release at the time `at`.
+    /// The SID of the user of `assignment`, unless that SID was part of the release at the time `at`.
     pub(crate) fn successors_sid<R: Rows>(
         &self,
         rows: &R,
-        own: &Assignment,
+        assignment: &Assignment,
         at: Timestamp,
     ) -> Result<Option<&UserName>, StateError> {
-        let Some(sid) = self.sid_of(own) else { return Ok(None) };
+        let Some(sid) = self.sid_of(assignment) else { return Ok(None) };
         Ok((released_at(rows, sid)? != Some(at)).then_some(sid))
     }
 
-    /// Whether `own` is current only because a salvage has stored the release at the time `at`, and has yet to reach this machine.
-    fn awaits_release<R: Rows>(&self, rows: &R, own: &Assignment, at: Timestamp) -> Result<bool, StateError> {
-        let has_own_sid = match self.successors_sid(rows, own, at)? {
+    /// Whether `assignment` is current only because a salvage has stored the release at the time `at`, but has not yet
+    /// applied it to this computer.
+    fn awaits_release<R: Rows>(
+        &self,
+        rows: &R,
+        assignment: &Assignment,
+        at: Timestamp,
+    ) -> Result<bool, StateError> {
+        let has_successors_sid = match self.successors_sid(rows, assignment, at)? {
             Some(sid) => Person::named(rows, sid)?.is_some(),
             None => false,
         };
-        let is_successors = has_own_sid || own.rights_from > at || (own.source.is_officer() && own.last > at);
-        Ok(!is_successors && found_at(rows, FoundBy::Salvage, &own.user)? >= Some(at))
+        let is_successors = has_successors_sid
+            || assignment.rights_from > at
+            || (assignment.source.is_officer() && assignment.last > at);
+        Ok(!is_successors && found_at(rows, FoundBy::Salvage, &assignment.user)? >= Some(at))
     }
 
-    /// Whether the present holder of `name` was a user under another name, by one of the `others`.
+    /// Whether one of the `others` shows that the present holder of `name` was a user under another name.
     fn had_other_name<'a, R: Rows>(
         &self,
         rows: &R,
@@ -162,30 +186,39 @@ impl Computer {
             .any(|old| old.end.is_none() && names.have(old) && self.is_authoritative(old.source.device())))
     }
 
-    /// Whether `own` has replaced another name of its present holder, which was not part of the release at the time `at`.
-    fn has_replaced_own_name<R: Rows>(
+    /// Whether `assignment` has replaced one under another name of the same person, and that other name was not part of
+    /// the release at the time `at`. The person is then the successor.
+    fn has_replaced_alias<R: Rows>(
         &self,
         rows: &R,
-        own: &Assignment,
+        assignment: &Assignment,
         at: Timestamp,
     ) -> Result<bool, StateError> {
-        let names = UserNames::in_force(rows, &own.user)?;
-        let end = Some((own.rights_from, EndCause::NewerImport));
+        let names = UserNames::in_force(rows, &assignment.user)?;
+        let end = Some((assignment.rights_from, EndCause::NewerImport));
         let Some(old) = self.believed().find(|old| old.end == end && names.have(old)) else {
             return Ok(false);
         };
         Ok(released_at(rows, &old.user)? != Some(at))
     }
 
-    /// Ends `own` as its release would have: with the other names of its account, unless the person has kept one.
-    fn end_account<R: Rows>(&mut self, rows: &R, own: &Assignment, now: Timestamp) -> Result<(), StateError> {
-        let others = self.other_names_where(|other| other == own);
+    /// Ends `assignment` as the release would have: together with the other names of its account, unless the person
+    /// still holds one of them.
+    fn end_account<R: Rows>(
+        &mut self,
+        rows: &R,
+        assignment: &Assignment,
+        now: Timestamp,
+    ) -> Result<(), StateError> {
+        let others = self.other_names_where(|other| other == assignment);
         let mut keeps_name = false;
         for Assignment { user, rights_from, .. } in &others {
             keeps_name |=
                 released_at(rows, user)? <= Some(*rights_from) && Person::named(rows, user)?.is_some();
         }
-        self.end(now, EndCause::Released, |other| other == own || (!keeps_name && others.contains(other)));
+        self.end(now, EndCause::Released, |other| {
+            other == assignment || (!keeps_name && others.contains(other))
+        });
         Ok(())
     }
 }

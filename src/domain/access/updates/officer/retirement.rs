@@ -1,4 +1,4 @@
-//! TODO
+//! Reactivates a retired computer.
 
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{Assignment, EndCause};
@@ -6,7 +6,7 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::values::ids::Timestamp;
 
 impl MachineAccess {
-    /// Ends the retirement. `was_mistake` also brings back the assignments that it ended.
+    /// Ends the retirement. If it `was_mistake`, the assignments that it ended become current again.
     pub(crate) fn end_retirement(&mut self, was_mistake: bool, now: Timestamp) {
         let Some(last) = self.life.retirements.last_mut().filter(|last| last.until.is_none()) else { return };
         (last.until, self.life.purge_request) = (Some(now), None);
@@ -17,20 +17,21 @@ impl MachineAccess {
 }
 
 impl Computer {
-    /// Ends the assignments that have come back from a retirement, although an import or a revocation would have ended them
-    /// meanwhile. Returns whether there were any.
+    /// After a reactivation, ends the restored assignments that an import or a revocation would have ended during the
+    /// retirement. Returns whether there were any.
     pub(crate) fn catch_up_on_retirement(&mut self, now: Timestamp) -> bool {
         if self.is_level_12 {
             return false;
         }
         let since = self.life.retirements.last().map(|last| last.since);
-        let is_revoked = |own: &&Assignment| {
-            let device = own.source.device().and_then(|id| self.usage.of(Some(id)));
-            Some(own.rights_from) <= since && device.is_some_and(|device| device.is_revoked)
+        let is_revoked = |assignment: &&Assignment| {
+            let installation = assignment.source.device().and_then(|id| self.usage.of(Some(id)));
+            Some(assignment.rights_from) <= since
+                && installation.is_some_and(|installation| installation.is_revoked)
         };
         let (revoked, before) =
             (Vec::from_iter(self.current().filter(is_revoked).cloned()), self.current().count());
-        self.end(now, EndCause::DeviceGone, |own| revoked.contains(own));
+        self.end(now, EndCause::DeviceGone, |assignment| revoked.contains(assignment));
         self.end_replaced_users(now);
         self.current().count() < before
     }
