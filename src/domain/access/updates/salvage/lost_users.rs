@@ -1,9 +1,11 @@
-//! The users that a machine had only in a history that the cluster has lost.
+//! The users that a computer had only in changes that a restore has lost.
 //!
-//! A salvage gives nobody a right, so their assignments stay lost. But two rules need to know when they began. A list that has named
-//! a leaver does not mean her successor. And a list from before a reinstallation gives no key of the new system.
+//! A salvage never grants access, so these assignments stay lost. But two rules need to know when they began:
 //!
-//! Only a digest of each name is kept, because its person may have been erased since.
+//! - An imported list that named a leaver does not mean the next person with that name.
+//! - An imported list from before a reinstallation gives no key of the new installation.
+//!
+//! Only a digest of each name is stored, because the person may have been erased since.
 
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment};
@@ -13,33 +15,33 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::Timestamp;
 
 impl Computer {
-    /// Every name that the machine has had until `now`, each once. A stranger's device does not count.
+    /// Every user name that the computer has had until `now`, each once. Only authoritative sources count.
     pub(crate) fn all_users_ever<R: Rows>(
         &self,
         rows: &R,
         now: Timestamp,
     ) -> Result<Vec<LostUser>, StateError> {
-        let devices = self
-            .usage
-            .installations
-            .iter()
-            .filter(|own| own.device.is_some() && self.is_authoritative(own.device));
-        let reinstalled = devices.skip(1).max_by_key(|own| own.began_at);
-        let mut all = self.usage.lost_users.clone();
-        for own in self.assignments.iter().filter(|own| self.is_authoritative(own.source.device())) {
-            let (name, since) = (NameDigest::of(&own.user), own.rights_from);
-            // After a release, a current assignment is the successor's.
+        let devices = self.usage.installations.iter().filter(|installation| {
+            installation.device.is_some() && self.is_authoritative(installation.device)
+        });
+        let reinstalled = devices.skip(1).max_by_key(|installation| installation.began_at);
+        let mut users = self.usage.lost_users.clone();
+        for assignment in
+            self.assignments.iter().filter(|assignment| self.is_authoritative(assignment.source.device()))
+        {
+            let (name, since) = (NameDigest::of(&assignment.user), assignment.rights_from);
+            // If the name was released after it first came to this computer, a current assignment is the next holder's.
             let is_before = |at| {
-                at < self.known_since(&own.user)
-                    && self.lost_user(&own.user).is_none_or(|lost| at < lost.since)
+                at < self.known_since(&assignment.user)
+                    && self.lost_user(&assignment.user).is_none_or(|lost| at < lost.since)
             };
-            let is_current = own.end.is_none() && name.released_at(rows)?.is_none_or(is_before);
-            let (current_at, has_sid) = (is_current.then_some(now), self.sid_of(own).is_some());
+            let is_current = assignment.end.is_none() && name.released_at(rows)?.is_none_or(is_before);
+            let (current_at, has_sid) = (is_current.then_some(now), self.sid_of(assignment).is_some());
             let later_device = reinstalled
-                .filter(|later| later.began_at > Some(since) && !own.is_undone())
+                .filter(|later| later.began_at > Some(since) && !assignment.is_undone())
                 .and_then(|later| later.device);
             merge(
-                &mut all,
+                &mut users,
                 LostUser {
                     name,
                     since,
@@ -50,41 +52,44 @@ impl Computer {
                 },
             );
         }
-        Ok(all)
+        Ok(users)
     }
 
-    /// The lost names of the leaver who was released at the time `at`.
+    /// The lost names of the leaver whose names were released at the time `at`.
     pub(crate) fn lost_leaver<R: Rows>(&self, rows: &R, at: Timestamp) -> Result<Vec<LostUser>, StateError> {
         let mut names = Vec::new();
-        for own in self.usage.lost_users.iter().filter(|own| own.since < at) {
-            names.extend((own.name.released_at(rows)? == Some(at)).then_some(*own));
+        for lost in self.usage.lost_users.iter().filter(|lost| lost.since < at) {
+            names.extend((lost.name.released_at(rows)? == Some(at)).then_some(*lost));
         }
         Ok(names)
     }
 
-    /// Whether `own` is a sign-in that the release at the time `at` would have blocked, had it found the lost assignment.
+    /// Whether `assignment` comes from a sign-in that the release at the time `at` would have blocked, if the leaver's
+    /// assignment had not been lost.
     pub(crate) fn is_sign_in_of_lost_leaver<R: Rows>(
         &self,
         rows: &R,
-        own: &Assignment,
+        assignment: &Assignment,
         at: Timestamp,
     ) -> Result<bool, StateError> {
         let leaver = self.lost_leaver(rows, at)?;
         let Some(current_at) = leaver.iter().filter_map(|lost| lost.current_at).max() else {
             return Ok(false);
         };
-        // The lost assignment has outlasted those that had ended before.
+        // An assignment that ended while the lost one was still current decides nothing.
         let is_outlasted =
             |old: &Assignment| old.end.is_some_and(|(end, _)| end < current_at && current_at < at);
         let is_decided = |old: &Assignment| {
-            old.user == own.user && (old.source.is_officer() || old.rights_from < at) && !is_outlasted(old)
+            old.user == assignment.user
+                && (old.source.is_officer() || old.rights_from < at)
+                && !is_outlasted(old)
         };
-        if !matches!(own.source, AssignedBy::Device(_)) || self.believed().any(is_decided) {
+        if !matches!(assignment.source, AssignedBy::Device(_)) || self.believed().any(is_decided) {
             return Ok(false);
         }
-        let Some(sid) = self.sid_of(own).filter(|_| leaver.iter().any(|lost| lost.has_sid)) else {
+        let Some(sid) = self.sid_of(assignment).filter(|_| leaver.iter().any(|lost| lost.has_sid)) else {
             return Ok(true);
         };
-        Ok(self.lost_user(sid).is_some_and(|own| own.since < at) || released_at(rows, sid)? == Some(at))
+        Ok(self.lost_user(sid).is_some_and(|lost| lost.since < at) || released_at(rows, sid)? == Some(at))
     }
 }
