@@ -1,7 +1,7 @@
-//! The users that releases before 0.2.0 stored, as assignments. A machine is converted whenever it is read, until its
-//! first change stores the result. So the upgrade needs no pass over the machines.
+//! Converts the plain list of users that releases before 0.2.0 stored into assignments. A computer is converted
+//! whenever it is read, until its first change stores the result. So the upgrade needs no pass over all computers.
 //!
-//! Those releases stored the time at which a user was last seen, but not who said so. That is inferred.
+//! Those releases stored when a user was last seen, but not which source named the user. The source is inferred.
 
 use crate::access::credentials::enrolment::devices_of;
 use crate::access::records::assignments::{AssignedBy, Assignment};
@@ -14,7 +14,7 @@ use crate::machines::{MachineRecord, lookup};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, Role, Timestamp};
 
-/// The time that older releases gave to the users in a table of machines.
+/// The time that older releases gave to users who were imported from a table of computers.
 const NEVER_SEEN: Timestamp = Timestamp(0);
 
 pub(super) fn convert<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<MachineAccess, StateError> {
@@ -49,9 +49,9 @@ pub(super) fn convert<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Mach
         let is_imported = reported_at.is_none()
             && (seen == NEVER_SEEN || contact.as_ref().is_none_or(|contact| contact.at < seen));
         let came_with_import = reported_at.is_none()
-            && keys
-                .iter()
-                .any(|known| known.key.escrowed_by.role == Role::Importer && known.key.escrowed_at == seen);
+            && keys.iter().any(|stored| {
+                stored.key.escrowed_by.role == Role::Importer && stored.key.escrowed_at == seen
+            });
         let source = match &enrolled {
             _ if is_imported || came_with_import => AssignedBy::Import { run: UNRECORDED, is_dated: false },
             Some(device) if device.enrolled_at <= reported_at.map_or(seen, |at| at.max(seen)) => {

@@ -1,8 +1,9 @@
-//! What a row of level 12 tells of the use of its machine. It is inferred whenever the machine is read, until its first change
-//! stores the result. So no right waits for a pass over the machines.
+//! Infers a computer's `Usage` row from what feature level 12 stored. This happens whenever the computer is read, until
+//! its first change stores the result. So nobody's access waits for a pass over all computers.
 //!
-//! It gives nobody a key that level 12 refused: whoever had lapsed by the upgrade stays so, and a device that had to wait counts
-//! as a later installation. It takes no key from its user either: an imported user lapses no sooner than at level 12.
+//! The upgrade gives nobody a key that level 12 refused: a user who had expired by then stays expired, and a device
+//! whose keys were withheld or that was not authoritative counts as a later installation. Nor does it take a key from
+//! its user: an imported user expires no sooner than at level 12.
 
 use crate::access::computer::Computer;
 use crate::access::computer::level_12::SAME_REPORT_MS;
@@ -26,10 +27,13 @@ use crate::values::tally::DAY_MS;
 
 impl Computer {
     pub(super) fn infer_usage<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
-        let has_users_by_hand = self.assignments.iter().any(|own| own.source == AssignedBy::Device(None));
-        let devices = self.devices.iter().map(|known| Some(known.id));
-        let devices = Vec::from_iter(has_users_by_hand.then_some(None).into_iter().chain(devices));
-        if devices.is_empty() && self.assignments.iter().all(|own| own.ended_by_officer().is_none()) {
+        let has_users_without_device =
+            self.assignments.iter().any(|assignment| assignment.source == AssignedBy::Device(None));
+        let devices = self.devices.iter().map(|device| Some(device.id));
+        let devices = Vec::from_iter(has_users_without_device.then_some(None).into_iter().chain(devices));
+        if devices.is_empty()
+            && self.assignments.iter().all(|assignment| assignment.ended_by_officer().is_none())
+        {
             return Ok(());
         }
         let FeatureLevelRecord { raised_at, .. } = rows.required(ONLY_ROW)?;
@@ -45,59 +49,67 @@ impl Computer {
         if !self.is_authoritative(Some(id)) {
             return Ok(());
         }
-        let report = lookup::compliance(rows, &self.machine)?.map(|own| own.report);
-        self.usage.entry(Some(id)).name = report.as_ref().map(|own| host_of(&own.name)).unwrap_or_default();
+        let report = lookup::compliance(rows, &self.machine)?.map(|record| record.report);
+        self.usage.entry(Some(id)).name =
+            report.as_ref().map(|report| host_of(&report.name)).unwrap_or_default();
         if self.is_trusted(Some(id)) && !self.has_withheld_keys(Some(id)) {
-            self.infer_listed_keys(rows, id, report.as_ref().map_or(&[], |own| &own.volumes), raised_at)?;
+            self.infer_listed_keys(
+                rows,
+                id,
+                report.as_ref().map_or(&[], |report| &report.volumes),
+                raised_at,
+            )?;
         }
         Ok(())
     }
 
-    /// Closes the keys of earlier owners that level 12 has missed, because a list without dates came before them.
+    /// Closes the keys of earlier owners that level 12 missed, because a list without dates was imported before them.
     pub(super) fn infer_closed_keys<R: Rows>(&mut self, rows: &R) -> Result<(), StateError> {
         let changes = self.changes_only_in_statements();
         let Some(last) = self.imports.last().filter(|_| !changes.is_empty()) else { return Ok(()) };
         if last.at <= rows.required::<FeatureLevelRecord>(ONLY_ROW)?.raised_at {
-            let known = self.closed_keys.len();
+            let closed_before = self.closed_keys.len();
             self.close_keys_at(rows, &changes)?;
-            let mut new = self.closed_keys.split_off(known);
+            let mut new = self.closed_keys.split_off(closed_before);
             new.retain(|closed| self.senders(closed.key_id).next().is_none());
             self.closed_keys.extend(new);
         }
         Ok(())
     }
 
-    /// An erasure at level 12 took the users from the person's rows, and from all earlier ones. So the row of an older key could
-    /// bring its owner back. This stores the newest of those rows again, without a name, and ends such owners. Returns whether
-    /// it has stored a row.
+    /// Repairs an erasure made at level 12, which removed the users from the erased person's rows and from all earlier
+    /// rows. A row with an older key could then bring its owner back. This stores the newest of those rows again,
+    /// without a name, and ends the assignments of such owners. Returns whether it has stored a row.
     pub(crate) fn infer_erased_row<R: Rows>(&mut self, rows: &R, now: Timestamp) -> Result<bool, StateError> {
-        let (signs, others): (Vec<_>, Vec<_>) = self.imports.iter().partition(|own| own.import == FORGOTTEN);
-        // The erasure has kept two times. Only the date of a key outdates a row, and not the time of a sign-in.
-        let mut of_keys = Vec::from_iter(others.iter().filter_map(|own| own.made_at));
-        let all = keys_of(rows, &rows.required(&self.machine.row_key())?)?;
-        for known in all.iter().filter(|known| known.key.state != KeyState::Withdrawn) {
-            of_keys.extend(keys::lookup::origin(rows, known.key.id)?.map(|origin| origin.made_at));
+        let (placeholders, others): (Vec<_>, Vec<_>) =
+            self.imports.iter().partition(|row| row.import == FORGOTTEN);
+        // The erasure kept two times. Only one that is the date of a key can outdate a row; a sign-in time cannot.
+        let mut key_dates = Vec::from_iter(others.iter().filter_map(|row| row.made_at));
+        let stored_keys = keys_of(rows, &rows.required(&self.machine.row_key())?)?;
+        for stored in stored_keys.iter().filter(|stored| stored.key.state != KeyState::Withdrawn) {
+            key_dates.extend(keys::lookup::origin(rows, stored.key.id)?.map(|origin| origin.made_at));
         }
-        let of_erased = signs.iter().filter_map(|own| own.made_at).filter(|at| of_keys.contains(at));
-        let replaced = self.assignments.iter().filter(|own| own.is_dated() && !own.is_still_named);
-        let newest = of_erased.chain(replaced.map(|own| own.last)).max();
-        let named = others.iter().filter(|own| !own.users.is_empty()).filter_map(|own| own.made_at);
-        if signs.is_empty() || newest <= named.max() {
+        let erased_dates =
+            placeholders.iter().filter_map(|row| row.made_at).filter(|at| key_dates.contains(at));
+        let replaced = self.assignments.iter().filter(|old| old.is_dated() && !old.is_still_named);
+        let newest = erased_dates.chain(replaced.map(|old| old.last)).max();
+        let named = others.iter().filter(|row| !row.users.is_empty()).filter_map(|row| row.made_at);
+        if placeholders.is_empty() || newest <= named.max() {
             return Ok(false);
         }
         let row = ImportStatement::without_users(FORGOTTEN, Timestamp(0), newest);
-        self.imports.retain(|own| *own != row);
+        self.imports.retain(|old| *old != row);
         self.imports.insert(0, ImportStatement { users: vec![UserName::forgotten()], ..row });
         self.bound_statements();
         let replayed = self.replayed(|_| ());
-        self.end(now, EndCause::NewerImport, |own| {
-            own.is_dated() && Some(own.last) < newest && replayed.current().all(|new| new.user != own.user)
+        self.end(now, EndCause::NewerImport, |old| {
+            old.is_dated() && Some(old.last) < newest && replayed.current().all(|new| new.user != old.user)
         });
         Ok(true)
     }
 
-    /// The users of a trusted device had the keys that it lists, whoever had sent them. A drive that it has found locked stays
-    /// with those who had the machine before it.
+    /// At level 12, the users of a trusted device got every key that it listed, whoever had sent the key. So those keys
+    /// count as proved by it. The key of a drive that it reported as locked stays with the earlier users.
     fn infer_listed_keys<R: Rows>(
         &mut self,
         rows: &R,
@@ -105,19 +117,19 @@ impl Computer {
         volumes: &[VolumeReport],
         raised_at: Timestamp,
     ) -> Result<(), StateError> {
-        let is_anothers = |key: &KeyId| {
+        let is_from_other_device = |key: &KeyId| {
             !self.withheld.contains(key)
                 && !self.has_proved(Some(id), *key)
                 && self.senders(*key).next().is_some()
         };
         let mut listed = self.system_volume.clone().map(|system| system.keys).unwrap_or_default();
         listed.extend(volumes.iter().flat_map(|volume| volume.recovery_keys.iter().flatten()));
-        listed.retain(is_anothers);
-        // A proof would lift these two refusals.
+        listed.retain(is_from_other_device);
+        // Leave out keys that are disputed or closed by an import, because a proof would lift those refusals.
         for key in std::mem::take(&mut listed) {
             let is_guessed = self.closed_keys.iter().any(|closed| closed.key_id == key && closed.by_import);
             let is_disputed =
-                keys::lookup::key(rows, key)?.is_some_and(|own| own.state == KeyState::Disputed);
+                keys::lookup::key(rows, key)?.is_some_and(|stored| stored.state == KeyState::Disputed);
             listed.extend((!is_guessed && !is_disputed).then_some(key));
         }
         for volume in volumes.iter().filter(|volume| is_locked(volume)) {
@@ -131,8 +143,9 @@ impl Computer {
         let locked = Vec::from_iter(self.usage.locked.iter().map(|key| key.volume.clone()));
         let mut accounts = std::mem::take(&mut self.usage.entry(Some(id)).accounts);
         for account in &mut accounts {
-            let mut own = self.assignments.iter().filter(|own| account.names.contains(&own.user));
-            if own.all(|own| own.is_undone() || own.rights_from >= came_at) {
+            let mut of_account =
+                self.assignments.iter().filter(|assignment| account.names.contains(&assignment.user));
+            if of_account.all(|assignment| assignment.is_undone() || assignment.rights_from >= came_at) {
                 account.never_opened = Some(locked.clone());
             }
         }
@@ -140,20 +153,22 @@ impl Computer {
         Ok(())
     }
 
-    /// Level 12 kept only the newest device of a name, and revoked those before it.
+    /// Infers which devices are revoked, and which have a computer certificate. Level 12 kept only the newest enrolment
+    /// of a name, and revoked the earlier ones.
     fn infer_enrolments<R: Rows>(&mut self, rows: &R, raised_at: Timestamp) -> Result<(), StateError> {
         let mut enrolled = devices_of(rows, &self.machine)?;
-        enrolled.retain(|own| own.enrolled_at < raised_at);
-        for known in self.released.devices.iter().filter(|known| !known.is_fleet()) {
-            let installation = self.usage.entry(Some(known.id));
-            match enrolled.iter().find(|own| own.id() == known.id) {
-                Some(own) => {
-                    installation.is_revoked = own.is_revoked;
+        enrolled.retain(|record| record.enrolled_at < raised_at);
+        for device in self.released.devices.iter().filter(|device| !device.is_fleet()) {
+            let installation = self.usage.entry(Some(device.id));
+            match enrolled.iter().find(|record| record.id() == device.id) {
+                Some(record) => {
+                    installation.is_revoked = record.is_revoked;
                     installation.has_certificate =
-                        own.enrolment_key == EnrolmentKeyId::NONE && !own.is_revoked;
+                        record.enrolment_key == EnrolmentKeyId::NONE && !record.is_revoked;
                 }
                 None => {
-                    installation.is_revoked = enrolled.iter().any(|own| own.enrolled_at > known.first_seen)
+                    installation.is_revoked =
+                        enrolled.iter().any(|record| record.enrolled_at > device.first_seen)
                 }
             }
         }
@@ -161,17 +176,19 @@ impl Computer {
     }
 
     fn installation_of(&self, device: Option<DeviceId>, raised_at: Timestamp) -> Installation {
-        let own =
-            Vec::from_iter(self.assignments.iter().filter(|own| own.source == AssignedBy::Device(device)));
+        let assignments = Vec::from_iter(
+            self.assignments.iter().filter(|assignment| assignment.source == AssignedBy::Device(device)),
+        );
         let is_last_caller = self.devices.last().is_some_and(|last| Some(last.id) == device);
-        let heard_at = own.iter().map(|own| own.last).fold(self.came_at(device), Timestamp::max);
-        let waits = !self.is_authoritative(device) || self.has_withheld_keys(device);
+        let heard_at =
+            assignments.iter().map(|assignment| assignment.last).fold(self.came_at(device), Timestamp::max);
+        let was_held_back = !self.is_authoritative(device) || self.has_withheld_keys(device);
         let is_fleet = device.is_some_and(|id| self.is_fleet(id));
         let mut installation = Installation {
             device,
             heard_at: if is_last_caller { raised_at } else { heard_at },
-            began_at: (waits && !is_fleet).then(|| self.came_at(device)),
-            accounts: accounts_of(own),
+            began_at: (was_held_back && !is_fleet).then(|| self.came_at(device)),
+            accounts: accounts_of(assignments),
             ..Installation::default()
         };
         let is_settled = installation.days_of_use().len() >= SETTLED_DAYS;
@@ -181,16 +198,21 @@ impl Computer {
     }
 }
 
-/// The accounts in the assignments of one device. Each counts as signed in on every day from its first to its last.
+/// The accounts behind the assignments of one device. Each counts as signed in on every day from its first sign-in to
+/// its last.
 fn accounts_of(mut assignments: Vec<&Assignment>) -> Vec<Account> {
-    assignments.retain(|own| own.end.is_none() || own.ended_by_officer().is_some());
-    assignments.order_by_key(|own| own.last);
+    assignments.retain(|assignment| assignment.end.is_none() || assignment.ended_by_officer().is_some());
+    assignments.order_by_key(|assignment| assignment.last);
     let mut accounts: Vec<Account> = Vec::new();
     for report in assignments.chunk_by(|one, next| next.last.0 - one.last.0 <= SAME_REPORT_MS) {
-        let users: Vec<UserName> = report.iter().map(|own| own.user.clone()).collect();
+        let users: Vec<UserName> = report.iter().map(|assignment| assignment.user.clone()).collect();
         let last = report[report.len() - 1].last;
         for names in accounts_in(&users) {
-            let first = report.iter().filter(|own| names.contains(&own.user)).map(|own| own.first).min();
+            let first = report
+                .iter()
+                .filter(|assignment| names.contains(&assignment.user))
+                .map(|assignment| assignment.first)
+                .min();
             let mut days =
                 Vec::from_iter((first.unwrap_or(last).0 / DAY_MS..=last.0 / DAY_MS).rev().take(DAYS_OF_USE));
             days.reverse();
