@@ -6,9 +6,9 @@
 
 use std::fmt;
 
-use strongroom_domain::access::approvals::need::Need;
+use strongroom_domain::access::approvals::need::{self, Need};
 use strongroom_domain::access::approvals::reveal::Approval;
-use strongroom_domain::access::{self, disclosure};
+use strongroom_domain::access::{self};
 use strongroom_domain::latest::Denial;
 use strongroom_domain::policy::document::{Policy, WithoutQuorum};
 use strongroom_domain::reports::lookup;
@@ -98,7 +98,7 @@ impl fmt::Display for ApprovalCause {
 
 /// Whether a key unlocks a machine that is reported lost or stolen.
 pub(crate) fn unlocks_lost_machine<R: Rows>(rows: &R, key_id: KeyId) -> bool {
-    logging_errors(|| lookup::key(rows, key_id)?.map_or(Ok(false), |key| disclosure::is_lost(rows, &key)))
+    logging_errors(|| lookup::key(rows, key_id)?.map_or(Ok(false), |key| need::is_lost(rows, &key)))
 }
 
 /// Whether a machine is reported lost or stolen.

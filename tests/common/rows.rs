@@ -2,15 +2,18 @@
 
 use strongroom::domain::access::MachineAccess;
 use strongroom::domain::access::approval::{Approval, Overruled, UsedApproval};
-use strongroom::domain::access::control;
+use strongroom::domain::access::approvals;
 use strongroom::domain::access::disclosure::tallies::{DenialTally, RevealTally};
+use strongroom::domain::access::disclosure::wave::Wave;
 use strongroom::domain::access::enrolment::{DeviceRecord, EnrolmentKeyRecord, UsedCertificates};
 use strongroom::domain::access::invitations::{
     InvitationRecord, KnownAuthority, NodeKeyRecord, ProfileRecord,
 };
-use strongroom::domain::access::leavers::Disabled;
 use strongroom::domain::access::names::MachineName;
+use strongroom::domain::access::people::leavers::Disabled;
 use strongroom::domain::access::people::{Person, PersonIndex};
+use strongroom::domain::access::records::control::Control;
+use strongroom::domain::access::records::key_past::KeyPast;
 use strongroom::domain::access::revocation::{ListPart, ListRecord};
 use strongroom::domain::audit::Heads;
 use strongroom::domain::audit::earlier_releases::ReleaseProgress;
@@ -89,9 +92,9 @@ pub fn differ(found: &impl Rows, expected: &Memory, rows: u64) -> Option<String>
     }
     compare_added!(latest::AuditFields, latest::LevelFields, latest::RequestFields, latest::AgentRecord);
     compare_added!(latest::Usage, latest::Namesakes, Disabled);
-    compare_added!(control::Control, control::UserChanges, control::Request, control::Listed);
-    compare_added!(control::need::KeyPast, control::need::FormerLinks, Overruled);
-    compare_added!(control::many::wave::Wave, ReleaseProgress);
+    compare_added!(Control, approvals::UserChanges, approvals::Request, approvals::Listed);
+    compare_added!(KeyPast, approvals::need::FormerLinks, Overruled);
+    compare_added!(Wave, ReleaseProgress);
     compare_added!(salvage::Decision, salvage::HandedOver, salvage::LastEnding, salvage::LastErasure);
     // Its table also has the added rows.
     let (has, should) = (found.row::<ReviewRecord>(ONLY_ROW).unwrap(), expected.row(ONLY_ROW).unwrap());

@@ -69,6 +69,7 @@ use crate::policy::{Operation, allows};
 pub use crate::released::command::apply;
 pub use crate::released::paths::apply::*;
 use crate::reports::lookup;
+use crate::state::cache::Cached;
 use crate::state::growth::{Cascading, Grown};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{LogPosition, State, StateError};
@@ -88,7 +89,8 @@ impl Command {
     /// [`StateError`] if the storage fails or a row is missing. The replica must stop, and drop what this call
     /// wrote.
     pub fn apply<S: State>(&self, state: &mut S, position: LogPosition) -> Result<Answer, StateError> {
-        let state = &mut Cascading(state);
+        let mut cached = Cached::new(state);
+        let state = &mut Cascading(&mut cached);
         let mut pending_import_denial = None;
         let outcome = ApplyContext::begin(state, position, self).and_then(|(mut context, cluster)| {
             let outcome = context.dispatch(cluster.as_ref());

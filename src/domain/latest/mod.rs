@@ -2,8 +2,10 @@
 //! uses these. They are no part of the library's promise, so they can change with any release; their bytes cannot.
 
 pub use crate::access::computer::Computer;
+pub use crate::access::computer::facts::ComputerFacts;
 pub use crate::access::credentials::enrolment::Namesakes;
 pub use crate::access::credentials::latest::{Credential, Source};
+pub use crate::access::decision::cause::{Cause, Problem};
 pub use crate::access::matching::sources::{RowDetails, SourceLink};
 pub use crate::access::matching::split_records::SplitRecord;
 pub use crate::access::matching::stated_users::StatedUsers;

@@ -1,7 +1,9 @@
 //! Reads the rows of the policy. Each function fails only if the storage does.
 
+use std::sync::Arc;
+
+use super::PolicyRecord;
 use super::document::Policy;
-use super::{PolicyRecord, latest};
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Rows, StateError};
 
@@ -17,5 +19,5 @@ pub fn policy_version<S: Rows>(rows: &S) -> Result<u64, StateError> {
 
 /// The policy of reveals in force.
 pub fn policy<S: Rows>(rows: &S) -> Result<Policy, StateError> {
-    Ok(latest::Policy::in_force(rows)?.released)
+    super::in_force(rows).map(Arc::unwrap_or_clone)
 }

@@ -4,6 +4,7 @@
 pub mod document;
 mod domains;
 pub(crate) mod earlier;
+mod in_force;
 #[doc(hidden)]
 pub mod latest;
 pub mod lookup;
@@ -17,8 +18,10 @@ mod users;
 use serde::{Deserialize, Serialize};
 
 pub use self::domains::Domains;
+pub(crate) use self::in_force::{PreparedUserRules, in_force};
 
-use crate::state::rows::{ONLY_ROW, row};
+use crate::state::rows::ONLY_ROW;
+use crate::state::{Row, Table};
 use crate::values::ids::{Identity, Role, Timestamp};
 use crate::values::named::named;
 
@@ -256,7 +259,14 @@ pub struct PolicyRecord {
     pub set_by: Identity,
 }
 
-row!(PolicyRecord, Policy, |_| ONLY_ROW.to_vec());
+/// It is not cached, so that it does not displace the [parsed policy](in_force).
+impl Row for PolicyRecord {
+    const TABLE: Table = Table::Policy;
+
+    fn key(&self) -> Vec<u8> {
+        ONLY_ROW.to_vec()
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::document::{LAPSE_DAYS_DEFAULT, LAPSE_DAYS_MAX};
 use super::patterns::{self, PatternSet, is_of_people};
-use crate::state::{Rows, StateError};
+use crate::state::StateError;
 use crate::values::ids::Invalid;
 
 /// Most patterns in `users.never`.
@@ -32,13 +32,6 @@ impl UserRules {
             users: UserRules,
         }
         serde_json::from_str(policy).map(|part: Part| part.users).map_err(|error| StateError(error.into()))
-    }
-
-    /// The rules in force. Every change of a machine reads them, and most policies have none.
-    pub(crate) fn in_force<R: Rows>(rows: &R) -> Result<Self, StateError> {
-        let record =
-            super::lookup::policy_record(rows)?.filter(|record| record.policy.contains(r#""users""#));
-        record.map_or_else(|| Ok(Self::default()), |record| Self::stored(&record.policy))
     }
 
     /// A visitor lapses this many days after the last sign-in. The main user of a computer never does.

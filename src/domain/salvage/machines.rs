@@ -446,7 +446,7 @@ fn renamed<R: Rows>(
 }
 
 fn with_usage<R: Rows>(rows: &R, access: MachineAccess) -> Result<Computer, StateError> {
-    let mut rights = Computer::by_name(access);
+    let mut rights = Computer::of_level_12(access);
     rights.usage = Usage::read(rows, &rights.machine.row_key())?.unwrap_or(rights.usage);
     Ok(rights)
 }

@@ -7,10 +7,13 @@
 //! |---|---|
 //! | [`rows`] | the macro that declares a row, and helpers for row keys |
 //! | [`features`] | the feature level: which commands every member can apply |
+//! | `cache` | decoded rows, for the length of one command |
 //! | `decision` | when the cluster last decided about a subject |
 //! | `growth` | how a stored type gains fields and variants |
 //! | [`memory`] | a state in memory, for tests |
 
+#[doc(hidden)]
+pub mod cache;
 pub(crate) mod decision;
 pub mod features;
 #[doc(hidden)]
@@ -28,6 +31,9 @@ use crate::values::ids::MachineId;
 pub trait Row: Serialize + DeserializeOwned {
     /// Its table.
     const TABLE: Table;
+    /// How the [cache](cache::Cached) keeps it; `None` if it is read again each time.
+    #[doc(hidden)]
+    const CACHING: Option<cache::Caching<Self>> = None;
     /// Its key within the table.
     fn key(&self) -> Vec<u8>;
     /// The machine that it belongs to. A [scope](crate::access::credentials::scope) without that machine hides it.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use strongroom_domain::access::approvals::{self, second};
+use strongroom_domain::access::approvals::{self};
 use strongroom_domain::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
 use strongroom_domain::access::credentials::setup::profiles_of_setup;
 use strongroom_domain::access::disclosure::tallies::RevealTally;

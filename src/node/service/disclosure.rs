@@ -7,7 +7,7 @@ use strongroom_domain::access::records::assignments::{Assignment, EndCause};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::latest::{Computer, Reason};
+use strongroom_domain::latest::{ComputerFacts, Reason};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{LogPosition, Rows, StateError};
@@ -198,7 +198,7 @@ impl Remarks {
     ) -> Result<Self, StateError> {
         let machine: MachineRecord = rows.required(&key.machine.row_key())?;
         let shown = MachineKeyState { history: lookup::history(rows, key.id)?, key: key.clone() };
-        let rights = has_assignments.then(|| Computer::read(rows, &machine, now())).transpose()?;
+        let rights = has_assignments.then(|| ComputerFacts::read(rows, &machine, now())).transpose()?;
         // The help desk checks its caller against these.
         let mut users = machine.users;
         if let Some(rights) = &rights {
@@ -216,7 +216,9 @@ impl Remarks {
             None => warning.removed_at_ms = rights.as_ref().and_then(last_removal).map(|at| at.0),
             Some(named) => {
                 let reason = lookup::policy(rows)
-                    .and_then(|policy| rules::reason_for(rows, &policy, key, named, now()))
+                    .and_then(|policy| {
+                        rules::cause_for(rows, &policy, key, named, now()).map(|cause| cause.reason())
+                    })
                     .inspect_err(|error| tracing::error!(%error, "the right of a user cannot be read"))
                     .ok();
                 if !reason.map_or_else(|| users.contains(named), Reason::gives_key) {
@@ -235,7 +237,7 @@ fn is_unchecked(by: &Identity) -> bool {
 }
 
 /// When an officer last removed somebody who is no user again, if that was recently.
-fn last_removal(rights: &Computer) -> Option<Timestamp> {
+fn last_removal(rights: &ComputerFacts) -> Option<Timestamp> {
     let removed_at = |own: &Assignment| {
         let (at, cause) = own.end?;
         let is_recent = now().0.saturating_sub(at.0) < REMOVAL_WARNS_FOR_MS;

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use strongroom_domain::access::approvals::need;
 use strongroom_domain::access::disclosure;
 use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::keys::{KeyRecord, KeyState};
@@ -72,7 +73,7 @@ impl Keys {
     /// Whether `key` unlocks a computer that was reported lost. A damaged row must not withhold the key, so it counts as no.
     pub(super) fn is_lost(&self, key: &KeyRecord) -> bool {
         match self {
-            Self::Backup(backup) => disclosure::is_lost(&backup.0.rows, key).unwrap_or(false),
+            Self::Backup(backup) => need::is_lost(&backup.0.rows, key).unwrap_or(false),
             Self::Disk(disk) => disk.is_lost(key).unwrap_or(false),
         }
     }

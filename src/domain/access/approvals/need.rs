@@ -70,7 +70,7 @@ pub(crate) fn needs_second_person<R: Rows>(
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<bool, StateError> {
-    needs_second_person_under(rows, (&policy::lookup::policy(rows)?, features::feature_level(rows)?), key, at)
+    needs_second_person_under(rows, (&*policy::in_force(rows)?, features::feature_level(rows)?), key, at)
 }
 
 /// Like [`needs_second_person`], under this policy and level. The policy may match a computer by any of its names.

@@ -13,7 +13,6 @@ use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::usage::Installation;
 use crate::mutation::Mutation;
 use crate::policy::document::LAPSE_DAYS_DEFAULT;
-use crate::state::{Rows, StateError};
 use crate::values::ids::Timestamp;
 use crate::values::tally::DAY_MS;
 
@@ -26,12 +25,12 @@ pub(crate) fn after(time: Timestamp, days: u32) -> Timestamp {
 
 impl Computer {
     /// Ends the assignments that have lapsed by the time `at`.
-    pub(crate) fn end_lapsed<R: Rows>(&mut self, rows: &R, at: Timestamp) -> Result<(), StateError> {
+    pub(crate) fn end_lapsed(&mut self, at: Timestamp) {
         if self.is_level_12 {
-            return self.released.end_lapsed_by_name(rows, at);
+            return self.released.end_lapsed_by_name(self.rules.lapse_days, at);
         }
         if self.usage.installations.is_empty() || Mutation::NeverLapse.is_active() {
-            return Ok(());
+            return;
         }
         let uses =
             BTreeMap::from_iter(self.usage.installations.iter().map(|own| (own.device, self.use_of(own))));
@@ -45,7 +44,6 @@ impl Computer {
             let (due, cause) = own.source.is_import().then(|| rights.end_of_import(own))??;
             Some((due.max(rights.kept_by_level_12(own)?), cause))
         });
-        Ok(())
     }
 
     fn end_by(&mut self, at: Timestamp, end_of: impl Fn(&Self, &Assignment) -> Option<End>) {
@@ -56,7 +54,8 @@ impl Computer {
 
     fn end_of_sign_in(&self, own: &Assignment, drives: &Use) -> Option<End> {
         let device = own.source.device();
-        let replaced = self.gone_since(device).map(|at| (after(at, self.lapse_days), EndCause::NewVolume));
+        let replaced =
+            self.gone_since(device).map(|at| (after(at, self.rules.lapse_days), EndCause::NewVolume));
         let last = match self.account_of(own) {
             Some(account) if drives.is_main(account) && !self.names_never_user(&account.names) => {
                 return replaced;
@@ -65,7 +64,11 @@ impl Computer {
             None => own.last,
         };
         // A short period must not lock out a new owner, who is not the main user yet.
-        let days = if last < drives.last { self.lapse_days } else { self.lapse_days.max(LAPSE_DAYS_DEFAULT) };
+        let days = if last < drives.last {
+            self.rules.lapse_days
+        } else {
+            self.rules.lapse_days.max(LAPSE_DAYS_DEFAULT)
+        };
         // A main user who is overtaken had the keys until then, which matters to rules on approvals.
         Some((Timestamp(after(last, days).0.saturating_add(1)).max(drives.last), EndCause::Lapsed))
     }
@@ -76,7 +79,7 @@ impl Computer {
         let ends =
             self.usage.installations.iter().filter(is_there).map(|other| self.gone_since(other.device));
         let last = ends.collect::<Option<Vec<_>>>()?.into_iter().max()?;
-        Some((after(last, self.lapse_days), EndCause::NewVolume))
+        Some((after(last, self.rules.lapse_days), EndCause::NewVolume))
     }
 
     fn end_of_import(&self, own: &Assignment) -> Option<End> {
@@ -116,6 +119,6 @@ impl Computer {
         }
         // Its only user so far may be the technician who has set it up.
         let from = if installation.counts_days { since } else { since.max(first) };
-        (last > since).then(|| after(from, self.lapse_days).max(settled_at))
+        (last > since).then(|| after(from, self.rules.lapse_days).max(settled_at))
     }
 }

@@ -76,6 +76,14 @@ impl MachineAccess {
         self.closed_keys.iter().map(|closed| closed.key_id).collect()
     }
 
+    /// When `key` was closed, if only imports show that it has left.
+    pub(crate) fn closed_by_import_at(&self, key: KeyId) -> Option<Timestamp> {
+        self.closed_keys
+            .iter()
+            .find(|closed| closed.key_id == key && closed.by_import)
+            .map(|closed| closed.at)
+    }
+
     pub(crate) fn closed_at(&self, key: KeyId) -> Option<Timestamp> {
         let closed = self.closed_keys.iter().find(|closed| closed.key_id == key);
         closed.map(|closed| closed.at).filter(|_| !Mutation::GiveKeysOfOldDisks.is_active())

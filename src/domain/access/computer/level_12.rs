@@ -6,8 +6,6 @@ use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::machine_access::MachineAccess;
 use crate::machines::reported::facts::USERS_MAX;
 use crate::mutation::Mutation;
-use crate::policy::document::UserRules;
-use crate::state::{Rows, StateError};
 use crate::values::ids::Timestamp;
 use crate::values::tally::DAY_MS;
 
@@ -15,20 +13,19 @@ use crate::values::tally::DAY_MS;
 pub(crate) const SAME_REPORT_MS: u64 = USERS_MAX as u64;
 
 impl MachineAccess {
-    /// Ends the assignments that have lapsed by the time `at`. The policy is read only if one could have.
-    pub(crate) fn end_lapsed_by_name<R: Rows>(&mut self, rows: &R, at: Timestamp) -> Result<(), StateError> {
+    /// Ends the assignments that have lapsed by the time `at`.
+    pub(crate) fn end_lapsed_by_name(&mut self, lapse_days: u32, at: Timestamp) {
         let lapse_times: Vec<_> =
             self.assignments.iter().map(|assignment| self.lapse_times(assignment)).collect();
         if lapse_times.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {
-            return Ok(());
+            return;
         }
-        let period = u64::from(UserRules::in_force(rows)?.lapse_days()) * DAY_MS;
+        let period = u64::from(lapse_days) * DAY_MS;
         for (assignment, lapse_times) in self.assignments.iter_mut().zip(lapse_times) {
             if let Some((last, next)) = lapse_times.filter(|(last, _)| last.0.saturating_add(period) < at.0) {
                 assignment.end = Some((Timestamp(last.0 + period).max(next).min(at), EndCause::Lapsed));
             }
         }
-        Ok(())
     }
 
     /// When the user of `assignment` was last seen, and when a device first saw a later user. `None` if the assignment
@@ -58,6 +55,6 @@ impl Computer {
                 && other.last.0 > named_at.0.saturating_add(SAME_REPORT_MS)
         };
         let next = self.assignments.iter().filter(is_later).map(|other| other.first).min()?;
-        Some(after(named_at, self.lapse_days).max(next))
+        Some(after(named_at, self.rules.lapse_days).max(next))
     }
 }

@@ -7,16 +7,15 @@ use uuid::Uuid;
 
 use crate::access::records::assignments::Assignment;
 use crate::access::records::listings::{Listing, Stated, Tie, hash};
-use crate::state::{Rows, StateError};
-use crate::values::ids::Timestamp;
+use crate::values::ids::{RequestId, Timestamp};
 
 /// The listings of a machine that count, in the order in which they first came.
 pub(crate) struct Listings<'a>(pub Vec<&'a Listing>);
 
 impl<'a> Listings<'a> {
-    /// Those of `stored` that are not undone.
-    pub(crate) fn of<R: Rows>(rows: &R, stored: &'a [Stated<Listing>]) -> Result<Self, StateError> {
-        Ok(Self(counting(rows, stored, None)?.into_iter().filter(|own| own.1).map(|own| own.0).collect()))
+    /// The listings among `stored` that an import certainly supports. `undone` are the imports that were undone.
+    pub(crate) fn of(stored: &'a [Stated<Listing>], undone: &BTreeSet<RequestId>) -> Self {
+        Self(stored.iter().filter(|stated| stated.is_certain(undone)).map(|stated| &stated.fact).collect())
     }
 
     /// Whether `row` is of a newer device than all that are listed.
@@ -145,16 +144,13 @@ impl<'a> Listings<'a> {
     }
 }
 
-/// The facts that count for a right which began at `since`, and whether each is sure. Without that time, those that wait count too.
-pub(crate) fn counting<'a, T: Clone + PartialEq, R: Rows>(
-    rows: &R,
-    all: &'a [Stated<T>],
-    since: Option<Timestamp>,
-) -> Result<Vec<(&'a T, bool)>, StateError> {
-    let mut facts = Vec::new();
-    for own in all.iter().filter(|own| since.is_none() || own.waits_since <= since) {
-        let is_sure = own.is_sure(rows)?;
-        facts.extend((is_sure || own.is_full()).then_some((&own.fact, is_sure)));
-    }
-    Ok(facts)
+/// The facts that count for a right which began at `since`, and whether each is certain. `undone` are the imports that were undone.
+pub(crate) fn counting<'a, T: Clone + PartialEq>(
+    facts: &'a [Stated<T>],
+    since: Timestamp,
+    undone: &BTreeSet<RequestId>,
+) -> Vec<(&'a T, bool)> {
+    let in_force = facts.iter().filter(|stated| stated.waits_since <= Some(since));
+    let possible = in_force.filter(|stated| stated.is_certain(undone) || stated.is_full());
+    possible.map(|stated| (&stated.fact, stated.is_certain(undone))).collect()
 }

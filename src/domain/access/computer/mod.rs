@@ -1,41 +1,54 @@
-//! TODO
+//! [`Computer`]: one value with what is known about a computer, and the questions that it answers. Nothing here reads a row.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `users` | who is assigned, and under which names and SID |
+//! | `primary_user` | who uses a device most |
+//! | `expiry` | when assignments end by themselves |
+//! | `devices` | how far a device is trusted, and which keys it has sent |
+//! | `installations` | how the devices of one name are related: a reinstallation, a second computer or a stranger |
+//! | `keys` | which keys are current, and who may confirm or retire one |
+//! | `listings` | which of Entra's devices of one name a user or a key belongs to |
+//! | `other_names` | imports that spell one person differently |
+//! | `facts` | what the decision needs besides |
+//! | `level_12` | the expiry rules of feature level 12 |
 
-pub(crate) mod devices;
+mod devices;
 pub(crate) mod expiry;
-pub(crate) mod installations;
+pub(crate) mod facts;
+mod installations;
 pub(crate) mod keys;
 pub(crate) mod level_12;
 pub(crate) mod listings;
 pub(crate) mod other_names;
 pub(crate) mod primary_user;
-pub(crate) mod users;
+mod users;
 
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Usage;
-use crate::policy::patterns::PatternSet;
-use crate::state::growth::AddedRow as _;
+use crate::policy::PreparedUserRules;
 
-/// The access of a machine with its added fields, and the rules that apply to it.
-#[derive(Debug)]
+/// The two rows of a computer with its users and devices, and the part of the policy that applies to them. It is loaded for a given time:
+/// the assignments that have expired by then are marked as ended.
+#[derive(Debug, Clone)]
 pub struct Computer {
-    /// The released row.
+    /// The row in the form that 0.2.0 released. Its fields are also reached through `Deref`.
     pub released: MachineAccess,
-    /// Its added fields.
+    /// The fields that later releases have added.
     pub usage: Usage,
-    /// The rules of level 12 hold, and `usage` is empty.
+    /// The rules of feature level 12 hold, and `usage` is empty.
     pub(crate) is_level_12: bool,
-    pub(super) lapse_days: u32,
-    /// The accounts that never become users.
-    pub(super) never: PatternSet,
+    pub(super) rules: Arc<PreparedUserRules>,
 }
 
 impl Computer {
-    /// The rights by the rules of level 12.
-    pub(crate) fn by_name(released: MachineAccess) -> Self {
+    /// The computer by the rules of feature level 12 and the default policy.
+    pub(crate) fn of_level_12(released: MachineAccess) -> Self {
         let usage = Usage::none(released.machine.clone());
-        Self { released, usage, is_level_12: true, lapse_days: 0, never: PatternSet::default() }
+        Self { released, usage, is_level_12: true, rules: Arc::default() }
     }
 }
 

@@ -15,6 +15,31 @@ use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, Timestamp, UserName};
 
 impl Computer {
+    /// The assignments under one of these `names`, ended or not.
+    pub(crate) fn assignments_of<'a>(&'a self, names: &UserNames) -> impl Iterator<Item = &'a Assignment> {
+        self.assignments.iter().filter(|assignment| names.have(assignment))
+    }
+
+    /// Whether the person with these `names` is a user of the computer.
+    pub fn has_user(&self, names: &UserNames) -> bool {
+        self.assignments_of(names).any(|assignment| {
+            assignment.end.is_none()
+                && !self.is_of_other_sid(names, assignment)
+                && !self.is_excluded(names, assignment)
+        })
+    }
+
+    /// Whether `assignment` belongs to another person who has one of these `names`, because the SIDs differ.
+    pub(crate) fn is_of_other_sid(&self, names: &UserNames, assignment: &Assignment) -> bool {
+        self.sid_of(assignment).is_some_and(|sid| names.lack_sid(sid)) && !Mutation::IgnoreSids.is_active()
+    }
+
+    /// Whether the policy's `users.never` voids `assignment` for the person with these `names`.
+    pub(crate) fn is_excluded(&self, names: &UserNames, assignment: &Assignment) -> bool {
+        let is_listed = |name| self.names_never_user(std::slice::from_ref(name));
+        self.is_never_user(assignment) || (!assignment.source.is_officer() && names.current().any(is_listed))
+    }
+
     /// As [`MachineAccess::is_new_user`], but an account that never becomes a user is no news.
     pub fn is_new_user(&self, device: Option<DeviceId>, user: &UserName) -> bool {
         !self.names_never_user(std::slice::from_ref(user)) && self.released.is_new_user(device, user)
@@ -49,11 +74,11 @@ impl Computer {
 
     pub(crate) fn is_never_user(&self, own: &Assignment) -> bool {
         let names = || self.account_of(own).map_or(std::slice::from_ref(&own.user), |account| &account.names);
-        !self.never.is_empty() && !own.source.is_officer() && self.names_never_user(names())
+        !self.rules.never.is_empty() && !own.source.is_officer() && self.names_never_user(names())
     }
 
     pub(crate) fn names_never_user(&self, names: &[UserName]) -> bool {
-        names.iter().any(|name| self.never.matches_user(name)) && !Mutation::AdmitNeverUsers.is_active()
+        names.iter().any(|name| self.rules.never.matches_user(name)) && !Mutation::AdmitNeverUsers.is_active()
     }
 
     /// The name under which lists show the person whom a source calls `user`.

@@ -254,9 +254,7 @@ impl InvitationRecord {
     pub fn waits_for_approval<S: Rows>(&self, rows: &S) -> Result<bool, StateError> {
         let is_harmless = matches!(&self.invitee, Invitee::Person { roles, .. } if roles == &[Role::Auditor]);
         let is_exempt = is_harmless || self.created_by.role == Role::Node || self.approved_by.is_some();
-        Ok(!is_exempt
-            && !control::is_on(rows)?
-            && policy::lookup::policy(rows)?.invitations.need_second_person())
+        Ok(!is_exempt && !control::is_on(rows)? && policy::in_force(rows)?.invitations.need_second_person())
     }
 
     /// Whether two-person control requires an approval for each key pair that redeems the token.

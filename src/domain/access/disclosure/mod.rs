@@ -26,8 +26,9 @@ use self::tallies::RevealTally;
 use crate::access::approvals::need::{is_lost, needs_second_person_under, opened_by};
 use crate::access::approvals::reveal::Approval;
 use crate::access::approvals::{self, REVEALS_PER_DAY};
-use crate::access::computer::Computer;
+use crate::access::computer::facts::ComputerFacts;
 use crate::access::credentials::scope::Members;
+use crate::access::decision::cause::Cause;
 use crate::access::lookup;
 use crate::access::people::UserNames;
 use crate::access::records::denial::{Denial, Limit};
@@ -158,7 +159,7 @@ impl RepeatLimit {
             return Ok(false);
         }
         let Some(user) = asked.beneficiary() else { return Ok(true) };
-        let since = assigned_since(rows, &policy::lookup::policy(rows)?, &key, &user, asked.at)?;
+        let since = assigned_since(rows, &*policy::in_force(rows)?, &key, &user, asked.at)?;
         Ok(since.is_some_and(|since| since <= self.shown_at))
     }
 }
@@ -186,7 +187,7 @@ pub fn assigned_since<R: Rows>(
     if legacy::NO_ASSIGNMENTS.holds(rows)? {
         return Ok(earlier::assigned_since(policy, &machine, user));
     }
-    let (computer, key) = (Computer::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
+    let (computer, key) = (ComputerFacts::read(rows, &machine, at)?, MachineKeyState::of(rows, key.clone())?);
     let names = UserNames::of(rows, &policy.domains, user)?;
     Ok(computer.grants(rows, &names, &key)?.iter().map(|assignment| assignment.rights_from).min())
 }
@@ -196,21 +197,21 @@ pub fn assigned_since<R: Rows>(
 /// # Errors
 /// [`StateError`] if the storage fails.
 #[doc(hidden)]
-pub fn reason_for<R: Rows>(
+pub fn cause_for<R: Rows>(
     rows: &R,
     policy: &Policy,
     key: &KeyRecord,
     user: &UserName,
     at: Timestamp,
-) -> Result<Reason, StateError> {
+) -> Result<Cause, StateError> {
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
     if legacy::NO_ASSIGNMENTS.holds(rows)? {
         return Ok(
-            earlier::assigned_since(policy, &machine, user).map_or(Reason::NoUser, |_| Reason::SignedIn)
+            earlier::assigned_since(policy, &machine, user).map_or(Cause::NoAssignment, |_| Cause::SignedIn)
         );
     }
     let (names, key) = (UserNames::of(rows, &policy.domains, user)?, MachineKeyState::of(rows, key.clone())?);
-    Computer::read(rows, &machine, at)?.reason(rows, &names, &key)
+    ComputerFacts::read(rows, &machine, at)?.cause(rows, &names, &key)
 }
 
 /// Decides a reveal. A refusal comes with the [`Denial`] that caused it, unless it says that the key does not exist.
@@ -258,8 +259,8 @@ pub(crate) fn judge_or_escalate<R: Rows>(
         return denied(denial, Some(key.machine));
     }
     let machine: MachineRecord = rows.required(&key.machine.row_key())?;
-    let reason = asked.beneficiary().map(|user| reason_for(rows, grounds.policy, &key, &user, asked.at));
-    let reason = reason.transpose()?.unwrap_or(Reason::NoUser);
+    let cause = asked.beneficiary().map(|user| cause_for(rows, grounds.policy, &key, &user, asked.at));
+    let reason = cause.transpose()?.map_or(Reason::NoUser, Cause::reason);
     let is_assigned = reason.gives_key();
     let approval = rows.row::<Approval>(&Approval::row_key(key.id, &asked.by.person()))?;
     let approval = approval.filter(|approval| approval_matches(approval, asked));

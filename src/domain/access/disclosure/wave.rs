@@ -75,7 +75,7 @@ pub fn count_rotations<R: Rows>(
 
 /// One sentence for each reveal limit that is reached at the time `at`. The sentences name no person.
 pub fn limits_reached<R: Rows>(rows: &R, at: Timestamp) -> Result<Vec<String>, StateError> {
-    let (policy, is_controlled) = (policy::lookup::policy(rows)?, approvals::is_on(rows)?);
+    let (policy, is_controlled) = (policy::in_force(rows)?, approvals::is_on(rows)?);
     let level = features::feature_level(rows)?;
     let reached = |person, cluster| {
         let members = Members::default();

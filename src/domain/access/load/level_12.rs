@@ -37,7 +37,7 @@ impl Computer {
             return Ok(());
         }
         let FeatureLevelRecord { raised_at, .. } = rows.required(ONLY_ROW)?;
-        self.released.end_lapsed_by_name(rows, raised_at)?;
+        self.released.end_lapsed_by_name(self.rules.lapse_days, raised_at);
         self.usage.installations =
             devices.into_iter().map(|device| self.installation_of(device, raised_at)).collect();
         self.usage.observed_since = raised_at;

@@ -1,5 +1,11 @@
-//! TODO
+//! Reads a [`Computer`] from its rows.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `facts` | reads what the decision needs besides, and asks it |
+//! | `level_11`, `level_12` | convert the rows of these feature levels whenever they are read, so an upgrade needs no pass over all computers |
 
+mod facts;
 mod level_11;
 mod level_12;
 
@@ -9,13 +15,13 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Usage;
 use crate::legacy;
 use crate::machines::MachineRecord;
-use crate::policy::document::UserRules;
+use crate::policy::PreparedUserRules;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, Timestamp};
 
 impl MachineAccess {
-    /// The row of `machine` at the time `at`. Assignments that have lapsed by then are marked as ended.
+    /// The row of `machine` at the time `at`. Assignments that have expired by then are marked as ended.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -25,7 +31,7 @@ impl MachineAccess {
 }
 
 impl Computer {
-    /// The rights on `machine` at the time `at`. Assignments that have lapsed by then are marked as ended.
+    /// The computer `machine` at the time `at`. Assignments that have expired by then are marked as ended.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds for all functions below.
@@ -42,36 +48,40 @@ impl Computer {
         at: Timestamp,
     ) -> Result<Self, StateError> {
         let access = access.map_or_else(|| level_11::convert(rows, machine), Ok)?;
-        let mut rights = Self::of(rows, access, usage)?;
-        rights.unblock_rehires(rows)?;
-        rights.end_lapsed(rows, at)?;
-        rights.usage.waiting_ends.retain(|_, end| end.until > at);
-        Ok(rights)
+        let mut computer = Self::of(rows, access, usage)?;
+        computer.unblock_rehires(rows)?;
+        computer.end_lapsed(at);
+        computer.usage.waiting_ends.retain(|_, end| end.until > at);
+        Ok(computer)
     }
 
-    /// The rights on a machine about which nothing is known.
+    /// A computer about which nothing is known.
     pub(crate) fn none<R: Rows>(rows: &R, machine: MachineId) -> Result<Self, StateError> {
         Self::of(rows, MachineAccess::none(machine), None)
     }
 
+    /// The computer with these rows as they are: no assignment is marked as expired.
     pub(crate) fn of<R: Rows>(
         rows: &R,
         access: MachineAccess,
         usage: Option<Usage>,
     ) -> Result<Self, StateError> {
-        let mut rights = Self::by_name(access);
-        if legacy::RIGHTS_BY_NAME.holds(rows)? {
-            return Ok(rights);
+        let mut computer = Self {
+            usage: Usage::none(access.machine.clone()),
+            released: access,
+            is_level_12: legacy::RIGHTS_BY_NAME.holds(rows)?,
+            rules: PreparedUserRules::in_force(rows)?,
+        };
+        if computer.is_level_12 {
+            return Ok(computer);
         }
-        let rules = UserRules::in_force(rows)?;
-        (rights.is_level_12, rights.lapse_days, rights.never) = (false, rules.lapse_days(), rules.never());
         match usage {
-            Some(usage) => rights.usage = usage,
+            Some(usage) => computer.usage = usage,
             None => {
-                rights.infer_usage(rows)?;
-                rights.infer_closed_keys(rows)?;
+                computer.infer_usage(rows)?;
+                computer.infer_closed_keys(rows)?;
             }
         }
-        Ok(rights)
+        Ok(computer)
     }
 }

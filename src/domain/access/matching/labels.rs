@@ -83,7 +83,7 @@ impl MachineLabel {
                 && rights.is_called(host)
                 && (own.is_empty()
                     || domain.is_empty()
-                    || is_same_domain(&crate::policy::lookup::policy(rows)?.domains, &own, domain))
+                    || is_same_domain(&crate::policy::in_force(rows)?.domains, &own, domain))
                 && !Mutation::SplitRenamedMachines.is_active()
                 && self.is_unused(rows, &id)?
             {

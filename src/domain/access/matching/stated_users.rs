@@ -2,18 +2,19 @@
 //!
 //! A row with users ends the users of earlier imports. So the service leaves these users out before it commits the row.
 
+use std::sync::Arc;
+
 use crate::access::people::Person;
 use crate::access::records::labels::MachineLabel;
 use crate::access::records::lookup;
-use crate::policy::document::UserRules;
-use crate::policy::patterns::PatternSet;
+use crate::policy::PreparedUserRules;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{LOCAL_DOMAIN, UserName};
 
 /// Decides whether the users in a row count. It holds a part of the policy, so that a batch of rows reads that once.
 #[derive(Debug)]
 pub struct StatedUsers {
-    never: PatternSet,
+    rules: Arc<PreparedUserRules>,
 }
 
 impl StatedUsers {
@@ -22,7 +23,7 @@ impl StatedUsers {
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds below.
     pub fn read<R: Rows>(rows: &R) -> Result<Self, StateError> {
-        Ok(Self { never: UserRules::in_force(rows)?.never() })
+        Ok(Self { rules: PreparedUserRules::in_force(rows)? })
     }
 
     /// Whether the `users` in the row with this `label` count. They do not if the policy's `users.never` lists all of them, or if
@@ -51,11 +52,11 @@ impl StatedUsers {
     }
 
     fn is_never_user<R: Rows>(&self, rows: &R, user: &UserName) -> Result<bool, StateError> {
-        if self.never.is_empty() {
+        if self.rules.never.is_empty() {
             return Ok(false);
         }
         let linked = Person::named(rows, user)?.map(|person| person.names).unwrap_or_default();
         let present = linked.iter().filter(|own| own.until.is_none()).map(|own| &own.name);
-        Ok(present.chain([user]).any(|name| self.never.matches_user(name)))
+        Ok(present.chain([user]).any(|name| self.rules.never.matches_user(name)))
     }
 }

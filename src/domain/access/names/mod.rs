@@ -38,7 +38,6 @@ use crate::mutation::Mutation;
 use crate::order::Order as _;
 use crate::policy::{self, Domains, Operation, allows};
 use crate::state::features::{self, FeatureLevel};
-use crate::state::growth::AddedRow as _;
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::digest::Canonical;
@@ -265,7 +264,7 @@ fn choose_among<S: Rows>(
     let same = match by_domain(&|candidate_domain| lower(candidate_domain) == lower(domain)) {
         Some(index) => Some(index),
         None => {
-            let stated = policy::lookup::policy(rows)?.domains;
+            let stated = policy::in_force(rows)?.domains.clone();
             by_domain(&|candidate_domain| is_same_domain(&stated, candidate_domain, domain))
         }
     };
@@ -356,7 +355,7 @@ pub fn speaks_for<S: Rows>(
             let ((agent_host, agent_domain), (host, domain)) = (agent_id.parts(), machine.parts());
             let domains_match = agent_domain.is_empty()
                 || domain.is_empty()
-                || is_same_domain(&policy::lookup::policy(rows)?.domains, agent_domain, domain);
+                || is_same_domain(&policy::in_force(rows)?.domains, agent_domain, domain);
             lower(agent_host) == lower(host)
                 && domains_match
                 && machines::lookup::machine(rows, machine)?.is_none()

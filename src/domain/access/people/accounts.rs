@@ -278,7 +278,7 @@ impl Stakes {
         names: &[UserName],
     ) -> Result<Option<MachineId>, StateError> {
         let (domains, mut linked_names, mut has_signed_in) =
-            (policy::lookup::policy(rows)?.domains, BTreeSet::new(), false);
+            (policy::in_force(rows)?.domains.clone(), BTreeSet::new(), false);
         for name in names {
             linked_names.extend(UserNames::of(rows, &domains, name)?.iter().cloned());
             has_signed_in |= Person::named(rows, name)?.is_some_and(|person| person.binding.is_some());

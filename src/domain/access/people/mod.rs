@@ -138,7 +138,7 @@ impl UserNames {
     /// Like [`UserNames::of`], with the domain aliases of the current policy.
     #[doc(hidden)]
     pub fn in_force<R: Rows>(rows: &R, user: &UserName) -> Result<Self, StateError> {
-        Self::of(rows, &crate::policy::lookup::policy(rows)?.domains, user)
+        Self::of(rows, &crate::policy::in_force(rows)?.domains, user)
     }
 
     /// The names, former ones included.

@@ -7,7 +7,6 @@ use super::machine_access::MachineAccess;
 use crate::machines::reported::facts::{TEXT_MAX_BYTES, check_text};
 use crate::machines::reported::words::TpmState;
 use crate::policy::patterns;
-use crate::state::growth::AddedRow as _;
 use crate::values::ids::{Invalid, MachineId};
 use crate::values::secrets::check_is_none;
 use crate::values::typed::lower;

@@ -13,12 +13,12 @@
 //! A user whom no device lists counts as a user of the computer's own devices, except those that have an owner and may
 //! have lost the name to another device. Listings never limit what an officer has decided.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::undos::stands;
 use crate::keys::sources::CLAIMS_MAX;
-use crate::state::{Rows, StateError};
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp, UserName};
 
 /// Most listings that a computer remembers.
@@ -97,8 +97,8 @@ impl<T: Clone + PartialEq> Stated<T> {
     }
 
     /// Whether at least one of the listed imports is not undone.
-    pub(crate) fn is_sure<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
-        self.imports.iter().try_fold(false, |is_sure, import| Ok(is_sure || stands(rows, *import)?))
+    pub(crate) fn is_certain(&self, undone: &BTreeSet<RequestId>) -> bool {
+        self.imports.iter().any(|import| !undone.contains(import))
     }
 }
 

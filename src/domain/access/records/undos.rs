@@ -3,6 +3,8 @@
 //! A lost undo is stored as a mark on its import. Until the undo is repeated, the facts that only such imports support
 //! *await* it, and give nobody a key.
 
+use std::collections::BTreeSet;
+
 use super::usage::Usage;
 use super::witnesses::Witnesses;
 use crate::keys::sources::{ImportLog, KeySources};
@@ -29,8 +31,7 @@ impl Witnesses {
 /// # Errors
 /// [`StateError`] if the storage fails.
 pub fn unit_awaits_undo<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
-    // This runs for each row that a help desk reads, and most clusters have never lost an undo.
-    if Decision::read(rows, &key_of_any_lost_undo())?.is_none() {
+    if !has_any_lost_undo(rows)? {
         return Ok(false);
     }
     Witnesses::of(Usage::read(rows, &machine.row_key())?.and_then(|usage| usage.unit_import)).await_undo(rows)
@@ -39,6 +40,23 @@ pub fn unit_awaits_undo<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, 
 /// Whether `import` is still in effect. A lost undo does not count here.
 pub(crate) fn stands<R: Rows>(rows: &R, import: RequestId) -> Result<bool, StateError> {
     Ok(rows.row::<ImportLog>(&import.row_key())?.is_none_or(|log| log.undone_at.is_none()))
+}
+
+/// Those of `imports` that are undone. A lost undo does not count here.
+pub(crate) fn undone_among<'a, R: Rows>(
+    rows: &R,
+    imports: impl Iterator<Item = &'a RequestId>,
+) -> Result<BTreeSet<RequestId>, StateError> {
+    let mut undone = BTreeSet::new();
+    for import in BTreeSet::from_iter(imports.copied()) {
+        undone.extend((!stands(rows, import)?).then_some(import));
+    }
+    Ok(undone)
+}
+
+/// Whether the cluster has ever lost an undo. Most have not, which saves a look at each import.
+pub(crate) fn has_any_lost_undo<R: Rows>(rows: &R) -> Result<bool, StateError> {
+    Ok(Decision::read(rows, &key_of_any_lost_undo())?.is_some())
 }
 
 /// `sources` without the claims of imports that have a lost undo.

@@ -110,7 +110,7 @@ impl Computer {
         let newest = installations().map(last_use).max().unwrap_or_default();
         let largest = largest.max_by_key(|installation| {
             let has_expired =
-                last_use(installation).0.saturating_add(u64::from(self.lapse_days) * DAY_MS) < newest.0;
+                last_use(installation).0.saturating_add(u64::from(self.rules.lapse_days) * DAY_MS) < newest.0;
             let is_past = has_expired || self.replacement_of(installation.device).is_some();
             (is_past, !self.is_authoritative(installation.device), installation.accounts.len())
         });

@@ -9,7 +9,6 @@ use crate::access::records::drives::ClosedKey;
 use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Usage;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, MachineKey};
-use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
 

@@ -10,7 +10,6 @@ use crate::machines::reported::words::TpmState;
 use crate::mutation::Mutation;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
-use crate::state::growth::AddedRow as _;
 use crate::values::ids::{DeviceId, MachineId};
 use crate::values::typed::lower;
 

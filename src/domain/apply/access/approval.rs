@@ -166,7 +166,7 @@ pub(crate) fn apply<S: State>(
             return requests::remember(context, Reply::Refused(refusal));
         }
     };
-    if decide.granted && lookup::policy(context.state)?.grants(&approval) {
+    if decide.granted && crate::policy::in_force(context.state)?.grants(&approval) {
         return Err(Refusal::Conflict(format!("reveal {} is approved already", approval.id)).into());
     }
     context.audit(AuditEvent::ApprovalDecided {
@@ -202,7 +202,8 @@ fn decidable_request<'a, S: State>(
     if !context.command.source.members(context.state)?.may_decide(context.state, approval.key_id)? {
         return Ok(Err(gone(decide.approval)));
     }
-    let policy_check = lookup::policy(context.state)?.may_approve(context.by(), &approval.asked_by.person());
+    let policy_check =
+        crate::policy::in_force(context.state)?.may_approve(context.by(), &approval.asked_by.person());
     let credential_check = if decide.granted {
         second::check_credential(context.state, &context.command.source)?
     } else {

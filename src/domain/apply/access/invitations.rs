@@ -136,7 +136,7 @@ fn check_invitee<S: State>(context: &ApplyContext<'_, S>, invitee: &Invitee) -> 
                 }
             }
             groups.check()?;
-            groups.check_known(&lookup::policy(context.state)?)?;
+            groups.check_known(&*crate::policy::in_force(context.state)?)?;
         }
         Invitee::Nodes { count, seat: Seat::Replaces(old) } => {
             check_range("nodes", *count, 1)?;

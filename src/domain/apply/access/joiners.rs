@@ -9,7 +9,6 @@ use crate::access::records::releases::{self, NameDigest};
 use crate::apply::control::names::may_link;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX};
 use crate::machines::UserMachine;
-use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{Timestamp, UserName};
@@ -57,7 +56,7 @@ pub(super) fn free_former_names<S: State>(
 
 /// The computers that are assigned under the former `name`, including its forms with the other names of its domain.
 fn machines_under<R: Rows>(rows: &R, name: &UserName) -> Result<Vec<UserMachine>, StateError> {
-    let domains = lookup::policy(rows)?.domains;
+    let domains = crate::policy::in_force(rows)?.domains.clone();
     let (names, mut machines) = (UserNames::of(rows, &domains, name)?, Vec::new());
     for form in domains.names_of(name) {
         if names.contains(&form) && names.current().all(|current| *current != form) {

@@ -244,7 +244,7 @@ impl AccessEdit {
         {
             return Ok(());
         }
-        access.end_lapsed(context.state, context.at)?;
+        access.end_lapsed(context.at);
         if access.life.retirement().is_some() || id.is_stand_in() {
             access.end(context.at, EndCause::Retired, |_| true);
         }
@@ -260,7 +260,7 @@ impl AccessEdit {
         access.bound_closed_keys(context.state)?;
         if access.names.len().max(access.claimed_names.len()) > NAMES_MAX {
             let in_use = reported_names(context.state, &id)?;
-            for name in access.bound_names(&lookup::policy(context.state)?) {
+            for name in access.bound_names(&*crate::policy::in_force(context.state)?) {
                 let row =
                     id.reported_name(&name, FeatureLevel::VERSION_0_2).filter(|row| !in_use.contains(row));
                 row.iter().for_each(|row| context.state.delete::<MachineName>(&row.key()));

@@ -107,7 +107,8 @@ pub(crate) fn release<S: State>(
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    let (person, domains) = (Person::named(context.state, name)?, lookup::policy(context.state)?.domains);
+    let (person, domains) =
+        (Person::named(context.state, name)?, crate::policy::in_force(context.state)?.domains.clone());
     let remaining = remaining_name(person.as_ref(), name);
     let forms = domains.names_of(name);
     let all_names = UserNames::of(context.state, &domains, name)?;

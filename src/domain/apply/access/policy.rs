@@ -53,7 +53,7 @@ pub(crate) fn replace<S: State>(
 ) -> Result<(), ApplyError> {
     // Refuse to remove a group that the compliance policy uses: its computers would silently get other requirements.
     lookup::compliance_policy(context.state)?.check_members(wanted)?;
-    let (before, policy) = (lookup::policy(context.state)?, wanted.to_json());
+    let (before, policy) = (crate::policy::in_force(context.state)?, wanted.to_json());
     if wanted.retention.shortens_audit(&before.retention) {
         audit_expiry::pause(context)?;
     }
@@ -81,7 +81,7 @@ pub(crate) fn apply_compliance<S: State>(
         lookup::compliance_policy_record(context.state)?.map(|record| (record.version, record.policy));
     let (version, is_new) = version_of("policy of compliance", &policy, current, set.replaces)?;
     if is_new {
-        wanted.check_members(&lookup::policy(context.state)?)?;
+        wanted.check_members(&*crate::policy::in_force(context.state)?)?;
         replace_compliance(context, policy, version, context.at);
     }
     requests::remember(context, Reply::CompliancePolicySet { version })

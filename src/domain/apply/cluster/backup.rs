@@ -97,7 +97,7 @@ fn begin_cluster<S: State>(
     endings::end_consents(context, &|_| true)?;
     // Pause expiry: the backup may be restored for its old audit records, or have a retention period that was changed
     // since.
-    if lookup::policy(context.state)?.retention.audit_days().is_some() {
+    if crate::policy::in_force(context.state)?.retention.audit_days().is_some() {
         audit_expiry::pause(context)?;
     }
     context.audit(AuditEvent::ClusterRestored {

@@ -14,7 +14,6 @@ use crate::apply::access::denials;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::latest::{AddedEvent, Denial};
 use crate::mutation::Mutation;
-use crate::reports::lookup;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
 use crate::values::ids::{Identity, Invalid, MachineId, RequestId, Role, Timestamp};
@@ -314,7 +313,7 @@ pub(crate) fn decide<S: State>(
         return Ok(Err(Refusal::Conflict(why)));
     }
     // The policy lists who may approve requests for many keys, and may have changed since an earlier grant.
-    let policy = lookup::policy(context.state)?;
+    let policy = crate::policy::in_force(context.state)?;
     let is_valid_approver =
         |by: &Identity| !request.deed.is_many() || policy.may_approve(by, &request.asked_by.person()).is_ok();
     if request.granted_by.as_ref().is_some_and(is_valid_approver) {

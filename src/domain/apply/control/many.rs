@@ -20,7 +20,7 @@ use crate::values::ids::{Identity, RequestId, Timestamp};
 /// Creates a request, or adds computers to it until it is granted. Repeating the command changes nothing.
 pub(crate) fn ask<S: State>(context: &mut ApplyContext<'_, S>, asked: &AskMany) -> Result<Reply, ApplyError> {
     check_count("machines", asked.machines.len(), ASKED_PER_ENTRY_MAX)?;
-    let policy = lookup::policy(context.state)?;
+    let policy = crate::policy::in_force(context.state)?;
     asked.check(context.state, &policy, (context.by(), &context.command.source))??;
     let wish = Wish::of(context, asked.deed(), None)?;
     let request = wish.ask_for_all(context, &asked.machines, many::lifetime_ms(&policy))?;
@@ -41,7 +41,8 @@ pub(crate) fn show<S: State>(
     let mut open = ManyRequest::stored(context.state, at)?.into_iter();
     let granted = open.find(|stored| stored.request.has_had_id(page.request) && stored.is_of(by));
     let granted = granted.ok_or_else(|| many::gone(page.request))?;
-    let (policy, members) = (lookup::policy(context.state)?, context.command.source.members(context.state)?);
+    let (policy, members) =
+        (crate::policy::in_force(context.state)?, context.command.source.members(context.state)?);
     let second = granted.second(&policy)?;
     let keys =
         granted.covered(context.state, (&policy, &members), &page.keys, at)?.ok_or_else(many::changed)?;

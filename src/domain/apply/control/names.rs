@@ -60,7 +60,7 @@ pub(crate) fn may_name<S: State, const N: usize>(
     if targets.iter().all(Option::is_none) {
         return Ok([true; N]);
     }
-    let policy = lookup::policy(context.state)?;
+    let policy = crate::policy::in_force(context.state)?;
     let demands = Demands::of(&policy);
     let matches_per_naming =
         targets.map(|target| target.map(|target| demands.matching(&target)).unwrap_or_default());
@@ -124,7 +124,7 @@ pub(crate) fn may_regroup<S: State>(
     if !approvals::is_on(context.state)? {
         return Ok(true);
     }
-    let (id, policy) = (&access.machine, lookup::policy(context.state)?);
+    let (id, policy) = (&access.machine, crate::policy::in_force(context.state)?);
     let stored = lookup::inventory(context.state, id)?;
     let before = PatternTargets::without_reports(id, stored.as_ref(), Some(access));
     let after = PatternTargets::without_reports(id, described.or(stored.as_ref()), None);
@@ -156,7 +156,7 @@ pub(crate) fn may_link<S: State>(
     if !approvals::is_on(context.state)? {
         return Ok(true);
     }
-    let (policy, mut needs_approval) = (lookup::policy(context.state)?, false);
+    let (policy, mut needs_approval) = (crate::policy::in_force(context.state)?, false);
     let (domains, demands) = (&policy.domains, Demands::of(&policy));
     for entry in after.names.iter().filter(|_| demands.names_people()) {
         needs_approval |= !demands.on_user(context.state, &entry.name)?.is_empty();

@@ -14,7 +14,6 @@ use crate::apply::access::access_of;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::KeyRecord;
 use crate::legacy;
-use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
 use crate::values::ids::{Role, Timestamp, UserName};
@@ -29,7 +28,7 @@ pub(crate) fn keep_with_key<S: State>(
     if legacy::SIX_SECOND_PERSONS.holds(context.state)? {
         return Ok(());
     }
-    let (policy, before) = (lookup::policy(context.state)?, KeyPast::of(context.state, key.id)?);
+    let (policy, before) = (crate::policy::in_force(context.state)?, KeyPast::of(context.state, key.id)?);
     let (demands, rights, mut past) =
         (Demands::of(&policy), access_of(context, &key.machine)?, before.clone());
     demands.keep(&mut past.patterns, demands.on_machine(context.state, &rights, key)?);
@@ -78,7 +77,7 @@ pub(crate) fn keep_with_machine<S: State>(
     {
         return Ok(());
     }
-    let policy = lookup::policy(context.state)?;
+    let policy = crate::policy::in_force(context.state)?;
     let demands = Demands::of(&policy);
     for old in before.iter().filter(|_| demands.names_people()) {
         let end = old.end.unwrap_or((context.at, EndCause::Removed));
@@ -117,7 +116,7 @@ pub(crate) fn keep_with_names<'a, S: State>(
     names: &[UserName],
     change: impl FnOnce(&mut ApplyContext<'a, S>),
 ) -> Result<(), StateError> {
-    let policy = lookup::policy(context.state)?;
+    let policy = crate::policy::in_force(context.state)?;
     let demands = Demands::of(&policy);
     let mut before = Vec::new();
     if demands.names_people() && !legacy::SIX_SECOND_PERSONS.holds(context.state)? {

@@ -73,7 +73,7 @@ impl UsersBefore {
         context: &mut ApplyContext<'_, S>,
         rights: &mut Computer,
     ) -> Result<bool, StateError> {
-        rights.end_lapsed(context.state, context.at)?;
+        rights.end_lapsed(context.at);
         let after = users_of(rights);
         let mut change =
             UserChange { added: &after - &self.users, ended: &self.users - &after, ..UserChange::default() };
@@ -137,7 +137,7 @@ impl UsersBefore {
         if users.is_empty() {
             return Ok(None);
         }
-        let policy = lookup::policy(context.state)?;
+        let policy = crate::policy::in_force(context.state)?;
         let (demands, mut found) = (Demands::of(&policy), BTreeSet::new());
         for user in users.into_iter().filter(|_| !demands.is_empty()) {
             found.extend(demands.on_user(context.state, user)?);
@@ -189,7 +189,7 @@ pub(crate) fn note_user_of_key<S: State>(
     }
     let mut past = KeyPast::of(context.state, key.id)?;
     if is_new {
-        let policy = lookup::policy(context.state)?;
+        let policy = crate::policy::in_force(context.state)?;
         let demands = Demands::of(&policy);
         demands.keep(&mut past.patterns, demands.on_user(context.state, user)?);
     }

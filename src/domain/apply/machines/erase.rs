@@ -42,7 +42,7 @@ pub(crate) fn purge<S: State>(
 ) -> Result<Reply, ApplyError> {
     let access = Computer::read(context.state, machine, context.at)?;
     let (id, life) = (&machine.id, &access.life);
-    let days = approvals::purge_days(context.state, &lookup::policy(context.state)?)?;
+    let days = approvals::purge_days(context.state, &*crate::policy::in_force(context.state)?)?;
     let why = match life.purge_from(days) {
         None => Some(format!("{id} is in use: run `strongroom machine retire {id}` first")),
         Some(from) if context.at < from => {
@@ -155,7 +155,7 @@ pub(crate) fn forget_description<S: State>(
         context.state.delete::<MachineName>(&row.key());
     }
     (access.names, access.serial, access.former_ids) = (Vec::new(), None, Vec::new());
-    access.move_to("", &lookup::policy(context.state)?);
+    access.move_to("", &*crate::policy::in_force(context.state)?);
     context.state.delete::<InventoryRecord>(&id.row_key());
     Ok(())
 }

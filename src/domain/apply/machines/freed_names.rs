@@ -128,7 +128,7 @@ pub(crate) fn settle<S: State>(
     }
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&machine.row_key())?)?;
     let (names, domains) =
-        (names_in_use(context.state, &edit.access)?, lookup::policy(context.state)?.domains);
+        (names_in_use(context.state, &edit.access)?, crate::policy::in_force(context.state)?.domains.clone());
     let is_in_time = edit.access.is_in_time_for(context.state, machine)?;
     let Computer { released: access, usage: Usage { renames, .. }, .. } = &mut edit.access;
     // Read one key more than can be accepted, so that a record with too many keys stays in doubt until some are moved.

@@ -75,7 +75,7 @@ fn prepare_guess<S: State>(
     let (from_domain, to_domain) = (domain_of(rows, from)?, domain_of(rows, to)?);
     let domains_match = from_domain.is_empty()
         || to_domain.is_empty()
-        || is_same_domain(&lookup::policy(rows)?.domains, &from_domain, &to_domain);
+        || is_same_domain(&crate::policy::in_force(rows)?.domains, &from_domain, &to_domain);
     // No undo can refute the guess if both records have the same host name, or if a device caused the merge: a device
     // only joins a record that has its name.
     if domains_match && (context.import.is_none() || from.has_host_of(to)) {
@@ -210,7 +210,7 @@ pub(crate) fn note_moved<S: State>(
     if renames_of(context.state, machine)?.guesses.iter().all(|guess| guess.evidence != *evidence) {
         return Ok(());
     }
-    let domains = lookup::policy(context.state)?.domains;
+    let domains = crate::policy::in_force(context.state)?.domains.clone();
     let is_reversed = |guess: &&mut Guess| {
         guess.evidence == *evidence && !guess.said_by.is_none() && is_same_id(&domains, &guess.from, to)
     };

@@ -117,7 +117,7 @@ pub(super) fn store<S: State>(
         && (label.unit != edit.access.unit || unit_awaits_undo(context.state, &id)?)
         && (existing.is_none() || names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
-        edit.access.move_to(&label.unit, &lookup::policy(context.state)?);
+        edit.access.move_to(&label.unit, &*crate::policy::in_force(context.state)?);
         edit.access.usage.unit_import = context.import.filter(|_| !edit.access.is_level_12);
     }
     let confirms = context.import.is_some_and(|import| edit.access.is_news_for_guess(import, label));

@@ -176,7 +176,7 @@ pub(crate) fn join_rest<S: State>(
             edit.access.close_keys_at(context.state, &changes)?;
         }
         let assignments_before = edit.access.assignments.clone();
-        edit.access.end_lapsed(context.state, context.at)?;
+        edit.access.end_lapsed(context.at);
         edit.access.bound_assignments();
         need::keep_with_machine(context, &mut edit.access, &assignments_before)?;
         // Cancel any request to clear the Lost status of either record: its approver did not know of the other.

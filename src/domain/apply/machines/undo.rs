@@ -302,7 +302,7 @@ fn undo_machine<S: State>(
     let record = access_of(context, id)?;
     // Clear the OU instead of restoring the former one, which may be outdated and give the wrong help desk access.
     if record.usage.unit_import == Some(import) && names::may_regroup(context, &record, ("", None))? {
-        let policy = lookup::policy(context.state)?;
+        let policy = crate::policy::in_force(context.state)?;
         edit_id(context, id, |access| {
             access.move_to("", &policy);
             access.usage.unit_import = None;

@@ -10,7 +10,6 @@ use crate::access::records::releases::{FoundBy, found_at, released_at};
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::control::need;
-use crate::reports::lookup;
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 
@@ -160,7 +159,7 @@ fn reapply_end<S: State>(
         }
         access.end(at, cause, must_end);
         // Use the current time: the untrusted source chooses `at`, and must not control which keys require approval.
-        let policy = lookup::policy(context.state)?;
+        let policy = crate::policy::in_force(context.state)?;
         need::keep_user(context, access, &Demands::of(&policy), (&ended.user, (context.at, cause)))?;
     }
     // The cluster may have lost the assignment itself. Store it as ended, or an import or device would create it again.

@@ -64,7 +64,7 @@ pub(super) fn wrongly_renamed<S: State>(
         if rights.former_ids.is_empty() && rights.absorbing.is_none() {
             continue;
         }
-        let domains = lookup::policy(context.state)?.domains;
+        let domains = crate::policy::in_force(context.state)?.domains.clone();
         let Some((from, to)) = wrong_rename(&domains, &rights, lost, at) else { continue };
         let renames = &rights.usage.renames;
         let is_used_since = renames.uses.get(from).is_some_and(|name_use| name_use.last_arrival > at)

@@ -28,7 +28,7 @@ pub(super) fn note<S: State>(
     for key in keys {
         key_holders.extend(lookup::key(context.state, *key)?.map(|key| key.machine));
     }
-    let (domains, mut is_guess) = (&lookup::policy(context.state)?.domains, false);
+    let (domains, mut is_guess) = (&crate::policy::in_force(context.state)?.domains, false);
     for id in machines_once_called(context, &lost.from)? {
         let Some(machine) = lookup::machine(context.state, &id)? else { continue };
         let mut edit = AccessEdit::without_caller(context, &machine)?;

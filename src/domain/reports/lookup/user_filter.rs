@@ -2,7 +2,7 @@
 //! asks.
 
 use super::Query;
-use crate::access::computer::Computer;
+use crate::access::computer::facts::ComputerFacts;
 use crate::access::people::UserNames;
 use crate::keys::rotation::MachineKeyState;
 use crate::legacy;
@@ -20,7 +20,7 @@ pub(super) struct UserFilter {
     /// The time of the search; `None` if assignments do not matter.
     at: Option<Timestamp>,
     /// The access of the machine whose keys are being read.
-    access: Option<Computer>,
+    access: Option<ComputerFacts>,
 }
 
 impl UserFilter {
@@ -54,11 +54,11 @@ impl UserFilter {
         let Some(at) = self.at else { return Ok(true) };
         let access = match self.access.take().filter(|access| access.machine == machine.id) {
             Some(access) => access,
-            None => Computer::read(rows, machine, at)?,
+            None => ComputerFacts::read(rows, machine, at)?,
         };
         let mut admits = true;
         for names in self.people() {
-            admits = admits && access.reason(rows, names, key)?.gives_key();
+            admits = admits && access.cause(rows, names, key)?.gives_key();
         }
         self.access = Some(access);
         Ok(admits)

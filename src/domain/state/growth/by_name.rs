@@ -9,6 +9,7 @@ use crate::state::message_pack;
 
 /// A value that is stored with its names. Replicas compare bytes, so a field that a later release adds must be left out
 /// while it is not set, and fields keep their order.
+#[derive(Clone)]
 pub(super) struct ByName<T>(pub T);
 
 impl<T: Serialize> Serialize for ByName<T> {

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::by_name::ByName;
+use crate::state::cache::Caching;
 use crate::state::{Row, Rows, State, StateError, Table};
 use crate::values::ids::MachineId;
 
@@ -31,7 +32,7 @@ type HostRow = crate::state::features::ReviewRecord;
 /// The added fields of a released row, or a row of a new table.
 ///
 /// Reading fails with a [`StateError`] if the storage fails, or if a later release wrote the row.
-pub trait AddedRow: Serialize + DeserializeOwned {
+pub trait AddedRow: Serialize + DeserializeOwned + Clone + Send + 'static {
     /// The number of the released table, or a new one from [`NEW_TABLES_FROM`] on. Only one type has each number.
     const TABLE: u8;
 
@@ -89,7 +90,7 @@ pub trait AddedRow: Serialize + DeserializeOwned {
 }
 
 /// An added row as it is stored.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(bound = "A: AddedRow")]
 pub struct Hosted<A> {
     #[serde(with = "serde_bytes")]
@@ -106,6 +107,7 @@ impl<A> Hosted<A> {
 
 impl<A: AddedRow> Row for Hosted<A> {
     const TABLE: Table = <HostRow as Row>::TABLE;
+    const CACHING: Option<Caching<Self>> = Caching::BY_CLONE;
 
     fn key(&self) -> Vec<u8> {
         hosted_key(A::TABLE, &self.key)

@@ -115,7 +115,7 @@ fn an_added_event_is_chained_exported_found_and_expired() {
 
 #[test]
 fn a_new_table_is_listed_in_pages_and_by_scope_and_does_not_disturb_its_host() {
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     struct Note<const TABLE: u8>(MachineId);
     impl<const TABLE: u8> AddedRow for Note<TABLE> {
         const TABLE: u8 = NEW_TABLES_FROM + TABLE;

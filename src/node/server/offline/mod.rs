@@ -8,7 +8,7 @@ mod backups;
 
 use std::path::Path;
 
-use strongroom_domain::access::disclosure;
+use strongroom_domain::access::approvals::need;
 use strongroom_domain::access::names::find_by_name;
 use strongroom_domain::cluster::{ClusterRecord, KeyringRecord};
 pub use strongroom_domain::command::deposit::{LostKey, OpenedKey};
@@ -132,7 +132,7 @@ impl OfflineDisk {
     /// Whether the newest state on this disk says that `key` unlocks a lost machine.
     #[doc(hidden)]
     pub fn is_lost(&self, key: &KeyRecord) -> Result<bool, NodeError> {
-        Ok(disclosure::is_lost(&self.0.remains.state, key)?)
+        Ok(need::is_lost(&self.0.remains.state, key)?)
     }
 
     /// All keys, page by page: those of the newest state, then those that only other files have.

@@ -13,7 +13,7 @@ use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, En
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyRecord, KeyState};
-use strongroom_domain::latest::{Computer, Reason, SplitRecord};
+use strongroom_domain::latest::{ComputerFacts, Reason, SplitRecord};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::document::Policy;
@@ -43,7 +43,7 @@ pub(in crate::service) fn machine<R: Rows>(
     at: Timestamp,
 ) -> Result<Option<MachineFacts>, StateError> {
     let Some(machine) = lookup::machine(rows, id)? else { return Ok(None) };
-    let (access, policy) = (Computer::read(rows, &machine, at)?, lookup::policy(rows)?);
+    let (access, policy) = (ComputerFacts::read(rows, &machine, at)?, lookup::policy(rows)?);
     let mut keys = recent_keys_of(rows, id)?;
     keys.order_by_key(|known| Reverse(known.key.position));
     let unproved = access.unproved_keys(&keys);
@@ -169,7 +169,7 @@ pub(super) fn person<R: Rows>(rows: &R, name: &UserName, at: Timestamp) -> Resul
     }
     let mut assignments = Vec::new();
     for id in machines.iter().take(LISTED_MAX) {
-        let rights = Computer::read(rows, &rows.required(&id.row_key())?, at)?;
+        let rights = ComputerFacts::read(rows, &rows.required(&id.row_key())?, at)?;
         if rights.has_user(&names) {
             assignments.extend(rights.current().filter(|own| names.have(own)).map(|own| assignment(id, own)));
         }
@@ -205,7 +205,7 @@ pub(super) fn lapsed<R: Rows>(
     let page: Vec<MachineRecord> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
     let (mut assignments, domains) = (Vec::new(), lookup::policy(rows)?.domains);
     for machine in page.iter().filter(|machine| !machine.users.is_empty()) {
-        let (rights, keys) = (Computer::read(rows, machine, at)?, keys_of(rows, machine)?);
+        let (rights, keys) = (ComputerFacts::read(rows, machine, at)?, keys_of(rows, machine)?);
         let keys = Vec::from_iter(rights.current_keys(&keys));
         for person in Assignee::all(&rights) {
             let mut own = Vec::from_iter(rights.assignments.iter().filter(|own| person.is_called(&own.user)));

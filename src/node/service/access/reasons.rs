@@ -1,11 +1,11 @@
-//! Why the people of a machine do or do not get its keys. [`Computer::reason`] decides; this module chooses the keys to ask about.
+//! Why the people of a machine do or do not get its keys. [`ComputerFacts::cause`] decides; this module chooses the keys to ask about.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use strongroom_domain::access::people::UserNames;
 use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
-use strongroom_domain::latest::{Computer, Reason, is_data_drive};
+use strongroom_domain::latest::{ComputerFacts, Reason, is_data_drive};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
@@ -30,7 +30,7 @@ type Answer<'k> = (&'k MachineKeyState, Reason);
 
 impl<'a> Assignee<'a> {
     /// Each person once: the current users first, and then those who were seen last.
-    pub fn all(rights: &'a Computer) -> Vec<Self> {
+    pub fn all(rights: &'a ComputerFacts) -> Vec<Self> {
         let mut assignments = Vec::from_iter(&rights.assignments);
         assignments.order_by_key(|own| (own.end.is_some(), Reverse(own.last)));
         let (mut people, mut places) = (Vec::<Self>::new(), BTreeMap::new());
@@ -55,14 +55,14 @@ impl<'a> Assignee<'a> {
     pub fn answers<'k, R: Rows>(
         &self,
         rows: &R,
-        (rights, domains): (&Computer, &Domains),
+        (rights, domains): (&ComputerFacts, &Domains),
         keys: &[&'k MachineKeyState],
     ) -> Result<Vec<Answer<'k>>, StateError> {
         let mut answers = Vec::from_iter(keys.iter().map(|key| (*key, Reason::NoUser)));
         for name in [self.name].into_iter().chain(self.other_names.iter().copied()) {
             let names = UserNames::of(rows, domains, name)?;
             for (key, known) in answers.iter_mut().filter(|(_, known)| !known.gives_key()) {
-                let reason = rights.reason(rows, &names, key)?;
+                let reason = rights.cause(rows, &names, key)?.reason();
                 if reason.gives_key() || *known == Reason::NoUser {
                     *known = reason;
                 }
@@ -75,7 +75,7 @@ impl<'a> Assignee<'a> {
 /// The facts about `people`. `keys` are those of their machine.
 pub(super) fn facts<R: Rows>(
     rows: &R,
-    (rights, domains): (&Computer, &Domains),
+    (rights, domains): (&ComputerFacts, &Domains),
     people: &[Assignee<'_>],
     keys: &[MachineKeyState],
 ) -> Result<Vec<UserFacts>, StateError> {
@@ -110,14 +110,14 @@ pub(in crate::service) fn of_user<R: Rows>(
     at: Timestamp,
 ) -> Result<Option<Reason>, StateError> {
     let Some(machine) = lookup::machine(rows, machine)? else { return Ok(None) };
-    let (rights, keys) = (Computer::read(rows, &machine, at)?, recent_keys_of(rows, &machine.id)?);
+    let (rights, keys) = (ComputerFacts::read(rows, &machine, at)?, recent_keys_of(rows, &machine.id)?);
     let (person, domains) = (Assignee { name: user, other_names: Vec::new() }, lookup::policy(rows)?.domains);
     let answers = person.answers(rows, (&rights, &domains), &keys_to_explain(&rights, &keys))?;
     Ok(main_answer(&answers).map(|(_, reason)| reason))
 }
 
 /// The current keys of fixed drives. If there is none, the newest key of such a drive stands in.
-fn keys_to_explain<'k>(rights: &Computer, keys: &'k [MachineKeyState]) -> Vec<&'k MachineKeyState> {
+fn keys_to_explain<'k>(rights: &ComputerFacts, keys: &'k [MachineKeyState]) -> Vec<&'k MachineKeyState> {
     let is_fixed =
         |known: &&MachineKeyState| known.key.kind.opens_volume() && !known.key.volume.is_removable();
     let current = Vec::from_iter(rights.current_keys(keys).filter(is_fixed));

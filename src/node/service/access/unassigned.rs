@@ -2,7 +2,7 @@
 
 use strongroom_domain::keys::lookup::origin;
 use strongroom_domain::keys::rotation::keys_of;
-use strongroom_domain::latest::{Computer, Reason, is_data_drive};
+use strongroom_domain::latest::{ComputerFacts, Reason, is_data_drive};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -44,7 +44,7 @@ fn unassigned<R: Rows>(
     machine: &MachineRecord,
     at: Timestamp,
 ) -> Result<Option<UnassignedMachine>, StateError> {
-    let rights = Computer::read(rows, machine, at)?;
+    let rights = ComputerFacts::read(rows, machine, at)?;
     if rights.life.retirement().is_some() || rights.life.loss.is_some() {
         return Ok(None);
     }

@@ -245,9 +245,7 @@ impl ManyRequest {
         by: &Identity,
         source: &Source,
     ) -> Result<Result<(), Refusal>, StateError> {
-        if let refused @ Err(_) =
-            policy::lookup::policy(rows)?.may_approve(by, &self.request.asked_by.person())
-        {
+        if let refused @ Err(_) = policy::in_force(rows)?.may_approve(by, &self.request.asked_by.person()) {
             return Ok(refused);
         }
         if !self.is_within(rows, &source.members(rows)?)? {
@@ -309,7 +307,7 @@ impl ManyRequest {
         after: Option<&MachineId>,
         at: Timestamp,
     ) -> Result<Page, StateError> {
-        let policy = policy::lookup::policy(rows)?;
+        let policy = policy::in_force(rows)?;
         let check = GrantCheck { many: self, policy: &policy, demands: Demands::of(&policy), members, at };
         let (mut page, mut last) = (Page::default(), None);
         // Each computer takes at least one line, so the extra computer only shows that more follow.

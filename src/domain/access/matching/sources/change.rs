@@ -1,8 +1,8 @@
 //! Decides what a row with a source's id changes. Nothing here writes.
 
-use super::{SourceLink, has_no_device, is_withheld, listings_of, renames_of, source_ids_of, stated_ids_of};
+use super::plan::Candidate;
+use super::{SourceLink, has_no_device, is_withheld, renames_of, source_ids_of, stated_ids_of};
 use crate::access::computer::Computer;
-use crate::access::computer::listings::Listings;
 use crate::access::matching::mixed_records::may_mix_two;
 use crate::access::names::NamedMachine;
 use crate::access::records::key_past::KeyPast;
@@ -150,7 +150,7 @@ impl SourceLink {
     fn is_newest_device_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
         let Some(device) = self.source.guid() else { return Ok(false) };
         Ok(!legacy::OLD_DEVICES_STOP_RENAMES.holds(rows)?
-            && Listings::of(rows, &listings_of(rows, machine)?)?.is_newest(device))
+            && Candidate::read(rows, machine.clone())?.listings().is_newest(device))
     }
 
     /// What a row changes that has both the id and the machine.

@@ -21,6 +21,7 @@
 
 mod change;
 pub(crate) mod facts;
+pub(crate) mod plan;
 
 pub(crate) use self::change::LinkChange;
 
@@ -28,17 +29,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::computer::listings::Listings;
 use crate::access::credentials::enrolment::devices_of;
 use crate::access::names::{NamedMachine, machines_of_host, resolve};
 use crate::access::records::guesses::{Evidence, Guess};
 use crate::access::records::labels::MachineLabel;
-use crate::access::records::listings::{DeviceFact, Listing, Stated, Tie};
 use crate::access::records::lookup;
-use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::renames::Renames;
 use crate::access::records::usage::Usage;
-use crate::keys::sources::KeySources;
 use crate::keys::{self, KeyRecord};
 use crate::machines;
 use crate::state::growth::AddedRow as _;
@@ -80,26 +77,6 @@ pub struct RowDetails {
     pub overrules_enroller: bool,
 }
 
-/// What an import does with the row of a [`SourceLink`].
-#[derive(Default)]
-pub struct LinkPlan {
-    /// The machine of the row, if it is not the one that the row names.
-    pub machine: Option<MachineId>,
-    /// What must be committed first.
-    pub news: Option<SourceLink>,
-    /// The new facts of the row, which must be committed too.
-    pub facts: Vec<DeviceFact>,
-    /// A newer device has named the users of the row's machine or renamed it, only a key that is out of use leads there, or the
-    /// record of a device that is kept apart has got users. So the row assigns nobody, and retires nothing.
-    pub is_stale: bool,
-    /// The row names who enrolled the device, and an earlier import has named its owner. So the row assigns nobody.
-    pub has_owner: bool,
-    /// [`LinkPlan::news`] renames a machine.
-    pub is_rename: bool,
-    /// Another machine has this number too.
-    pub is_shared: bool,
-}
-
 impl SourceLink {
     /// Checks the form of the id and the bounds.
     ///
@@ -110,154 +87,6 @@ impl SourceLink {
             return Err(Invalid::new("source_id", "it must be the id of a machine of Entra, Fleet or Jamf"));
         }
         self.label.machine.check_is_one().and(self.label.check())
-    }
-
-    /// What `import` does with the row.
-    ///
-    /// # Errors
-    /// [`StateError`] if the storage fails.
-    pub fn plan<R: Rows>(
-        &self,
-        rows: &R,
-        import: RequestId,
-        row: &RowDetails,
-    ) -> Result<LinkPlan, StateError> {
-        let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
-        let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
-        let access_of = |id: &MachineId| {
-            Ok::<_, StateError>(lookup::access(rows, id)?.unwrap_or_else(|| MachineAccess::none(id.clone())))
-        };
-        let (named, of_id) = (access_of(&id)?, meant.as_ref().map(access_of).transpose()?);
-        // The stale device of an earlier installation keeps the old name of a renamed computer.
-        let has_former_name =
-            !is_known && of_id.iter().flat_map(|own| &own.former_ids).any(|former| former.has_host_of(&id));
-        let is_superseded = match meant.as_ref().zip(self.listing(row)).filter(|_| has_former_name) {
-            Some((machine, own)) => Listings::of(rows, &listings_of(rows, machine)?)?.has_newer_than(&own),
-            None => false,
-        };
-        if row.is_replaced {
-            return Ok(LinkPlan {
-                is_stale: is_superseded,
-                machine: meant.filter(|_| has_former_name),
-                facts: self.new_facts(rows, import, None, row)?,
-                ..LinkPlan::default()
-            });
-        }
-        let stored = self.place_of_key(rows, row)?;
-        let is_alike = |other: &MachineId| {
-            other.is_source_id() && other.is_source_number() == self.source.is_source_number()
-        };
-        let stated = stated_ids_of(rows, &id)?;
-        let mut others =
-            named.former_ids.iter().chain(stated.keys()).filter(|own| !own.has_host_of(&self.source));
-        let is_of_other_device = others.any(is_alike) && meant.as_ref() != Some(&id);
-        // Such an ID proves no second device, and must not keep a key from the user whom a better source names.
-        if row.has_uncertain_id
-            && meant.is_none()
-            && !(self.lacks_machine() || self.is_apart)
-            && (is_of_other_device || self.key.is_some())
-        {
-            return Ok(LinkPlan::default());
-        }
-        let is_own_serial = |stated| named.serial.iter().chain([&id]).any(|known| known.has_host_of(stated));
-        let has_serial = self.label.serial.iter().any(is_own_serial);
-        let holders = self.holders_of_number(rows)?;
-        let is_shared = if self.lacks_machine() {
-            holders.len() > 1
-        } else {
-            holders.iter().any(|holder| *holder != id && !self.source.has_host_of(holder))
-        };
-        let follows_void_key = self.lacks_machine()
-            && meant.is_none()
-            && stored.is_some()
-            && self.stored_key(rows)?.is_some_and(|key| key.state.is_disputed_or_withdrawn());
-        let machine = if self.lacks_machine() && is_shared {
-            Some(MachineId::none())
-        } else if self.lacks_machine() {
-            meant.or(stored)
-        } else if self.source.is_source_number() {
-            None
-        } else if is_known {
-            // Without a serial number or a key in common, it may be another computer, or a stale record with a former owner.
-            let is_same = match &stored {
-                Some(stored)
-                    if Some(stored) == meant.as_ref()
-                        && of_id.iter().any(|own| !own.assignments.is_empty()) =>
-                {
-                    false
-                }
-                stored => {
-                    (stored.as_ref() == Some(&id) && !self.has_successor_on(rows, &id, row)?)
-                        || has_serial
-                        || (of_id.iter().all(|own| own.assignments.is_empty())
-                            && (row.shares_name
-                                || (is_of_other_device && self.is_newest_on(rows, &id, row)?)))
-                }
-            };
-            (is_of_other_device && !is_same).then(|| meant.unwrap_or_else(|| self.source.clone()))
-        } else {
-            meant.filter(|_| has_former_name)
-        };
-        let may_change = machine.is_none() || self.lacks_machine() || self.is_apart;
-        let change = if may_change { self.change(rows, Some(import))? } else { None };
-        let target = machine.as_ref().unwrap_or(&id);
-        let has_owner = row.names_enroller && self.has_owner_on(rows, import, target, row)?;
-        let row = &RowDetails { users: if has_owner { Vec::new() } else { row.users.clone() }, ..*row };
-        Ok(LinkPlan {
-            news: change.is_some().then(|| self.clone()),
-            is_rename: matches!(change, Some(LinkChange::Rename(_))),
-            facts: self.new_facts(
-                rows,
-                import,
-                Some(target).filter(|own| !(self.is_apart || follows_void_key || own.is_stand_in())),
-                row,
-            )?,
-            is_stale: follows_void_key
-                || is_superseded
-                || (self.is_apart && named.current().next().is_some())
-                || self.has_successor_on(rows, target, row)?,
-            has_owner,
-            is_shared,
-            machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),
-        })
-    }
-
-    fn has_successor_on<R: Rows>(
-        &self,
-        rows: &R,
-        machine: &MachineId,
-        row: &RowDetails,
-    ) -> Result<bool, StateError> {
-        let Some(own) = self.listing(row) else { return Ok(false) };
-        Ok(Listings::of(rows, &listings_of(rows, machine)?)?.has_successor(&own))
-    }
-
-    /// Whether the device is newer than all others of its name, as after a reinstallation.
-    fn is_newest_on<R: Rows>(
-        &self,
-        rows: &R,
-        machine: &MachineId,
-        row: &RowDetails,
-    ) -> Result<bool, StateError> {
-        let Some(own) = self.listing(row) else { return Ok(false) };
-        Ok(Listings::of(rows, &listings_of(rows, machine)?)?.are_older_than(&own))
-    }
-
-    fn has_owner_on<R: Rows>(
-        &self,
-        rows: &R,
-        import: RequestId,
-        machine: &MachineId,
-        row: &RowDetails,
-    ) -> Result<bool, StateError> {
-        let Some(own) = self.listing(row) else { return Ok(false) };
-        let listed = listings_of(rows, machine)?;
-        listed.iter().try_fold(false, |has, other| Ok(has || other.names_owner_of(rows, &own, import)?))
-    }
-
-    /// Only Entra's devices have listings.
-    fn listing(&self, row: &RowDetails) -> Option<Listing> {
-        self.source.guid().map(|device| Listing::new(device, &row.users, row.seen_at, Tie::Own))
     }
 
     /// The machines that have the number of this row; none if its id is a GUID.
@@ -286,29 +115,10 @@ impl SourceLink {
         Ok(self.key.map(|id| keys::lookup::key(rows, id)).transpose()?.flatten())
     }
 
-    /// The machine of the row's key. The place that an undone import has given it says nothing.
-    fn place_of_key<R: Rows>(&self, rows: &R, row: &RowDetails) -> Result<Option<MachineId>, StateError> {
-        let Some(key) = self.stored_key(rows)?.filter(|key| !key.machine.is_stand_in()) else {
-            return Ok(None);
-        };
-        if KeySources::read(rows, key.id)?.is_undone() {
-            return Ok(None);
-        }
-        // Such a row goes as one without a machine, which does not speak for the place of its key.
-        let only_repeats = self.lacks_machine()
-            && !key.state.is_disputed_or_withdrawn()
-            && (row.users.is_empty() || is_withheld(rows, &key)?);
-        Ok(Some(if only_repeats { MachineId::none() } else { key.machine }))
-    }
-
     fn meant<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
         let meant = resolve(rows, &self.source, "")?;
         Ok((!matches!(meant, NamedMachine::New(_))).then(|| meant.id()))
     }
-}
-
-fn listings_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<Stated<Listing>>, StateError> {
-    Ok(Usage::read(rows, &machine.row_key())?.map(|own| own.listings).unwrap_or_default())
 }
 
 fn is_withheld<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {

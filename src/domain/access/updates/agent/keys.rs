@@ -11,7 +11,6 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::{KeyRecord, KeyState, lookup};
 use crate::mutation::Mutation;
-use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
 

@@ -75,7 +75,7 @@ impl<'a> ReportedUsers<'a> {
         device: Option<DeviceId>,
         report: &'a MachineReport,
     ) -> Result<Self, StateError> {
-        Ok(Self { device, users: &report.users, domains: policy::lookup::policy(rows)?.domains })
+        Ok(Self { device, users: &report.users, domains: policy::in_force(rows)?.domains.clone() })
     }
 
     fn has(&self, assignment: &Assignment) -> bool {

@@ -8,6 +8,7 @@ use uuid::Uuid;
 use crate::access::computer::Computer;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::listings::{DEVICES_OF_KEY_MAX, LISTINGS_MAX, Listing, Stated, Tie, hash};
+use crate::access::records::undos::undone_among;
 use crate::keys::sources::CLAIMS_MAX;
 use crate::state::{Rows, StateError};
 
@@ -61,16 +62,17 @@ impl KeyPast {
 impl<T: Clone + PartialEq> Stated<T> {
     /// The `stored` facts with this one added, and without those whose imports are all undone.
     fn added_to<R: Rows>(self, rows: &R, stored: &[Self]) -> Result<Vec<Self>, StateError> {
+        let undone = undone_among(rows, stored.iter().flat_map(|old| &old.imports))?;
         let mut facts = Vec::new();
         for old in stored {
-            facts.extend((old.is_full() || old.is_sure(rows)?).then(|| old.clone()));
+            facts.extend((old.is_full() || old.is_certain(&undone)).then(|| old.clone()));
         }
         match facts.iter_mut().find(|old| old.fact == self.fact) {
             Some(old) => {
                 old.waits_since = old.waits_since.min(self.waits_since);
                 let new = Vec::from_iter(self.imports.into_iter().filter(|new| !old.imports.contains(new)));
                 // The list is full of undone imports, so make room for the new ones.
-                if !old.is_sure(rows)? {
+                if !old.is_certain(&undone) {
                     old.imports.drain(..new.len());
                 }
                 old.imports.extend(new);

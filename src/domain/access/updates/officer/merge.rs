@@ -8,7 +8,6 @@ use crate::access::records::machine_access::{FORMER_IDS_MAX, MachineAccess};
 use crate::access::records::usage::{Account, Usage};
 use crate::machines::reported::words::TpmState;
 use crate::order::Order as _;
-use crate::state::growth::AddedRow as _;
 
 impl MachineAccess {
     /// Adds the contents of `other`, which is the same computer under another ID.

@@ -6,8 +6,7 @@ use crate::access::names::is_same_id;
 use crate::access::records::renames::FREED_NAMES_MAX;
 use crate::access::records::renames::{FreedName, Renames};
 use crate::keys::rotation::recent_keys_of;
-use crate::policy::lookup::policy;
-use crate::state::growth::AddedRow as _;
+use crate::policy;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, Timestamp};
 
@@ -43,7 +42,7 @@ impl Computer {
         if !(1..FREED_NAMES_MAX).contains(&renames.open().count()) {
             return Ok(false);
         }
-        let domains = policy(rows)?.domains;
+        let domains = policy::in_force(rows)?.domains.clone();
         Ok(renames.open().all(|lost| !lost.is_purge() && is_same_id(&domains, &lost.to, to))
             && !self.may_hold_two(rows)?)
     }

@@ -105,7 +105,7 @@ pub(super) fn former_devices<S: State>(
     machine: &MachineId,
 ) -> Result<(Vec<DeviceRecord>, Option<MachineId>), ApplyError> {
     let (domains, resolved_id) =
-        (lookup::policy(context.state)?.domains, resolve(context.state, machine, "")?.id());
+        (crate::policy::in_force(context.state)?.domains.clone(), resolve(context.state, machine, "")?.id());
     let (mut former, mut possible_duplicate) = (Vec::new(), None);
     for device in namesakes(context, machine)? {
         let device_machine = resolve(context.state, &device.machine, "")?.id();

@@ -307,7 +307,7 @@ fn same_name_devices_by_host<S: State>(
         ))
         .into());
     }
-    let (domains, domain) = (lookup::policy(context.state)?.domains, machine.parts().1);
+    let (domains, domain) = (crate::policy::in_force(context.state)?.domains.clone(), machine.parts().1);
     let (resolved_id, mut matching) = (resolve(context.state, machine, "")?.id(), Vec::new());
     for device in devices {
         let device_domain = device.machine.parts().1;

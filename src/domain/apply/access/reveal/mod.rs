@@ -33,7 +33,7 @@ pub(crate) fn apply<S: State>(
     is_escalated: bool,
 ) -> Result<Reply, ApplyError> {
     let reason = check_reason(&reveal.reason)?;
-    let (level, policy) = (lookup::feature_level(context.state)?, lookup::policy(context.state)?);
+    let (level, policy) = (lookup::feature_level(context.state)?, crate::policy::in_force(context.state)?);
     let request = RevealRequest {
         by: context.by(),
         key_id: reveal.key_id,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::access::credentials::invitations::ProfileRecord;
-use crate::access::disclosure::reason_for;
+use crate::access::disclosure::cause_for;
 use crate::access::people::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes, enabled_in};
 use crate::access::people::leavers::{Disabled, FormerHolder, stops_caller, stops_sign_in, stops_staff};
 use crate::latest::Reason;
@@ -35,14 +35,14 @@ pub(super) fn directory() -> Staff {
 }
 
 impl Fleet {
-    pub(super) fn import_account(&mut self, names: &[&str], is_enabled: bool) {
+    pub(in crate::tests::access) fn import_account(&mut self, names: &[&str], is_enabled: bool) {
         self.does(&directory(), import_of(vec![account(names, is_enabled)]));
     }
 
     fn reason_of_first_key(&self, name: &str) -> Reason {
         let state = &self.replica.state;
         let key = lookup::key(state, key_id(1)).unwrap().unwrap();
-        reason_for(state, &lookup::policy(state).unwrap(), &key, &user(name), self.now).unwrap()
+        cause_for(state, &lookup::policy(state).unwrap(), &key, &user(name), self.now).unwrap().reason()
     }
 
     pub(super) fn is_disabled(&self, name: &str) -> bool {

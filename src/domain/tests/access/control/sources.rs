@@ -2,7 +2,8 @@
 
 use super::imports::{importer, migrated};
 use super::*;
-use crate::access::matching::sources::{LinkPlan, RowDetails, SourceLink};
+use crate::access::matching::sources::plan::LinkPlan;
+use crate::access::matching::sources::{RowDetails, SourceLink};
 use crate::access::records::labels::MachineLabel;
 use crate::apply::{ForeseenRow, ImportChanges};
 use crate::command::filing::{Renaming, RowNotes};

@@ -1,6 +1,7 @@
 //! A laptop's life, as the Windows agent tells it: reinstallations, renames, leave, loans, and imports that lag behind.
 
 mod accounts;
+mod causes;
 mod drives;
 mod enrolment;
 mod imports;
@@ -10,7 +11,7 @@ mod strangers;
 mod upgrade;
 
 use super::*;
-use crate::access::disclosure::reason_for;
+use crate::access::disclosure::cause_for;
 use crate::latest::{self, Reason};
 use crate::machines::reported::words::{Cipher, Conversion, Protection, Status, VolumeKind};
 use crate::reports::MachineQuery;
@@ -97,9 +98,13 @@ impl Fleet {
     }
 
     fn why(&self, name: &str, key: u128) -> Reason {
+        self.cause(name, key).reason()
+    }
+
+    fn cause(&self, name: &str, key: u128) -> latest::Cause {
         let state = &self.replica.state;
         let key = lookup::key(state, key_id(key)).unwrap().unwrap();
-        reason_for(state, &lookup::policy(state).unwrap(), &key, &user(name), self.now).unwrap()
+        cause_for(state, &lookup::policy(state).unwrap(), &key, &user(name), self.now).unwrap()
     }
 
     /// The status of the machine, and the kinds of its findings.

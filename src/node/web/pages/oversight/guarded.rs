@@ -46,7 +46,7 @@ pub(in crate::web::pages) async fn queue(v: &PageRequest) -> Result<Vec<GuardedR
     if v.identity(APPROVERS).is_err() {
         return Ok(Vec::new());
     }
-    Ok(approvals::requests(v.overseer()?).await?.requests)
+    Ok(control::requests(v.overseer()?).await?.requests)
 }
 
 /// The requests as HTML; `None` if there are none.
@@ -61,7 +61,7 @@ pub(in crate::web::pages) async fn beside_approvals(v: &PageRequest) -> Result<O
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
-    let shown = match approvals::request_page(v.overseer()?, &v.http.id, v.field("after")).await {
+    let shown = match control::request_page(v.overseer()?, &v.http.id, v.field("after")).await {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidArgument) => {
             return closed(v);
         }

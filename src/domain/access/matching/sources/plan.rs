@@ -1,0 +1,224 @@
+//! Works out, before anything is committed, which computer a row with a source's ID belongs to and what the cluster learns from it.
+
+use std::collections::BTreeSet;
+
+use super::{LinkChange, RowDetails, SourceLink, is_withheld};
+use crate::access::computer::listings::Listings;
+use crate::access::names::NamedMachine;
+use crate::access::records::listings::{DeviceFact, Listing, Tie};
+use crate::access::records::lookup;
+use crate::access::records::machine_access::MachineAccess;
+use crate::access::records::undos::undone_among;
+use crate::access::records::usage::Usage;
+use crate::keys::sources::KeySources;
+use crate::state::growth::AddedRow as _;
+use crate::state::{Rows, StateError};
+use crate::values::ids::{MachineId, RequestId};
+
+/// What an import does with the row of a [`SourceLink`].
+#[derive(Default)]
+pub struct LinkPlan {
+    /// The machine of the row, if it is not the one that the row names.
+    pub machine: Option<MachineId>,
+    /// What must be committed first.
+    pub news: Option<SourceLink>,
+    /// The new facts of the row, which must be committed too.
+    pub facts: Vec<DeviceFact>,
+    /// A newer device has named the users of the row's machine or renamed it, only a key that is out of use leads there, or the
+    /// record of a device that is kept apart has got users. So the row assigns nobody, and retires nothing.
+    pub is_stale: bool,
+    /// The row names who enrolled the device, and an earlier import has named its owner. So the row assigns nobody.
+    pub has_owner: bool,
+    /// [`LinkPlan::news`] renames a machine.
+    pub is_rename: bool,
+    /// Another machine has this number too.
+    pub is_shared: bool,
+}
+
+/// The stored rows of a computer that the row may belong to. They are empty if the computer is new.
+pub(super) struct Candidate {
+    access: MachineAccess,
+    usage: Usage,
+    /// The undone ones among the imports that have listed Entra devices for it.
+    undone: BTreeSet<RequestId>,
+}
+
+impl SourceLink {
+    /// What `import` does with the row.
+    ///
+    /// # Errors
+    /// [`StateError`] if the storage fails.
+    pub fn plan<R: Rows>(
+        &self,
+        rows: &R,
+        import: RequestId,
+        row: &RowDetails,
+    ) -> Result<LinkPlan, StateError> {
+        let placed = self.label.place(rows)?;
+        let is_name_known = !matches!(placed, NamedMachine::New(_));
+        // The computer with the row's name, and the one with its source's ID.
+        let by_name = Candidate::read(rows, placed.id())?;
+        let by_id = self.meant(rows)?.map(|id| Candidate::read(rows, id)).transpose()?;
+        let (named_id, source_holder) = (by_name.id(), by_id.as_ref().map(Candidate::id));
+        let listing = self.listing(row);
+
+        // The stale device of an earlier installation keeps the old name of a renamed computer.
+        let has_former_name =
+            |holder: &&Candidate| holder.access.former_ids.iter().any(|id| id.has_host_of(named_id));
+        let renamed = by_id.as_ref().filter(|holder| !is_name_known && has_former_name(holder));
+        let is_superseded =
+            renamed.zip(listing.as_ref()).is_some_and(|(holder, row)| holder.listings().has_newer_than(row));
+        if row.is_replaced {
+            return Ok(LinkPlan {
+                is_stale: is_superseded,
+                machine: renamed.map(|holder| holder.id().clone()),
+                facts: self.new_facts(rows, import, None, row)?,
+                ..LinkPlan::default()
+            });
+        }
+
+        let has_other_device = self.has_other_device(&by_name) && source_holder != Some(named_id);
+        // Such an ID proves no second device, and must not keep a key from the user whom a better source names.
+        if row.has_uncertain_id
+            && by_id.is_none()
+            && !(self.lacks_machine() || self.is_apart)
+            && (has_other_device || self.key.is_some())
+        {
+            return Ok(LinkPlan::default());
+        }
+        let (key_holder, number_holders) = (self.place_of_key(rows, row)?, self.holders_of_number(rows)?);
+        let is_shared = if self.lacks_machine() {
+            number_holders.len() > 1
+        } else {
+            number_holders.iter().any(|holder| holder != named_id && !self.source.has_host_of(holder))
+        };
+        let follows_void_key = self.lacks_machine()
+            && by_id.is_none()
+            && key_holder.is_some()
+            && self.stored_key(rows)?.is_some_and(|key| key.state.is_disputed_or_withdrawn());
+
+        // `None` stands for the computer with the row's name.
+        let machine = if self.lacks_machine() && is_shared {
+            Some(MachineId::none())
+        } else if self.lacks_machine() {
+            source_holder.cloned().or(key_holder)
+        } else if self.source.is_source_number() {
+            None
+        } else if !is_name_known {
+            renamed.map(|holder| holder.id().clone())
+        } else if has_other_device
+            && !self.is_same_computer(row, &by_name, by_id.as_ref(), key_holder.as_ref())
+        {
+            Some(source_holder.unwrap_or(&self.source).clone())
+        } else {
+            None
+        };
+        let may_change = machine.is_none() || self.lacks_machine() || self.is_apart;
+        let change = if may_change { self.change(rows, Some(import))? } else { None };
+
+        let other = machine.clone().map(|id| Candidate::read(rows, id)).transpose()?;
+        let target = other.as_ref().unwrap_or(&by_name);
+        let has_owner = match &listing {
+            Some(listing) if row.names_enroller => target.has_owner_of(rows, listing, import)?,
+            _ => false,
+        };
+        let row = &RowDetails { users: if has_owner { Vec::new() } else { row.users.clone() }, ..*row };
+        let listed_at =
+            Some(target.id()).filter(|id| !(self.is_apart || follows_void_key || id.is_stand_in()));
+        Ok(LinkPlan {
+            news: change.is_some().then(|| self.clone()),
+            is_rename: matches!(change, Some(LinkChange::Rename(_))),
+            facts: self.new_facts(rows, import, listed_at, row)?,
+            is_stale: follows_void_key
+                || is_superseded
+                || (self.is_apart && by_name.access.current().next().is_some())
+                || self.listing(row).is_some_and(|listing| target.listings().has_successor(&listing)),
+            has_owner,
+            is_shared,
+            machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),
+        })
+    }
+
+    /// Whether `computer` has another ID of the same kind of source.
+    fn has_other_device(&self, computer: &Candidate) -> bool {
+        let mut ids = computer.access.former_ids.iter().chain(computer.usage.source_imports.keys());
+        ids.any(|id| {
+            id.is_source_id()
+                && id.is_source_number() == self.source.is_source_number()
+                && !id.has_host_of(&self.source)
+        })
+    }
+
+    /// Whether the row's device is the computer `by_name`, although that has another device in Entra. Without a serial number or a key
+    /// in common, it may be another computer, or a stale record with a former owner.
+    fn is_same_computer(
+        &self,
+        row: &RowDetails,
+        by_name: &Candidate,
+        by_id: Option<&Candidate>,
+        key_holder: Option<&MachineId>,
+    ) -> bool {
+        let separate = by_id.filter(|holder| !holder.access.assignments.is_empty());
+        if separate.is_some_and(|holder| Some(holder.id()) == key_holder) {
+            return false;
+        }
+        let (listing, listings) = (self.listing(row), by_name.listings());
+        let shares_key =
+            key_holder == Some(by_name.id()) && !listing.iter().any(|row| listings.has_successor(row));
+        let is_its_serial =
+            |serial| by_name.access.serial.iter().chain([by_name.id()]).any(|id| id.has_host_of(serial));
+        // A device that is newer than all others of its name is a reinstallation.
+        let is_newest = listing.iter().any(|row| listings.are_older_than(row));
+        shares_key
+            || self.label.serial.iter().any(is_its_serial)
+            || (separate.is_none() && (row.shares_name || is_newest))
+    }
+
+    /// Only Entra's devices have listings.
+    fn listing(&self, row: &RowDetails) -> Option<Listing> {
+        self.source.guid().map(|device| Listing::new(device, &row.users, row.seen_at, Tie::Own))
+    }
+
+    /// The machine of the row's key. The place that an undone import has given it says nothing.
+    fn place_of_key<R: Rows>(&self, rows: &R, row: &RowDetails) -> Result<Option<MachineId>, StateError> {
+        let Some(key) = self.stored_key(rows)?.filter(|key| !key.machine.is_stand_in()) else {
+            return Ok(None);
+        };
+        if KeySources::read(rows, key.id)?.is_undone() {
+            return Ok(None);
+        }
+        // Such a row goes as one without a machine, which does not speak for the place of its key.
+        let only_repeats = self.lacks_machine()
+            && !key.state.is_disputed_or_withdrawn()
+            && (row.users.is_empty() || is_withheld(rows, &key)?);
+        Ok(Some(if only_repeats { MachineId::none() } else { key.machine }))
+    }
+}
+
+impl Candidate {
+    pub fn read<R: Rows>(rows: &R, id: MachineId) -> Result<Self, StateError> {
+        let usage = Usage::read(rows, &id.row_key())?.unwrap_or_else(|| Usage::none(id.clone()));
+        let undone = undone_among(rows, usage.listings.iter().flat_map(|listing| &listing.imports))?;
+        Ok(Self {
+            access: lookup::access(rows, &id)?.unwrap_or_else(|| MachineAccess::none(id)),
+            usage,
+            undone,
+        })
+    }
+
+    fn id(&self) -> &MachineId {
+        &self.access.machine
+    }
+
+    pub fn listings(&self) -> Listings<'_> {
+        Listings::of(&self.usage.listings, &self.undone)
+    }
+
+    /// Whether an earlier import has named Entra's owner of the device in `row`, which is part of `import`.
+    fn has_owner_of<R: Rows>(&self, rows: &R, row: &Listing, import: RequestId) -> Result<bool, StateError> {
+        self.usage
+            .listings
+            .iter()
+            .try_fold(false, |has_owner, listing| Ok(has_owner || listing.names_owner_of(rows, row, import)?))
+    }
+}
