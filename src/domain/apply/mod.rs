@@ -56,7 +56,7 @@ use self::machines::{correction, inventory, labels, review};
 use crate::access::approvals::second;
 use crate::access::changes::AccessAction;
 use crate::access::credentials::source::SUBJECT_MAX_BYTES;
-use crate::access::people::leavers::{Disabled, stops_caller};
+use crate::access::people::leavers::{Disabled, blocks_caller};
 use crate::audit::Heads;
 use crate::cluster::ClusterRecord;
 use crate::command::filing::{Filing, RowNotes, SealedCopy, SealingRequest};
@@ -160,7 +160,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
         // committed, and they grant no access.
         let is_about_session =
             matches!(command.action.released(), Some(Action::SignOut(_) | Action::NoteSignIn(_)));
-        if !is_about_session && stops_caller(state, &command.by, &command.source.credential)? {
+        if !is_about_session && blocks_caller(state, &command.by, &command.source.credential)? {
             return Err(Disabled::refusal().into());
         }
         let heads: Heads = state.row(ONLY_ROW)?.unwrap_or_default();
@@ -296,7 +296,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
                 inventory::apply(self, machines.iter().map(|(machine, notes)| (machine, *notes)))
             }
             Filing::Correct(correction) => correction::apply(self, correction),
-            Filing::IndexSecrets => feature_level::go_on(self),
+            Filing::IndexSecrets => feature_level::continue_migration(self),
         }
     }
 

@@ -105,8 +105,8 @@ impl<'a> Evidence<'a> {
     /// The end of the grace period of a new machine. For a time before the cluster learned of the machine,
     /// which late reports may cover, the period begins with the state.
     fn grace_ends(&self) -> Timestamp {
-        let reported_late = self.state_at.since.filter(|_| self.at < self.first_seen);
-        let from = reported_late.unwrap_or(self.first_seen);
+        let note_late_report = self.state_at.since.filter(|_| self.at < self.first_seen);
+        let from = note_late_report.unwrap_or(self.first_seen);
         match self.policy.grace_days {
             0 => Timestamp(0),
             days => Timestamp(from.0.saturating_add(u64::from(days) * DAY_MS)),

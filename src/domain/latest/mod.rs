@@ -14,7 +14,7 @@ pub use crate::access::records::drives::is_data_drive;
 pub use crate::access::records::listings::{DeviceFact, Listing, Stated, Tie};
 pub use crate::access::records::reason::Reason;
 pub use crate::access::records::source_ids::{FLEET_INFIX, JAMF_INFIX};
-pub use crate::access::records::usage::{Account, Installation, LockedKey, Order, Usage};
+pub use crate::access::records::usage::{Account, Installation, LockedKey, OfficerAssignment, Usage};
 pub use crate::audit::latest::{AddedEvent, AuditFields, AuditRecord, Event};
 pub use crate::command::latest::{AddedAction, Answer, AnyAction, Command, NodePlace, StoredCommand};
 pub use crate::command::requests::RequestFields;

@@ -23,7 +23,7 @@ use crate::values::typed::lower;
 pub const HANDED_OVER_MAX: Quota = Quota { records: 100_000, endings: 1_000, people: 8 };
 
 /// The time stored for a [hold](Subject::Hold) that outlasts every retirement.
-pub(crate) const LASTING: Timestamp = Timestamp(u64::MAX);
+pub(crate) const HELD_INDEFINITELY: Timestamp = Timestamp(u64::MAX);
 
 /// How much of the quota old nodes have used. There is only one such row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

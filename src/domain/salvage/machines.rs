@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::moves::MoveReader;
 use super::{
-    Change, KEY_MISFILED, KEY_MOVED, KEYS_IN_USE, KEYS_PER_CHANGE_MAX, LASTING, LostChange, Subject,
+    Change, HELD_INDEFINITELY, KEY_MISFILED, KEY_MOVED, KEYS_IN_USE, KEYS_PER_CHANGE_MAX, LostChange, Subject,
 };
 use crate::access::MachineAccess;
 use crate::access::computer::Computer;
@@ -16,7 +16,7 @@ use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::life::RetiredBy;
 use crate::access::records::lost_users::LostUser;
 use crate::access::records::releases::released_at;
-use crate::access::records::renames::{FreedName, UNKNOWN_AGE};
+use crate::access::records::renames::{LostRename, UNKNOWN_AGE};
 use crate::access::records::usage::Usage;
 use crate::audit::earlier_releases::Leavers;
 use crate::audit::latest::{AddedEvent, AuditRecord, Event};
@@ -162,8 +162,8 @@ impl MachineReader {
         let mut endings =
             [self.of_loss_and_retirement(access, &past), self.of_assignments(rows, (access, &past), origin)?]
                 .concat();
-        let rights = with_usage(rows, access.clone())?;
-        let holds = self.of_holds(rows, &rights)?;
+        let computer = with_usage(rows, access.clone())?;
+        let holds = self.of_holds(rows, &computer)?;
         let was_mistake =
             access.life.retirement().is_some_and(|retirement| retirement.cause == RetiredBy::Undo)
                 && access.assignments.iter().all(Assignment::is_undone);
@@ -171,10 +171,10 @@ impl MachineReader {
             return Ok([endings, holds].concat());
         }
         // The source may itself have salvaged a rename.
-        for FreedName { from, to, is_taken, at, .. } in &rights.usage.renames.lost {
-            endings.push(renamed(rows, (&rights, &past), (from, to, *is_taken), (*at, heads.audit))?);
+        for LostRename { from, to, is_taken, at, .. } in &computer.usage.renames.lost {
+            endings.push(renamed(rows, (&computer, &past), (from, to, *is_taken), (*at, heads.audit))?);
         }
-        let users = rights.all_users_ever(rows, heads.last_stamp)?;
+        let users = computer.all_users_ever(rows, heads.last_stamp)?;
         let mut parts = Vec::from_iter(users.chunks(USERS_PER_CHANGE_MAX));
         parts.extend((users.is_empty() && !endings.is_empty()).then_some(&[][..]));
         let mut records = vec![past.clone()];
@@ -184,7 +184,7 @@ impl MachineReader {
                 // to the computer would give access.
                 records.push(MachinePast { machine: id.clone(), former_ids: Vec::new(), ..past.clone() });
             } else {
-                endings.extend(self.of_freed_name(rows, (&rights, &past), id)?);
+                endings.extend(self.of_freed_name(rows, (&computer, &past), id)?);
             }
         }
         let past_with = |record: &MachinePast, users: &[LostUser]| {
@@ -218,16 +218,16 @@ impl MachineReader {
     }
 
     /// The keys that the source protects from a purge because of an earlier salvage of its own.
-    fn of_holds<R: Rows>(&self, rows: &R, rights: &Computer) -> Result<Vec<LostChange>, StateError> {
+    fn of_holds<R: Rows>(&self, rows: &R, computer: &Computer) -> Result<Vec<LostChange>, StateError> {
         let Some((at, record)) = self.last_hold else { return Ok(Vec::new()) };
         let (since, mut changes) =
-            (rights.life.retirement().map_or(LASTING, |retirement| retirement.since), Vec::new());
-        for key_id in key_ids(rows, &rights.machine, KEYS_PER_MACHINE_MAX)? {
+            (computer.life.retirement().map_or(HELD_INDEFINITELY, |retirement| retirement.since), Vec::new());
+        for key_id in key_ids(rows, &computer.machine, KEYS_PER_MACHINE_MAX)? {
             let until = Subject::Hold(key_id).decided_at(rows)?;
             let is_vouched =
                 Subject::LostFiling(key_id).decided_at(rows)? > Subject::Filing(key_id).decided_at(rows)?;
-            let (machine, is_lasting) = (rights.machine.clone(), until == Some(LASTING));
-            let shares_name = is_lasting && rights.usage.renames.unsorted.contains(&key_id);
+            let (machine, has_permanent_hold) = (computer.machine.clone(), until == Some(HELD_INDEFINITELY));
+            let shares_name = has_permanent_hold && computer.usage.renames.unreviewed.contains(&key_id);
             let mut add = |change| {
                 changes.push(LostChange { origin: Some(record), at, by: None, change, first_seen: None })
             };
@@ -236,7 +236,7 @@ impl MachineReader {
                 add(Change::KeyMoved { key_id, from, to, is_vouched, shares_name });
             }
             if until >= Some(since) {
-                add(Change::KeysInUse { machine, keys: vec![key_id], is_lasting });
+                add(Change::KeysInUse { machine, keys: vec![key_id], has_permanent_hold });
             }
         }
         Ok(changes)
@@ -249,7 +249,7 @@ impl MachineReader {
         rows: &R,
         access: &MachineAccess,
     ) -> Result<Vec<LostChange>, StateError> {
-        let (machine, is_lasting) = (&access.machine, access.life.is_retired_in_source);
+        let (machine, has_permanent_hold) = (&access.machine, access.life.is_retired_in_source);
         let last = [machine]
             .into_iter()
             .chain(&access.former_ids)
@@ -260,7 +260,8 @@ impl MachineReader {
             return Ok(Vec::new());
         };
         let in_use = |keys: &[KeyId]| {
-            let change = Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec(), is_lasting };
+            let change =
+                Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec(), has_permanent_hold };
             LostChange { origin: Some(record), at, by: None, change, first_seen: None }
         };
         let mut keys = Vec::new();
@@ -277,11 +278,11 @@ impl MachineReader {
     fn of_freed_name<R: Rows>(
         &self,
         rows: &R,
-        (rights, past): (&Computer, &MachinePast),
+        (computer, past): (&Computer, &MachinePast),
         from: &MachineId,
     ) -> Result<Vec<LostChange>, StateError> {
         let (to, is_taken) = (&past.machine, !past.former_ids.contains(from));
-        let ids = || [to].into_iter().chain(&rights.former_ids).filter(|id| *id != from);
+        let ids = || [to].into_iter().chain(&computer.former_ids).filter(|id| *id != from);
         let order = |(_, record): &(Timestamp, ChainHead)| record.sequence;
         let rename = ids().filter_map(|id| self.renames.get(from)?.get(id)).copied().max_by_key(order);
         // The first release after the rename freed the ID. If the rename has no audit record, any release may have.
@@ -291,11 +292,11 @@ impl MachineReader {
         releases.truncate(if rename.is_some() { 1 } else { usize::MAX });
         // A merge may have changed `first_seen`, by which the cluster distinguishes this computer from the next one
         // with the ID.
-        let is_merged = rights.former_ids.iter().any(|id| self.merges.contains_key(id));
+        let is_merged = computer.former_ids.iter().any(|id| self.merges.contains_key(id));
         let mut changes = Vec::new();
         for event in rename.into_iter().chain(releases) {
             let is_taken = is_taken && !(is_merged && Some(event) == rename);
-            changes.push(renamed(rows, (rights, past), (from, to, is_taken), event)?);
+            changes.push(renamed(rows, (computer, past), (from, to, is_taken), event)?);
         }
         if let Some((at, record)) = rename.filter(|_| is_taken) {
             for key_id in key_ids(rows, to, KEYS_PER_MACHINE_MAX)? {
@@ -434,21 +435,21 @@ fn of_ended_assignment(
 /// The change by which the computer gave up the ID `from`.
 fn renamed<R: Rows>(
     rows: &R,
-    (rights, past): (&Computer, &MachinePast),
+    (computer, past): (&Computer, &MachinePast),
     (from, to, is_taken): (&MachineId, &MachineId, bool),
     (at, record): (Timestamp, ChainHead),
 ) -> Result<LostChange, StateError> {
     let first_seen =
-        rights.usage.renames.uses.get(from).map_or(past.first_seen, |name_use| name_use.first_seen);
+        computer.usage.renames.uses.get(from).map_or(past.first_seen, |name_use| name_use.first_seen);
     let keys = key_ids(rows, &past.machine, KEYS_PER_CHANGE_MAX)?;
     let change = Change::MachineRenamed { from: from.clone(), to: to.clone(), is_taken, keys };
     Ok(LostChange { origin: Some(record), at, by: None, change, first_seen: Some(first_seen) })
 }
 
 fn with_usage<R: Rows>(rows: &R, access: MachineAccess) -> Result<Computer, StateError> {
-    let mut rights = Computer::of_level_12(access);
-    rights.usage = Usage::read(rows, &rights.machine.row_key())?.unwrap_or(rights.usage);
-    Ok(rights)
+    let mut computer = Computer::of_level_12(access);
+    computer.usage = Usage::read(rows, &computer.machine.row_key())?.unwrap_or(computer.usage);
+    Ok(computer)
 }
 
 /// The computer that `id` now resolves to, unless it is the one that `access` belongs to.

@@ -28,7 +28,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::decisions::{Cost, LASTING, Subject};
+pub(crate) use self::decisions::{Cost, HELD_INDEFINITELY, Subject};
 pub use self::decisions::{HANDED_OVER_MAX, HandedOver, LastEnding, LastErasure, Quota, is_ending};
 pub use self::machines::MachinePast;
 pub use self::moves::Misfiled;
@@ -187,9 +187,9 @@ pub enum Change {
     /// disabled. See [`FormerHolder`](crate::access::people::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
     /// After a reactivation, rename or merge, an active computer has these keys. A salvage only protects them from a
-    /// purge. With `is_lasting`, the protection outlasts any retirement, because the next import may retire the
+    /// purge. With `has_permanent_hold`, the protection outlasts any retirement, because the next import may retire the
     /// computer again.
-    KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_lasting: bool },
+    KeysInUse { machine: MachineId, keys: Vec<KeyId>, has_permanent_hold: bool },
     /// A key was moved or withdrawn, so it is no evidence that its former computer was renamed.
     KeyMisfiled(Misfiled),
     /// An import overruled a key, or the key became disputed, for example because a device sent another secret for its
@@ -353,7 +353,7 @@ impl Change {
             Self::KeyMisfiled(Misfiled { from, .. }) => format!(
                 "{from} has got another name while it had this key, so its record may hold two computers. If that name is wrong, \
                  rename it back, and move the key. If the salvage still lists this, sort the record. {}",
-                renames::HOW_TO_SORT
+                renames::HOW_TO_REVIEW
             ),
             _ => "repeat it".to_owned(),
         }

@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Change, LostChange};
-use crate::access::approvals::need::Demands;
+use crate::access::approvals::need::ApprovalPatterns;
 use crate::access::computer::Computer;
 use crate::access::records::key_past::KeyPast;
 use crate::keys::KeyRecord;
@@ -52,7 +52,7 @@ pub fn needs_of<'k, R: Rows>(
     keys: impl IntoIterator<Item = &'k KeyRecord>,
 ) -> Result<Vec<LostChange>, StateError> {
     let (policy, now) = (policy::lookup::policy(rows)?, audit::lookup::heads(rows)?.last_stamp);
-    let (demands, mut changes) = (Demands::of(&policy), Vec::new());
+    let (demands, mut changes) = (ApprovalPatterns::of(&policy), Vec::new());
     for key in keys {
         let mut past = KeyPast::of(rows, key.id)?;
         past.was_lost |=
@@ -79,7 +79,8 @@ pub fn need_of_logged<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Option<LostC
     let (policy, mut past) = (policy::lookup::policy(rows)?, KeyPast::default());
     if machines::lookup::machine(rows, &key.machine)?.is_none() {
         let of_people = policy.approval_patterns().filter(|pattern| is_of_people(pattern));
-        Demands::of(&policy).keep(&mut past.patterns, of_people.map(|pattern| pattern.to_lowercase()));
+        ApprovalPatterns::of(&policy)
+            .keep(&mut past.patterns, of_people.map(|pattern| pattern.to_lowercase()));
     }
     Ok(change_for(key, past))
 }

@@ -19,7 +19,7 @@ use crate::access::credentials::revocation::{DELTA_MARK, ListRecord};
 use crate::access::credentials::source::SessionGeneration;
 use crate::access::names::resolve;
 use crate::access::people::Person;
-use crate::access::people::leavers::{Disabled, FormerHolder, has_ended};
+use crate::access::people::leavers::{Disabled, FormerHolder, is_staff_disabled};
 use crate::access::records::devices::TrustLevel;
 use crate::access::records::releases::{self, NameDigest};
 use crate::access::records::undos::lost_undo;
@@ -328,7 +328,7 @@ fn of_disabled_account<R: Rows>(rows: &R, name: &UserName) -> Result<Option<Chan
     let names = person.names.iter().map(|entry| &entry.name);
     mark.spared_staff.clear();
     for account in BTreeSet::from_iter(names.clone().map(|linked| person_of(linked.name()))) {
-        mark.spared_staff.extend((!has_ended(rows, &account)?).then_some(account));
+        mark.spared_staff.extend((!is_staff_disabled(rows, &account)?).then_some(account));
     }
     let other_names = names.filter(|linked| *linked != name).cloned().collect();
     Ok(Some(Change::AccountDisabled { name: name.clone(), mark, other_names }))

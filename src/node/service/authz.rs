@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use strongroom_domain::access::credentials::scope::{Members, SCOPED_ROLES};
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::access::people::leavers::{Disabled, FormerHolder, stops_caller};
+use strongroom_domain::access::people::leavers::{Disabled, FormerHolder, blocks_caller};
 use strongroom_domain::apply::too_new;
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::{AnyAction, Command, Credential, Source};
@@ -212,7 +212,7 @@ impl Service {
             return Ok(None);
         }
         let (view, credential) = (self.node.view()?, &caller.source.credential);
-        if stops_caller(&view, &caller.identity, credential)? {
+        if blocks_caller(&view, &caller.identity, credential)? {
             return Ok(Some(Disabled::refusal()));
         }
         let by_hand = caller.certificate.as_ref().filter(|_| *credential == Credential::IssuedByHand);

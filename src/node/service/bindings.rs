@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_domain::access::changes::AccessAction;
 use strongroom_domain::access::credentials::scope::Scope;
 use strongroom_domain::access::credentials::source::Subject;
-use strongroom_domain::access::people::leavers::{Disabled, stops_sign_in};
+use strongroom_domain::access::people::leavers::{Disabled, blocks_sign_in};
 use strongroom_domain::access::people::{Person, taken};
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::latest::Credential;
@@ -107,7 +107,7 @@ impl Service {
 
     fn is_of_leaver(&self, sign_in: &SignIn) -> Result<bool, NodeError> {
         let names = Vec::from_iter(sign_in.claimed.iter().chain([&sign_in.name]).cloned());
-        Ok(stops_sign_in(&self.node.view()?, &sign_in.subject, &names)?)
+        Ok(blocks_sign_in(&self.node.view()?, &sign_in.subject, &names)?)
     }
 
     /// Commits the sign-ins that wait, as long as a quorum answers.

@@ -90,7 +90,7 @@ fn place_one<R: Rows>(
         Some(machine) => {
             let rights = Computer::read(rows, &machine, now())?;
             rights.is_new_label(device, label)
-                || (caller.identity.role == Role::Importer && rights.is_news_for_guess(import, label))
+                || (caller.identity.role == Role::Importer && rights.is_new_to_guess(import, label))
                 || (!label.unit.is_empty() && unit_awaits_undo(rows, &id)?)
         }
         None => true,

@@ -9,7 +9,7 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 use strongroom_domain::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
 use strongroom_domain::access::credentials::scope::SCOPED_ROLES;
-use strongroom_domain::access::people::leavers::stops_staff;
+use strongroom_domain::access::people::leavers::blocks_staff;
 use strongroom_domain::command::{Action, Reply};
 use strongroom_domain::latest::Source;
 use strongroom_domain::policy::Operation;
@@ -197,7 +197,7 @@ impl Service {
             let (profiles, mut has_desk) = (view.rows::<ProfileRecord>(&[], None, PROFILES_MAX)?, false);
             for desk in profiles.iter().filter(|own| own.roles.iter().any(|role| SCOPED_ROLES.contains(role)))
             {
-                has_desk = has_desk || !stops_staff(view, &desk.name)?;
+                has_desk = has_desk || !blocks_staff(view, &desk.name)?;
             }
             Ok((!profiles.is_empty(), has_desk))
         });

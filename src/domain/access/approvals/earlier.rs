@@ -10,7 +10,7 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;
 
 /// Whether a reveal of `key` requires approval.
-pub(super) fn needs_second_person<R: Rows>(
+pub(super) fn requires_approval<R: Rows>(
     rows: &R,
     (policy, level): (&Policy, FeatureLevel),
     key: &KeyRecord,

@@ -26,7 +26,7 @@ pub mod reveal;
 pub mod second;
 mod targets;
 
-pub use self::request::{Deed, Listed, Request};
+pub use self::request::{Listed, Request, RequestedAction};
 pub use super::records::control::is_on;
 
 use serde::{Deserialize, Serialize};

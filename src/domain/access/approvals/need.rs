@@ -65,25 +65,25 @@ pub fn is_lost<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
 }
 
 /// Whether a reveal of `key` requires approval.
-pub(crate) fn needs_second_person<R: Rows>(
+pub(crate) fn requires_approval<R: Rows>(
     rows: &R,
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<bool, StateError> {
-    needs_second_person_under(rows, (&*policy::in_force(rows)?, features::feature_level(rows)?), key, at)
+    requires_approval_under(rows, (&*policy::in_force(rows)?, features::feature_level(rows)?), key, at)
 }
 
-/// Like [`needs_second_person`], under this policy and level. The policy may match a computer by any of its names.
-pub(crate) fn needs_second_person_under<R: Rows>(
+/// Like [`requires_approval`], under this policy and level. The policy may match a computer by any of its names.
+pub(crate) fn requires_approval_under<R: Rows>(
     rows: &R,
     (policy, level): (&Policy, FeatureLevel),
     key: &KeyRecord,
     at: Timestamp,
 ) -> Result<bool, StateError> {
     if legacy::APPROVAL_BY_ID.holds_at(level) {
-        return super::earlier::needs_second_person(rows, (policy, level), key);
+        return super::earlier::requires_approval(rows, (policy, level), key);
     }
-    Demands::of(policy).apply_to(rows, key, at)
+    ApprovalPatterns::of(policy).apply_to(rows, key, at)
 }
 
 /// The patterns that matched a person through a name that is no longer linked to this one. The row key is only a digest
@@ -133,17 +133,17 @@ impl Need {
                 return Ok(Some(Self::WasLost));
             }
         }
-        Ok(needs_second_person_under(rows, (policy, feature_level(rows)?), &key, at)?.then_some(Self::Policy))
+        Ok(requires_approval_under(rows, (policy, feature_level(rows)?), &key, at)?.then_some(Self::Policy))
     }
 }
 
 /// The policy's approval patterns: the computers and people whose keys require approval.
-pub(crate) struct Demands<'a> {
+pub(crate) struct ApprovalPatterns<'a> {
     policy: &'a Policy,
     patterns: PatternSet,
 }
 
-impl<'a> Demands<'a> {
+impl<'a> ApprovalPatterns<'a> {
     pub fn of(policy: &'a Policy) -> Self {
         Self { policy, patterns: PatternSet::new(policy.approval_patterns()) }
     }

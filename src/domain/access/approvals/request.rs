@@ -34,7 +34,7 @@ const STABLE_ID_BYTES: usize = 12;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[allow(missing_docs, reason = "the fields are those of the commands")]
-pub enum Deed {
+pub enum RequestedAction {
     /// Switch two-person control off.
     EndControl,
     /// Replace this version of the policy for keys.
@@ -68,7 +68,7 @@ pub struct Request {
     /// The id. Its last bytes change whenever the list grows, so that approvers cannot grant more than they have seen.
     pub id: RequestId,
     /// What is asked for.
-    pub deed: Deed,
+    pub deed: RequestedAction,
     /// How many computers the request [lists](Listed).
     pub machines: u64,
     /// The requester. For an admission, that is the inviter.
@@ -117,7 +117,7 @@ pub struct UserChange {
     pub other: BTreeSet<String>,
 }
 
-impl Deed {
+impl RequestedAction {
     /// The name of this kind of action. Scripts rely on these names.
     pub fn kind(&self) -> &'static str {
         match self {
@@ -148,7 +148,7 @@ impl Deed {
 }
 
 /// What will happen. These texts are in the audit trail.
-impl fmt::Display for Deed {
+impl fmt::Display for RequestedAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::EndControl => f.write_str("switch two-person control off"),
@@ -206,7 +206,7 @@ impl Request {
     /// A request that has not been granted. `unique_id` must differ from the id of every other request.
     pub(crate) fn new(
         unique_id: RequestId,
-        deed: Deed,
+        deed: RequestedAction,
         (asked_by, needs_root): (Identity, bool),
         at: Timestamp,
     ) -> Self {
@@ -230,7 +230,11 @@ impl Request {
     }
 
     /// The open requests for `deed`, the oldest first.
-    pub(crate) fn open_for<R: Rows>(rows: &R, deed: &Deed, at: Timestamp) -> Result<Vec<Self>, StateError> {
+    pub(crate) fn open_for<R: Rows>(
+        rows: &R,
+        deed: &RequestedAction,
+        at: Timestamp,
+    ) -> Result<Vec<Self>, StateError> {
         let mut open = Self::open(rows, &deed.prefix(), at)?;
         open.retain(|request| request.deed == *deed);
         Ok(open)
@@ -250,8 +254,10 @@ impl Request {
     pub(crate) fn is_open<R: Rows>(&self, rows: &R, at: Timestamp) -> Result<bool, StateError> {
         Ok(at < self.expires_at
             && match &self.deed {
-                Deed::SetPolicy { replaces, .. } => policy::lookup::policy_version(rows)? == *replaces,
-                Deed::Admit { invitation, .. } => {
+                RequestedAction::SetPolicy { replaces, .. } => {
+                    policy::lookup::policy_version(rows)? == *replaces
+                }
+                RequestedAction::Admit { invitation, .. } => {
                     let invitation: Option<crate::access::invitations::InvitationRecord> =
                         rows.row(&invitation.row_key())?;
                     invitation.map(|record| record.end(rows, at)).transpose()? == Some(None)
@@ -354,7 +360,7 @@ pub fn purge_asked_by<R: Rows>(
     if marked.is_none() || legacy::SIX_SECOND_PERSONS.holds(rows)? {
         return Ok(marked.cloned());
     }
-    for request in Request::open_for(rows, &Deed::Purge, at)? {
+    for request in Request::open_for(rows, &RequestedAction::Purge, at)? {
         if request.entry_of(rows, &access.machine)?.is_some() {
             return Ok(Some(request.asked_by));
         }

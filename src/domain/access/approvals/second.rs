@@ -6,7 +6,7 @@
 //! requests.
 
 use super::many::ManyRequest;
-use super::request::{Deed, Request};
+use super::request::{Request, RequestedAction};
 use crate::access::credentials::invitations::ProfileRecord;
 use crate::access::credentials::latest::Source;
 use crate::access::credentials::setup::is_left_by_setup;
@@ -37,7 +37,7 @@ impl Request {
             return ManyRequest { request: self.clone(), held: None }.check_second(rows, by, source);
         }
         let admits_approver =
-            matches!(&self.deed, Deed::Admit { invitee, .. } if invitee.is_person(&by.name));
+            matches!(&self.deed, RequestedAction::Admit { invitee, .. } if invitee.is_person(&by.name));
         let why = match by.role {
             Role::Node => return Ok(Ok(())),
             Role::Officer if !by.is_second_to(&self.asked_by.person()) => {

@@ -25,24 +25,24 @@ pub(crate) fn after(time: Timestamp, days: u32) -> Timestamp {
 
 impl Computer {
     /// Ends the assignments that have lapsed by the time `at`.
-    pub(crate) fn end_lapsed(&mut self, at: Timestamp) {
+    pub(crate) fn end_expired(&mut self, at: Timestamp) {
         if self.is_level_12 {
-            return self.released.end_lapsed_by_name(self.rules.lapse_days, at);
+            return self.released.end_expired_at_level_12(self.rules.lapse_days, at);
         }
         if self.usage.installations.is_empty() || Mutation::NeverLapse.is_active() {
             return;
         }
         let uses =
             BTreeMap::from_iter(self.usage.installations.iter().map(|own| (own.device, self.use_of(own))));
-        self.end_by(at, |rights, own| match own.source {
-            AssignedBy::Device(device) => rights.end_of_sign_in(own, uses.get(&device)?),
-            AssignedBy::Officer(_) => rights.end_of_order(own),
+        self.end_by(at, |computer, own| match own.source {
+            AssignedBy::Device(device) => computer.end_of_sign_in(own, uses.get(&device)?),
+            AssignedBy::Officer(_) => computer.end_of_order(own),
             AssignedBy::Import { .. } => None,
         });
         // These depend on the others.
-        self.end_by(at, |rights, own| {
-            let (due, cause) = own.source.is_import().then(|| rights.end_of_import(own))??;
-            Some((due.max(rights.kept_by_level_12(own)?), cause))
+        self.end_by(at, |computer, own| {
+            let (due, cause) = own.source.is_import().then(|| computer.end_of_import(own))??;
+            Some((due.max(computer.kept_by_level_12(own)?), cause))
         });
     }
 
@@ -55,7 +55,7 @@ impl Computer {
     fn end_of_sign_in(&self, own: &Assignment, drives: &Use) -> Option<End> {
         let device = own.source.device();
         let replaced =
-            self.gone_since(device).map(|at| (after(at, self.rules.lapse_days), EndCause::NewVolume));
+            self.replaced_since(device).map(|at| (after(at, self.rules.lapse_days), EndCause::NewVolume));
         let last = match self.account_of(own) {
             Some(account) if drives.is_main(account) && !self.names_never_user(&account.names) => {
                 return replaced;
@@ -75,9 +75,9 @@ impl Computer {
 
     fn end_of_order(&self, own: &Assignment) -> Option<End> {
         let is_there =
-            |other: &&Installation| other.device.is_some() && self.came_at(other.device) < own.last;
+            |other: &&Installation| other.device.is_some() && self.first_check_in_at(other.device) < own.last;
         let ends =
-            self.usage.installations.iter().filter(is_there).map(|other| self.gone_since(other.device));
+            self.usage.installations.iter().filter(is_there).map(|other| self.replaced_since(other.device));
         let last = ends.collect::<Option<Vec<_>>>()?.into_iter().max()?;
         Some((after(last, self.rules.lapse_days), EndCause::NewVolume))
     }
@@ -98,7 +98,7 @@ impl Computer {
         if let Some((at, cause)) = of_device.chain(of_import).max_by_key(|(at, _)| *at) {
             return Some((at.max(own.rights_from), cause));
         }
-        let since = self.known_since(&own.user);
+        let since = self.first_assigned_at(&own.user);
         let believed = self.usage.installations.iter().filter(|other| self.is_authoritative(other.device));
         believed
             .filter_map(|other| self.overrules_import(other, since))

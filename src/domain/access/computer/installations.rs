@@ -37,7 +37,7 @@ impl Computer {
     }
 
     /// The first call of `device`.
-    pub(crate) fn came_at(&self, device: Option<DeviceId>) -> Timestamp {
+    pub(crate) fn first_check_in_at(&self, device: Option<DeviceId>) -> Timestamp {
         device.and_then(|id| self.device(id)).map(|known| known.first_seen).unwrap_or_default()
     }
 
@@ -51,7 +51,7 @@ impl Computer {
     }
 
     pub(crate) fn is_silent_since(&self, earlier: &Installation, later: &Installation) -> bool {
-        earlier.device.is_some() && earlier.heard_at < self.came_at(later.device)
+        earlier.device.is_some() && earlier.heard_at < self.first_check_in_at(later.device)
     }
 
     /// The first installation that has replaced `device`.
@@ -66,11 +66,11 @@ impl Computer {
     }
 
     /// Since when `device` is replaced, if none of its drives is known to be still there.
-    pub(crate) fn gone_since(&self, device: Option<DeviceId>) -> Option<Timestamp> {
+    pub(crate) fn replaced_since(&self, device: Option<DeviceId>) -> Option<Timestamp> {
         let later = self.replacement_of(device)?;
         let has_drive = self.usage.of(device)?.successor.is_some()
             || self.usage.locked.iter().any(|locked| self.has_proved(device, locked.key_id));
-        (!has_drive).then(|| self.came_at(later.device))
+        (!has_drive).then(|| self.first_check_in_at(later.device))
     }
 
     /// Whether `later` has the name of its certificate, which `earlier` has given up, and other hardware.
@@ -83,8 +83,8 @@ impl Computer {
         (later.name.is_empty() || later.name == name)
             && !(earlier.name.is_empty() || earlier.name == name)
             && (later.serial.is_none() || later.serial != earlier.serial)
-            && self.came_at(earlier.device) < known.first_seen
-            && !self.leads_to(earlier, later.device)
+            && self.first_check_in_at(earlier.device) < known.first_seen
+            && !self.has_successor(earlier, later.device)
     }
 
     /// The installations that have taken the old name of a renamed computer.
@@ -93,7 +93,7 @@ impl Computer {
             || self.usage.installations.iter().filter(|own| !own.is_revoked && !self.is_rejected(own.device));
         all().filter(move |later| {
             all().any(|earlier| {
-                self.is_second_computer(later, earlier) && self.gone_since(earlier.device).is_none()
+                self.is_second_computer(later, earlier) && self.replaced_since(earlier.device).is_none()
             })
         })
     }
@@ -121,14 +121,14 @@ impl Computer {
         let is_sharing = |other: &&Installation| {
             other.device == installation.device
                 || (installation.device.is_none() && self.is_authoritative(other.device))
-                || self.leads_to(installation, other.device)
-                || (self.leads_to(other, installation.device) && other.began_at == installation.began_at)
+                || self.has_successor(installation, other.device)
+                || (self.has_successor(other, installation.device) && other.began_at == installation.began_at)
         };
         self.usage.installations.iter().filter(is_sharing).collect()
     }
 
     /// Whether `device` is the successor of `earlier`, or one of its successor's.
-    pub(crate) fn leads_to(&self, earlier: &Installation, device: Option<DeviceId>) -> bool {
+    pub(crate) fn has_successor(&self, earlier: &Installation, device: Option<DeviceId>) -> bool {
         let next = |id: &DeviceId| self.usage.of(Some(*id))?.successor;
         std::iter::successors(earlier.successor, next).take(DEVICES_MAX).any(|id| Some(id) == device)
     }

@@ -42,7 +42,7 @@ impl Computer {
         if self.has_proved(device, key) {
             return self.is_authoritative(device)
                 || !self.has_learnt(device, key)
-                || self.senders(key).all(|other| !is_another(other) || self.leads_to(other, device));
+                || self.senders(key).all(|other| !is_another(other) || self.has_successor(other, device));
         }
         self.is_trusted(device) && (device.is_none() || !is_anothers())
     }
@@ -60,7 +60,7 @@ impl Computer {
     pub(crate) fn is_only_salvaged(&self, key: KeyId) -> bool {
         !self.is_level_12
             && self.is_withheld_without_sender(key)
-            && !self.usage.renames.unsorted.contains(&key)
+            && !self.usage.renames.unreviewed.contains(&key)
     }
 }
 

@@ -14,7 +14,7 @@ pub(crate) const SAME_REPORT_MS: u64 = USERS_MAX as u64;
 
 impl MachineAccess {
     /// Ends the assignments that have lapsed by the time `at`.
-    pub(crate) fn end_lapsed_by_name(&mut self, lapse_days: u32, at: Timestamp) {
+    pub(crate) fn end_expired_at_level_12(&mut self, lapse_days: u32, at: Timestamp) {
         let lapse_times: Vec<_> =
             self.assignments.iter().map(|assignment| self.lapse_times(assignment)).collect();
         if lapse_times.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {

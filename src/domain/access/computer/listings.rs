@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 use crate::access::records::assignments::Assignment;
-use crate::access::records::listings::{Listing, Stated, Tie, hash};
+use crate::access::records::listings::{Listing, Stated, Tie, user_hash};
 use crate::values::ids::{RequestId, Timestamp};
 
 /// The listings of a machine that count, in the order in which they first came.
@@ -52,7 +52,7 @@ impl<'a> Listings<'a> {
         Assignment { user, source, .. }: &Assignment,
         of_key: &BTreeSet<Uuid>,
     ) -> bool {
-        let user = hash(user);
+        let user = user_hash(user);
         let mut theirs = self.devices_of(user, source.is_import());
         if theirs.is_empty() {
             return false;

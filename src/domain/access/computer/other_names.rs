@@ -8,7 +8,7 @@ use crate::values::ids::{Timestamp, UserName};
 
 impl Computer {
     /// When an import would have ended `own`, had it not been for a link that these `names` no longer have.
-    pub(crate) fn end_without_link(&self, names: &UserNames, own: &Assignment) -> Option<Timestamp> {
+    pub(crate) fn replaced_without_link_at(&self, names: &UserNames, own: &Assignment) -> Option<Timestamp> {
         let mut all = in_effect(&self.imports).iter();
         all.find(|row| self.is_single_key_replaced(own, names, (&row.users, row.made_at.unwrap_or(row.at))))
             .map(|row| row.at)
@@ -30,14 +30,14 @@ impl Computer {
     }
 
     /// The ended assignment under another of these `names` that keeps imports from making `user` a user again.
-    pub(crate) fn bar_under_other_name(&self, names: &UserNames, user: &UserName) -> Option<&Assignment> {
+    pub(crate) fn block_under_other_name(&self, names: &UserNames, user: &UserName) -> Option<&Assignment> {
         // A former name may mean a successor.
         let is_linked = |user: &UserName| names.current().any(|name| name == user);
-        let theirs = || self.believed().filter(|own| is_linked(&own.user));
+        let theirs = || self.credible_assignments().filter(|own| is_linked(&own.user));
         if !is_linked(user) || theirs().any(|own| own.user == *user && is_bar(own)) {
             return None;
         }
-        let bars = theirs().filter(|own| is_bar(own) && self.is_of(names, own));
+        let bars = theirs().filter(|own| is_bar(own) && self.belongs_to(names, own));
         let (at, bar) = bars.filter_map(|own| Some((own.end?.0, own))).max_by_key(|(at, _)| *at)?;
         // One name may lapse while another goes on. A removal is of the person.
         let has_outlasted = |own: &Assignment| own.rights_from < at && bar.ended_by_officer().is_none();

@@ -53,12 +53,12 @@ impl Installation {
 
 impl Computer {
     /// Whether `own` is of a main user of its device.
-    pub(crate) fn is_main_user(&self, own: &Assignment) -> bool {
-        self.account_of(own).is_some_and(|account| self.main_users(own.source.device()).contains(&account))
+    pub(crate) fn is_primary_user(&self, own: &Assignment) -> bool {
+        self.account_of(own).is_some_and(|account| self.primary_users(own.source.device()).contains(&account))
     }
 
     /// There are several if they were always reported together.
-    pub(crate) fn main_users(&self, device: Option<DeviceId>) -> Vec<&Account> {
+    pub(crate) fn primary_users(&self, device: Option<DeviceId>) -> Vec<&Account> {
         let Some(installation) = self.usage.of(device) else { return Vec::new() };
         let drives = self.use_of(installation);
         installation.accounts.iter().filter(|account| drives.is_main(account)).collect()
@@ -90,7 +90,7 @@ impl Computer {
                 && own.rights_from <= last
                 && !self.names_never_user(std::slice::from_ref(&own.user))
                 && !has_signed_in(own)
-                && installation.began_at.is_none_or(|began| began <= self.known_since(&own.user))
+                && installation.began_at.is_none_or(|began| began <= self.first_assigned_at(&own.user))
                 && self.second_computers().next().is_none()
         };
         // Whoever has lapsed must not displace the main user later, when a visit has pushed one of her days out.

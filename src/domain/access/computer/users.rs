@@ -46,13 +46,17 @@ impl Computer {
     }
 
     /// The assignments, ended or not, except those of a stranger's device or an undone import.
-    pub(crate) fn believed(&self) -> impl Iterator<Item = &Assignment> {
+    pub(crate) fn credible_assignments(&self) -> impl Iterator<Item = &Assignment> {
         self.assignments.iter().filter(|own| !own.is_undone() && self.is_authoritative(own.source.device()))
     }
 
     /// When a [believed](Self::believed) assignment first named `user` for this machine.
-    pub(crate) fn known_since(&self, user: &UserName) -> Timestamp {
-        self.believed().filter(|own| own.user == *user).map(|own| own.rights_from).min().unwrap_or_default()
+    pub(crate) fn first_assigned_at(&self, user: &UserName) -> Timestamp {
+        self.credible_assignments()
+            .filter(|own| own.user == *user)
+            .map(|own| own.rights_from)
+            .min()
+            .unwrap_or_default()
     }
 
     /// The account behind an assignment of a device.
@@ -114,13 +118,13 @@ impl Computer {
     }
 
     /// Whether `assignment` is of the person with these `names`, and not of a namesake.
-    pub(crate) fn is_of(&self, names: &UserNames, assignment: &Assignment) -> bool {
+    pub(crate) fn belongs_to(&self, names: &UserNames, assignment: &Assignment) -> bool {
         names.have(assignment) && !self.sid_of(assignment).is_some_and(|sid| names.lack_sid(sid))
     }
 
     /// Whether nobody has named the user of `own` since the record was sorted.
     pub(crate) fn must_be_named_again(&self, own: &Assignment) -> bool {
-        self.usage.renames.sorted_at.is_some_and(|at| {
+        self.usage.renames.reviewed_at.is_some_and(|at| {
             own.rights_from.max(own.last) <= at
                 && !self.imports.iter().any(|row| row.at > at && row.users.contains(&own.user))
         })

@@ -79,8 +79,11 @@ impl<'a> Case<'a> {
         if !self.assignment.source.is_officer() || Mutation::LetOfficersWait.is_active() {
             return false;
         }
-        let covered =
-            self.computer.usage.order_for(&self.assignment.user).map_or(&[][..], |order| &order.devices);
+        let covered = self
+            .computer
+            .usage
+            .officer_assignment_of(&self.assignment.user)
+            .map_or(&[][..], |order| &order.devices);
         let mut devices = self.senders().filter_map(|sender| sender.device);
         devices.any(|device| covered.contains(&device) || self.computer.is_fleet(device))
     }
@@ -116,10 +119,12 @@ impl<'a> Case<'a> {
     /// Whether two computers checked in under this name when the assignment was made, and it may be for the one that is not `sender`.
     fn may_be_other_computer(&self, sender: &Installation) -> bool {
         let computer = self.computer;
-        let was_there = |installation: &Installation| computer.came_at(installation.device) < self.named_at();
+        let was_there =
+            |installation: &Installation| computer.first_check_in_at(installation.device) < self.named_at();
         if self.assignment.source.is_officer() {
             // The officer's assignment lists its devices, and would have listed this one.
-            return computer.usage.order_for(&self.assignment.user).is_some() && was_there(sender);
+            return computer.usage.officer_assignment_of(&self.assignment.user).is_some()
+                && was_there(sender);
         }
         let is_authoritative = |installation: &&Installation| computer.is_authoritative(installation.device);
         computer.second_computers().filter(is_authoritative).filter(|second| was_there(second)).any(
@@ -133,7 +138,7 @@ impl<'a> Case<'a> {
     /// When the person was named for the computer. An officer can renew that time, but a repeated import cannot.
     fn named_at(&self) -> Timestamp {
         match self.assignment.source {
-            AssignedBy::Import { .. } => self.computer.known_since(&self.assignment.user),
+            AssignedBy::Import { .. } => self.computer.first_assigned_at(&self.assignment.user),
             AssignedBy::Officer(_) => self.assignment.last,
             AssignedBy::Device(_) => self.assignment.rights_from,
         }

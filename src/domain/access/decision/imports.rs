@@ -52,10 +52,10 @@ pub(super) fn is_of_wiped_disk(case: &Case<'_>) -> bool {
 /// When the first earlier user came, if the key was stored before the person came.
 fn previous_user_since(case: &Case<'_>) -> Option<Timestamp> {
     let Case { computer, assignment, person, key, .. } = case;
-    let (theirs, others): (Vec<_>, Vec<_>) = computer.believed().partition(|other| {
+    let (theirs, others): (Vec<_>, Vec<_>) = computer.credible_assignments().partition(|other| {
         let account = computer.account_of(other).map_or(&[][..], |account| &account.names);
         let has_their_name = other.user == assignment.user
-            || computer.is_of(&person.names, other)
+            || computer.belongs_to(&person.names, other)
             || account.iter().any(|name| *name == assignment.user || person.names.contains(name));
         has_their_name && !computer.of_former_name_holders.contains(other)
     });
@@ -121,7 +121,8 @@ pub(crate) fn is_of_other_entra_device(
         return false;
     }
     let joined = key.past.joined.as_ref();
-    let since = joined.map_or(key.record.escrowed_at, |joined| joined.at).max(computer.known_since(user));
+    let since =
+        joined.map_or(key.record.escrowed_at, |joined| joined.at).max(computer.first_assigned_at(user));
     let listings = counting(&computer.usage.listings, since, &key.undone_imports);
     let devices = counting(&key.past.devices, since, &key.undone_imports);
     let certainties = listings
@@ -157,8 +158,9 @@ pub(super) fn tenure(case: &Case<'_>) -> Tenure {
         tenure.held_since = tenure.held_since.max(released_at);
     }
     let closed_at = computer.closed_by_import_at(key.record.id);
-    let has_other_name =
-        computer.believed().any(|earlier| earlier.user != assignment.user && person.names.have(earlier));
+    let has_other_name = computer
+        .credible_assignments()
+        .any(|earlier| earlier.user != assignment.user && person.names.have(earlier));
     if closed_at.is_none() && !has_other_name {
         return tenure;
     }
@@ -221,11 +223,12 @@ impl<'a> Owners<'a> {
         let releases = names.iter().filter_map(|name| case.person.released_at(name));
         let last_break = without_them.map(|(at, _)| at).chain(releases).max();
         let mut owners = Self { theirs: Vec::new(), others: Vec::new(), last_break };
-        for assignment in computer.believed() {
+        for assignment in computer.credible_assignments() {
             let is_imported = assignment.source.is_import();
             let is_replaced = matches!(assignment.end, Some((_, EndCause::NewerImport)));
             let account = computer.account_of(assignment).map_or(&[][..], |account| &account.names);
-            if computer.is_of(names, assignment) && (is_replaced || (is_imported && assignment.end.is_none()))
+            if computer.belongs_to(names, assignment)
+                && (is_replaced || (is_imported && assignment.end.is_none()))
             {
                 owners.theirs.push(assignment);
                 // The name may have been released after such an early end, without a record of it.

@@ -51,7 +51,7 @@ pub(crate) fn decide_by(
     rules::RULES.iter().find_map(|rule| rule(&case)).unwrap_or_else(|| match assignment.source {
         AssignedBy::Officer(_) => Cause::AssignedByOfficer,
         AssignedBy::Import { .. } => Cause::NamedByImport,
-        AssignedBy::Device(_) if computer.is_main_user(assignment) => Cause::PrimaryUser,
+        AssignedBy::Device(_) if computer.is_primary_user(assignment) => Cause::PrimaryUser,
         AssignedBy::Device(_) => Cause::SignedIn,
     })
 }

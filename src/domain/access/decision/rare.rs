@@ -9,7 +9,7 @@ use crate::access::records::lost_users::LostUser;
 /// An importer escrowed a single key for `CORP\ada`. A later import named `ben@corp.example`, which was wrongly linked to Ada, so she
 /// seemed to stay the user. Once the link is removed, her assignment counts as replaced by that import.
 pub(super) fn link_removed(case: &Case<'_>) -> Option<Cause> {
-    case.computer.end_without_link(&case.person.names, case.assignment).map(Cause::LinkRemoved)
+    case.computer.replaced_without_link_at(&case.person.names, case.assignment).map(Cause::LinkRemoved)
 }
 
 /// PC-1 was renamed and another computer took its name, but a restore lost the rename. The record may now hold both computers, so a user
@@ -26,7 +26,7 @@ pub(super) fn mixed_record(case: &Case<'_>) -> Option<Cause> {
 /// An officer moved a key to another computer, and a restore lost the move. The key is back under the wrong computer, and stays blocked
 /// until an officer accepts or moves it.
 pub(super) fn unreviewed_key(case: &Case<'_>) -> Option<Cause> {
-    let is_unreviewed = case.computer.usage.renames.unsorted.contains(&case.key.record.id);
+    let is_unreviewed = case.computer.usage.renames.unreviewed.contains(&case.key.record.id);
     (is_unreviewed && !case.is_sent_by_their_device()).then_some(Cause::UnreviewedKey)
 }
 
@@ -42,7 +42,7 @@ pub(super) fn ended_under_other_name(case: &Case<'_>) -> Option<Cause> {
     if !case.is_imported() {
         return None;
     }
-    let (at, cause) = case.computer.bar_under_other_name(&case.person.names, &case.assignment.user)?.end?;
+    let (at, cause) = case.computer.block_under_other_name(&case.person.names, &case.assignment.user)?.end?;
     Some(Cause::EndedUnderOtherName(cause, at))
 }
 
@@ -110,7 +110,7 @@ pub(super) fn duplicate_name(case: &Case<'_>) -> Option<Cause> {
     let other = key.past.namesake.as_ref()?;
     let source_ids = computer.former_ids.iter().filter(|id| id.is_source_id());
     let is_with_that_computer = key.record.machine == other.source || source_ids.eq([&other.source]);
-    let is_of_other = other.since <= computer.known_since(&assignment.user)
+    let is_of_other = other.since <= computer.first_assigned_at(&assignment.user)
         && !is_with_that_computer
         && !case.is_sent_by_a_device()
         && !assignment.source.is_officer()
@@ -138,8 +138,9 @@ pub(super) fn import_predates_reinstall(case: &Case<'_>) -> Option<Cause> {
 /// not make her a user of the later installation.
 pub(super) fn reinstalled_under_other_name(case: &Case<'_>) -> Option<Cause> {
     let Case { computer, assignment, person, .. } = case;
-    let theirs =
-        computer.believed().filter(|earlier| case.is_imported() && computer.is_of(&person.names, earlier));
+    let theirs = computer
+        .credible_assignments()
+        .filter(|earlier| case.is_imported() && computer.belongs_to(&person.names, earlier));
     let first =
         theirs.min_by_key(|earlier| earlier.rights_from).filter(|first| first.user != assignment.user)?;
     let under_first_name = Assignment { user: first.user.clone(), ..(*assignment).clone() };

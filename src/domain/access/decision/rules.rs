@@ -157,7 +157,7 @@ fn locked_drive(case: &Case<'_>) -> Option<Cause> {
         // An officer can give a drive back to its former primary user, for example after a reinstallation.
         AssignedBy::Officer(_) => {
             let mut owners =
-                computer.senders(key.record.id).flat_map(|sender| computer.main_users(sender.device));
+                computer.senders(key.record.id).flat_map(|sender| computer.primary_users(sender.device));
             was_locked_before
                 && !owners.any(|owner| owner.names.contains(&assignment.user) && has_opened(owner))
         }

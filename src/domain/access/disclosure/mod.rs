@@ -23,7 +23,7 @@ pub use crate::released::disclosure::{check_denials, decide};
 use serde::{Deserialize, Serialize};
 
 use self::tallies::RevealTally;
-use crate::access::approvals::need::{is_lost, needs_second_person_under, opened_by};
+use crate::access::approvals::need::{is_lost, opened_by, requires_approval_under};
 use crate::access::approvals::reveal::Approval;
 use crate::access::approvals::{self, REVEALS_PER_DAY};
 use crate::access::computer::facts::ComputerFacts;
@@ -304,7 +304,7 @@ pub(crate) fn judge_or_escalate<R: Rows>(
     let cause = user_denial.or(limit);
     if cause.is_none()
         && !grounds.always_approve
-        && !needs_second_person_under(rows, (grounds.policy, grounds.level), &key, asked.at)?
+        && !requires_approval_under(rows, (grounds.policy, grounds.level), &key, asked.at)?
     {
         return Ok((Disclosure::Granted(Box::new(Granted { key, machine, approval: None })), None));
     }

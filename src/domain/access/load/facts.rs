@@ -11,7 +11,7 @@ use crate::access::records::key_past::KeyPast;
 use crate::access::records::lookup::made_at;
 use crate::access::records::releases::{NameDigest, recorded_since, released_at};
 use crate::access::records::undos::{has_any_lost_undo, lost_undo, undone_among};
-use crate::access::records::witnesses::witnesses_of_id;
+use crate::access::records::witnesses::imports_supporting_id;
 use crate::keys::rotation::{MachineKeyState, is_archived, recent_keys_of};
 use crate::keys::sources::KeySources;
 use crate::keys::{self, KeyHistory, KeyRecord};
@@ -41,7 +41,7 @@ impl ComputerFacts {
                 let source_date = keys::lookup::origin(rows, key.id)?.map(|origin| origin.made_at);
                 facts.keys.push(DatedKey { record: key, source_date });
             }
-            for assignment in computer.believed() {
+            for assignment in computer.credible_assignments() {
                 if let Some((end, _)) = assignment.end
                     && NameDigest::of(&assignment.user).freed_after(rows, end)?.is_some()
                 {
@@ -51,7 +51,7 @@ impl ComputerFacts {
             facts.releases_recorded_since = recorded_since(rows)?;
         }
         if has_any_lost_undo(rows)? {
-            facts.is_mixed_by_lost_undo = computer.coming_doubt(rows)?.is_some();
+            facts.is_mixed_by_lost_undo = computer.doubt_from_lost_undo(rows)?.is_some();
             for assignment in imported {
                 let end = computer.end_by_lost_undo(rows, assignment)?;
                 facts.ended_by_lost_undo.extend(end.map(|at| (assignment.clone(), at)));
@@ -177,17 +177,19 @@ impl<'a> KeyFacts<'a> {
         self.undone_imports =
             undone_among(rows, of_listings.chain(past.devices.iter().flat_map(|device| &device.imports)))?;
         if has_any_lost_undo(rows)? {
-            for import in self.sources.claims.iter().filter_map(|claim| claim.import).chain(usage.witnesses())
+            for import in
+                self.sources.claims.iter().filter_map(|claim| claim.import).chain(usage.supporting_imports())
             {
                 self.has_lost_undo |= lost_undo(rows, import)?.is_some();
             }
-            self.is_placed_by_undone_imports = computer.witnesses_of(rows, key)?.await_undo(rows)?;
+            self.is_placed_by_undone_imports =
+                computer.imports_supporting_key(rows, key)?.await_undo(rows)?;
             // The key may also have come by a source's ID, which only undone imports had given to the computer.
             if let Some(joined) =
                 past.joined.as_ref().filter(|_| computer.rests_on_imports(key) && !self.sources.is_vouched())
             {
                 self.is_placed_by_undone_imports |=
-                    witnesses_of_id(usage, &joined.source).await_undo(rows)?;
+                    imports_supporting_id(usage, &joined.source).await_undo(rows)?;
             }
         }
         Ok(Self { past, ..self })

@@ -40,7 +40,7 @@ pub(super) fn convert<R: Rows>(rows: &R, machine: &MachineRecord) -> Result<Mach
     if let Some((device, cluster)) = enrolled.as_ref().zip(cluster::lookup::cluster(rows)?) {
         let identity =
             Identity { cluster: cluster.name, role: Role::Agent, name: device.machine.to_string() };
-        access.add_device_by_name(rows, (device.id(), &identity), &keys, device.enrolled_at)?;
+        access.add_device_at_level_12(rows, (device.id(), &identity), &keys, device.enrolled_at)?;
     }
     for (user, &seen) in machine.users.iter().zip(&machine.users_seen_at) {
         let reported_at =

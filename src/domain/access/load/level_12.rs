@@ -37,7 +37,7 @@ impl Computer {
             return Ok(());
         }
         let FeatureLevelRecord { raised_at, .. } = rows.required(ONLY_ROW)?;
-        self.released.end_lapsed_by_name(self.rules.lapse_days, raised_at);
+        self.released.end_expired_at_level_12(self.rules.lapse_days, raised_at);
         self.usage.installations =
             devices.into_iter().map(|device| self.installation_of(device, raised_at)).collect();
         self.usage.observed_since = raised_at;
@@ -139,7 +139,7 @@ impl Computer {
             self.usage.locked.extend(keys.map(locked));
         }
         listed.into_iter().for_each(|key| self.note_proof(id, key, false));
-        let came_at = self.came_at(Some(id));
+        let came_at = self.first_check_in_at(Some(id));
         let locked = Vec::from_iter(self.usage.locked.iter().map(|key| key.volume.clone()));
         let mut accounts = std::mem::take(&mut self.usage.entry(Some(id)).accounts);
         for account in &mut accounts {
@@ -180,14 +180,16 @@ impl Computer {
             self.assignments.iter().filter(|assignment| assignment.source == AssignedBy::Device(device)),
         );
         let is_last_caller = self.devices.last().is_some_and(|last| Some(last.id) == device);
-        let heard_at =
-            assignments.iter().map(|assignment| assignment.last).fold(self.came_at(device), Timestamp::max);
+        let heard_at = assignments
+            .iter()
+            .map(|assignment| assignment.last)
+            .fold(self.first_check_in_at(device), Timestamp::max);
         let was_held_back = !self.is_authoritative(device) || self.has_withheld_keys(device);
         let is_fleet = device.is_some_and(|id| self.is_fleet(id));
         let mut installation = Installation {
             device,
             heard_at: if is_last_caller { raised_at } else { heard_at },
-            began_at: (was_held_back && !is_fleet).then(|| self.came_at(device)),
+            began_at: (was_held_back && !is_fleet).then(|| self.first_check_in_at(device)),
             accounts: accounts_of(assignments),
             ..Installation::default()
         };

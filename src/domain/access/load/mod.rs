@@ -50,7 +50,7 @@ impl Computer {
         let access = access.map_or_else(|| level_11::convert(rows, machine), Ok)?;
         let mut computer = Self::of(rows, access, usage)?;
         computer.unblock_rehires(rows)?;
-        computer.end_lapsed(at);
+        computer.end_expired(at);
         computer.usage.waiting_ends.retain(|_, end| end.until > at);
         Ok(computer)
     }

@@ -75,12 +75,12 @@ impl MachineLabel {
             else {
                 continue;
             };
-            let rights = Computer::of(rows, access, Some(usage))?;
+            let computer = Computer::of(rows, access, Some(usage))?;
             let serials =
-                rights.usage.listed_serial.as_ref().or(rights.serial.as_ref()).zip(self.serial.as_ref());
+                computer.usage.listed_serial.as_ref().or(computer.serial.as_ref()).zip(self.serial.as_ref());
             let own = domain_of(rows, &id)?;
             if serials.is_some_and(|(known, stated)| is_same(known, stated))
-                && rights.is_called(host)
+                && computer.is_called(host)
                 && (own.is_empty()
                     || domain.is_empty()
                     || is_same_domain(&crate::policy::in_force(rows)?.domains, &own, domain))

@@ -18,15 +18,16 @@ pub(crate) fn may_mix_two<R: Rows>(
     machine: &MachineId,
     to: &MachineId,
 ) -> Result<bool, StateError> {
-    let has_doubt = |own: &Usage| own.renames.in_doubt_since().is_some() || !own.renames.unsorted.is_empty();
+    let has_doubt =
+        |own: &Usage| own.renames.in_doubt_since().is_some() || !own.renames.unreviewed.is_empty();
     let Some(usage) = Usage::read(rows, &machine.row_key())?.filter(has_doubt) else { return Ok(false) };
-    let rights = Computer::of(rows, rows.required(&machine.row_key())?, Some(usage))?;
-    for id in &rights.usage.renames.unsorted {
+    let computer = Computer::of(rows, rows.required(&machine.row_key())?, Some(usage))?;
+    for id in &computer.usage.renames.unreviewed {
         if lookup::key(rows, *id)?
             .is_some_and(|key| key.machine == *machine && key.state != KeyState::Withdrawn)
         {
-            return Ok(!rights.is_in_time_for(rows, to)?);
+            return Ok(!computer.rename_would_end_doubt(rows, to)?);
         }
     }
-    rights.may_hold_two(rows)
+    computer.may_hold_two_computers(rows)
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::leavers::{Disabled, is_built_in, is_nobodys};
+use super::leavers::{Disabled, is_built_in, is_default_admin};
 use super::{NameSource, Person, STATED_NAMES_MAX, UserNames};
 use crate::access::credentials::invitations::{PROFILES_MAX, ProfileRecord};
 use crate::machines::UserMachine;
@@ -89,7 +89,7 @@ impl ImportedAccount {
     }
 
     /// The people whose mark this row sets or clears: its holders, and those whom a salvage has marked in their place.
-    pub(crate) fn concerned<R: Rows>(&self, rows: &R) -> Result<Vec<(UserName, Person)>, StateError> {
+    pub(crate) fn affected_people<R: Rows>(&self, rows: &R) -> Result<Vec<(UserName, Person)>, StateError> {
         let mut people =
             Vec::from_iter(self.holders(rows)?.into_iter().map(|(name, person)| (name.clone(), person)));
         let mut names = Vec::from_iter(self.names.iter().take(STATED_NAMES_MAX).cloned());
@@ -113,7 +113,7 @@ impl ImportedAccount {
     /// The account's names, in the order for linking, where the first name selects the person. For a row from a
     /// directory, a name that already has a holder, for example from a sign-in, is moved to the front. A table's order
     /// is kept.
-    pub(crate) fn names_by_holder<R: Rows>(&self, rows: &R) -> Result<Vec<UserName>, StateError> {
+    pub(crate) fn names_for_linking<R: Rows>(&self, rows: &R) -> Result<Vec<UserName>, StateError> {
         let mut names = self.names.clone();
         let first = self.holders(rows)?.into_iter().next().filter(|_| self.is_of_directory);
         if let Some(index) = first.and_then(|(held, _)| names.iter().position(|name| name == held)) {
@@ -124,7 +124,12 @@ impl ImportedAccount {
 
     /// The mark of `holder` after this row is imported at the time `at`; `None` if no account is left disabled or
     /// expired.
-    pub(crate) fn mark_of(&self, holder: &Person, old: Option<&Disabled>, at: Timestamp) -> Option<Disabled> {
+    pub(crate) fn mark_after_import(
+        &self,
+        holder: &Person,
+        old: Option<&Disabled>,
+        at: Timestamp,
+    ) -> Option<Disabled> {
         let (name, is_by_sid) = (self.names.first()?, self.sids().next().is_some());
         let mut mark = old.cloned().unwrap_or(Disabled { since: at, ..Disabled::default() });
         mark.spared_staff.retain(|_| !self.status.has_ended());
@@ -240,21 +245,25 @@ impl AddedRow for DirectoryRun {
 /// Finds out whether a person has any access to lose: a computer, a portal sign-in or a profile. Most disabled accounts
 /// in a directory belong to people who have none.
 #[derive(Debug, Default)]
-pub struct Stakes {
+pub struct AccessFinder {
     /// The account names of all profiles, read on first use.
     staff: Option<BTreeSet<String>>,
 }
 
-impl Stakes {
+impl AccessFinder {
     /// Whether importing `account` would disable somebody who has a computer, a sign-in or a profile.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
-    pub fn are_ended_by<R: Rows>(&mut self, rows: &R, account: &ImportedAccount) -> Result<bool, StateError> {
+    pub fn would_lose_access<R: Rows>(
+        &mut self,
+        rows: &R,
+        account: &ImportedAccount,
+    ) -> Result<bool, StateError> {
         if !account.status.has_ended() || account.names.iter().any(is_built_in) {
             return Ok(false);
         }
-        let described = Person::described_by(rows, &account.names_by_holder(rows)?)?;
+        let described = Person::described_by(rows, &account.names_for_linking(rows)?)?;
         // The import links the names without a holder too, unless the row conflicts with its person's SID.
         let is_linked = described.is_none_or(|person| !person.has_other_sid(&account.names));
         let mut disabled_names = Vec::new();
@@ -291,7 +300,7 @@ impl Stakes {
         if self.staff.is_none() {
             let mut staff = BTreeSet::new();
             for profile in rows.rows::<ProfileRecord>(&[], None, PROFILES_MAX)? {
-                staff.extend((!is_nobodys(rows, &profile.name)?).then(|| person_of(&profile.name)));
+                staff.extend((!is_default_admin(rows, &profile.name)?).then(|| person_of(&profile.name)));
             }
             self.staff = Some(staff);
         }

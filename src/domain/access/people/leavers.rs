@@ -164,9 +164,9 @@ fn is_human_role(role: Role) -> bool {
 }
 
 /// Whether the caller `by` is blocked as a disabled person.
-pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -> Result<bool, StateError> {
+pub fn blocks_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -> Result<bool, StateError> {
     match credential {
-        Credential::Account { subject, .. } => return stops_sign_in(rows, subject, &[]),
+        Credential::Account { subject, .. } => return blocks_sign_in(rows, subject, &[]),
         Credential::Device(_) | Credential::ServiceToken => return Ok(false),
         Credential::Profile(_) => {}
         Credential::IssuedByHand | Credential::Unstated => {
@@ -177,14 +177,14 @@ pub fn stops_caller<R: Rows>(rows: &R, by: &Identity, credential: &Credential) -
     }
     match by.user() {
         Some(user) => Ok(Disabled::of_names(rows, [&user])?.is_some()),
-        None if matches!(credential, Credential::Profile(_)) => stops_staff(rows, &by.person()),
-        None => has_ended(rows, &by.person()),
+        None if matches!(credential, Credential::Profile(_)) => blocks_staff(rows, &by.person()),
+        None => is_staff_disabled(rows, &by.person()),
     }
 }
 
 /// Whether the staff profiles with this `account` name are blocked.
-pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
-    Ok(has_ended(rows, account)? && !is_nobodys(rows, account)?)
+pub fn blocks_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+    Ok(is_staff_disabled(rows, account)? && !is_default_admin(rows, account)?)
 }
 
 /// Whether the member of staff with this `account` name is a disabled person.
@@ -192,17 +192,17 @@ pub fn stops_staff<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError>
 /// Staff profiles and certificates have no domain, and keep their name after a rename. So any disabled account that has
 /// or had the name counts, unless an enabled account in another domain has it now. For example, disabling `CORP\kim`
 /// blocks the profile `kim`, unless `LAB\kim` is enabled. Domains are compared by SID.
-pub(crate) fn has_ended<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+pub(crate) fn is_staff_disabled<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
     has_ended_with(rows, account, Vec::new())
 }
 
-/// Like [`stops_staff`], assuming that one more disabled person had that name and this `sid`.
-pub(crate) fn would_stop_staff<R: Rows>(
+/// Like [`blocks_staff`], assuming that one more disabled person had that name and this `sid`.
+pub(crate) fn would_block_staff<R: Rows>(
     rows: &R,
     account: &str,
     sid: Option<&UserName>,
 ) -> Result<bool, StateError> {
-    Ok(has_ended_with(rows, account, vec![sid.and_then(domain_of)])? && !is_nobodys(rows, account)?)
+    Ok(has_ended_with(rows, account, vec![sid.and_then(domain_of)])? && !is_default_admin(rows, account)?)
 }
 
 fn domain_of(sid: &UserName) -> Option<String> {
@@ -237,7 +237,7 @@ fn has_ended_with<R: Rows>(
 
 /// Whether `account` is [`UNNAMED_ADMINISTRATOR`], and only profiles created by `setup` have that name. Many domains
 /// have an unrelated disabled account with the same name, which must not block those profiles.
-pub(super) fn is_nobodys<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
+pub(super) fn is_default_admin<R: Rows>(rows: &R, account: &str) -> Result<bool, StateError> {
     if account != UNNAMED_ADMINISTRATOR {
         return Ok(false);
     }
@@ -257,7 +257,7 @@ pub(crate) fn is_built_in(sid: &UserName) -> bool {
 
 /// Whether the account `subject`, which signs in with these `names`, belongs to a disabled person. The names are
 /// checked too, because a first sign-in could otherwise take them away from the person who has the mark.
-pub fn stops_sign_in<R: Rows>(rows: &R, subject: &Subject, names: &[UserName]) -> Result<bool, StateError> {
+pub fn blocks_sign_in<R: Rows>(rows: &R, subject: &Subject, names: &[UserName]) -> Result<bool, StateError> {
     let mut people = Vec::from_iter(Person::of_subject(rows, subject)?);
     for name in names {
         let holder = Person::named(rows, name)?;

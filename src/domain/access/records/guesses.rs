@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::labels::MachineLabel;
 use super::machine_access::FORMER_IDS_MAX;
-use super::renames::{FreedName, Renames};
-use super::witnesses::Witnesses;
+use super::renames::{LostRename, Renames};
+use super::witnesses::SupportingImports;
 use crate::keys::KeyRecord;
 use crate::order::Order as _;
 use crate::values::ids::{KeyId, MachineId, RequestId, Timestamp};
@@ -40,14 +40,14 @@ pub struct Guess {
     /// is merged on Friday into a PC-2 that was first seen on Monday, this is just before Monday.
     pub alone_until: Timestamp,
     /// The imports that had the evidence under `from`.
-    #[serde(default, skip_serializing_if = "Witnesses::is_none")]
-    pub placed_by: Witnesses,
+    #[serde(default, skip_serializing_if = "SupportingImports::is_none")]
+    pub placed_by: SupportingImports,
     /// The imports that gave the computer the name `to`.
-    #[serde(default, skip_serializing_if = "Witnesses::is_none")]
-    pub said_by: Witnesses,
+    #[serde(default, skip_serializing_if = "SupportingImports::is_none")]
+    pub said_by: SupportingImports,
     /// The imports whose rows were matched to the computer by the label `to`.
-    #[serde(default, skip_serializing_if = "Witnesses::is_none")]
-    pub used_by: Witnesses,
+    #[serde(default, skip_serializing_if = "SupportingImports::is_none")]
+    pub used_by: SupportingImports,
     /// The evidence has at some time moved back to another record called `from`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_reversed: bool,
@@ -68,7 +68,7 @@ impl Guess {
     /// The guess that `label` means `machine`, as the imports `said_by` have stated.
     pub(crate) fn of_label(
         (machine, label): (&MachineId, &MachineId),
-        said_by: Witnesses,
+        said_by: SupportingImports,
         at: Timestamp,
     ) -> Self {
         Self {
@@ -79,8 +79,8 @@ impl Guess {
             named_at: Timestamp(0),
             // A row that is matched by the label may repeat a key or a user that arrived together with the label.
             alone_until: just_before(at),
-            used_by: Witnesses::GONE,
-            placed_by: Witnesses::default(),
+            used_by: SupportingImports::ALL_UNDONE,
+            placed_by: SupportingImports::default(),
             said_by,
             was_reversed: false,
         }
@@ -91,7 +91,7 @@ impl Guess {
     }
 
     /// Whether a row with this `name` and this `id` (a serial number or a source id) supports the guess.
-    pub(crate) fn is_said_by_row(&self, name: &MachineId, id: &MachineId) -> bool {
+    pub(crate) fn is_supported_by_row(&self, name: &MachineId, id: &MachineId) -> bool {
         match &self.evidence {
             Evidence::Key(_) => false,
             Evidence::Id(source_id) => source_id.has_host_of(id) && self.to.has_host_of(name),
@@ -100,23 +100,23 @@ impl Guess {
     }
 
     /// Whether a row that lists `key` under the id of its present computer supports the guess.
-    pub(crate) fn is_said_by_key(&self, key: &KeyRecord) -> bool {
+    pub(crate) fn is_supported_by_key(&self, key: &KeyRecord) -> bool {
         self.evidence == Evidence::Key(key.id) && self.to == key.machine
     }
 
     /// Whether `label` links the same name and serial number. For a Mac, the serial number is in `label.machine` and
     /// the name in `label.name`.
-    pub(crate) fn is_said_by_label(&self, label: &MachineLabel) -> bool {
-        label.serial.iter().any(|serial| self.is_said_by_row(&label.machine, serial))
+    pub(crate) fn is_supported_by_label(&self, label: &MachineLabel) -> bool {
+        label.serial.iter().any(|serial| self.is_supported_by_row(&label.machine, serial))
             || (self.is_of_label(&label.machine)
                 && MachineId::called(&label.name).is_ok_and(|name| name.has_host_of(&self.from)))
     }
 
     /// The entry that puts the record in doubt once the guess is refuted.
-    pub(crate) fn doubt(&self) -> FreedName {
+    pub(crate) fn doubt(&self) -> LostRename {
         let ids =
             if self.evidence == Evidence::Row { (&self.from, &self.to) } else { (&self.to, &self.from) };
-        FreedName { is_of_guess: true, ..FreedName::new(ids, self.was_reversed, self.alone_until) }
+        LostRename { is_of_guess: true, ..LostRename::new(ids, self.was_reversed, self.alone_until) }
     }
 
     /// Whether the guess depends on imports, so that an undo can refute it or has done so.
@@ -125,12 +125,12 @@ impl Guess {
     }
 
     pub(crate) fn is_refuted(&self) -> bool {
-        self.said_by.are_gone() || self.placed_by.are_gone()
+        self.said_by.are_all_undone() || self.placed_by.are_all_undone()
     }
 
     /// Whether the guess has brought any data to the record.
     pub(crate) fn is_used(&self) -> bool {
-        !self.used_by.are_gone()
+        !self.used_by.are_all_undone()
     }
 
     pub(crate) fn casts_doubt(&self) -> bool {
@@ -190,18 +190,18 @@ impl Renames {
     pub(crate) fn use_label(&mut self, name: &MachineId, import: Option<RequestId>) {
         for guess in self.guesses.iter_mut().filter(|guess| !guess.is_void() && guess.is_of_label(name)) {
             match import {
-                Some(import) if guess.used_by.lack(import) || !guess.used_by.may_lack(import) => {
+                Some(import) if guess.used_by.would_add(import) || !guess.used_by.may_lack(import) => {
                     guess.used_by.add(import)
                 }
                 // A use that cannot be listed must count permanently, because no undo could be matched to it.
-                _ => guess.used_by = Witnesses::default(),
+                _ => guess.used_by = SupportingImports::default(),
             }
         }
     }
 
     /// The warning that an undo prints after the computer's name, if a refuted guess puts the record in doubt.
     pub fn warning(&self) -> Option<String> {
-        let FreedName { from, to, .. } = self.open().find(|doubt| doubt.is_of_guess)?;
+        let LostRename { from, to, .. } = self.unreviewed_renames().find(|doubt| doubt.is_of_guess)?;
         Some(format!("may hold two computers, {from} and {to}: users get no key that is in doubt"))
     }
 }

@@ -77,12 +77,12 @@ pub struct Stated<T> {
 
 impl Listing {
     pub(crate) fn new(device: Uuid, users: &[UserName], seen_at: Option<Timestamp>, tie: Tie) -> Self {
-        Self { device, users: users.iter().map(hash).collect(), seen_at, tie }
+        Self { device, users: users.iter().map(user_hash).collect(), seen_at, tie }
     }
 
     /// Lists `new` in place of `old`.
     pub(crate) fn rename_user(&mut self, old: &UserName, new: &UserName) {
-        let (old, new) = (hash(old), hash(new));
+        let (old, new) = (user_hash(old), user_hash(new));
         self.users.iter_mut().filter(|user| **user == old).for_each(|user| *user = new);
     }
 }
@@ -102,6 +102,6 @@ impl<T: Clone + PartialEq> Stated<T> {
     }
 }
 
-pub(crate) fn hash(user: &UserName) -> Uuid {
+pub(crate) fn user_hash(user: &UserName) -> Uuid {
     RequestId::derived(&[b"listed user", user.folded().as_bytes()]).0
 }

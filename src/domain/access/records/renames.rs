@@ -23,12 +23,12 @@ use crate::values::ids::{KeyId, MachineId, Timestamp};
 use crate::values::refusal::Refusal;
 
 /// Most lost renames that one record keeps. With that many, only a review ends the doubt.
-pub(crate) const FREED_NAMES_MAX: usize = 2 * FORMER_IDS_MAX;
+pub(crate) const LOST_RENAMES_MAX: usize = 2 * FORMER_IDS_MAX;
 /// Stands for the time at which a purged computer was first seen, which is unknown. It matches any computer that has
 /// had the id.
 pub(crate) const UNKNOWN_AGE: Timestamp = Timestamp(0);
 /// The instructions with which an officer reviews a record.
-pub(crate) const HOW_TO_SORT: &str = "If the record has several names or no key, run `strongroom machine release`, which revokes its devices. \
+pub(crate) const HOW_TO_REVIEW: &str = "If the record has several names or no key, run `strongroom machine release`, which revokes its devices. \
     Then check each key that is not withdrawn: run `strongroom key accept` if it is filed under its computer's present \
     name, and `strongroom key move` or `strongroom key withdraw` if not. Last, assign the users again";
 
@@ -38,17 +38,17 @@ pub(crate) const HOW_TO_SORT: &str = "If the record has several names or no key,
 pub struct Renames {
     /// The lost renames that a salvage has found, and the refuted guesses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub lost: Vec<FreedName>,
+    pub lost: Vec<LostRename>,
     /// The keys that an officer has accepted under the present id while the record is in doubt.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<KeyId>,
     /// When the record was last reviewed. A user gets its keys only after being named again since then.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub sorted_at: Option<Timestamp>,
+    #[serde(rename = "sorted_at", skip_serializing_if = "Option::is_none")]
+    pub reviewed_at: Option<Timestamp>,
     /// The keys that were withdrawn at the time of the review, or whose move was lost. They stay in doubt, whatever an
     /// import says.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unsorted: Vec<KeyId>,
+    #[serde(rename = "unsorted", skip_serializing_if = "Vec::is_empty")]
+    pub unreviewed: Vec<KeyId>,
     /// An entry for each present or former id that was involved in a rename, a merge or a release.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub uses: BTreeMap<MachineId, NameUse>,
@@ -67,7 +67,7 @@ pub struct Renames {
 /// A rename, a purge, or a release of a former id that a restore has lost. Each had freed an id for another computer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct FreedName {
+pub struct LostRename {
     /// The old id.
     pub from: MachineId,
     /// The new id; after a purge, the old one.
@@ -77,7 +77,8 @@ pub struct FreedName {
     /// Until this time, the record held only one computer.
     pub at: Timestamp,
     /// The record has been reviewed since, or has never had the old id.
-    pub is_sorted: bool,
+    #[serde(rename = "is_sorted")]
+    pub is_reviewed: bool,
     /// The entry comes from a refuted [`Guess`], and not from a lost change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_guess: bool,
@@ -95,9 +96,9 @@ pub struct NameUse {
     pub last_arrival: Timestamp,
 }
 
-impl FreedName {
+impl LostRename {
     pub(crate) fn new((from, to): (&MachineId, &MachineId), is_taken: bool, at: Timestamp) -> Self {
-        Self { from: from.clone(), to: to.clone(), is_taken, at, is_sorted: false, is_of_guess: false }
+        Self { from: from.clone(), to: to.clone(), is_taken, at, is_reviewed: false, is_of_guess: false }
     }
 
     pub(crate) fn is_purge(&self) -> bool {
@@ -110,7 +111,7 @@ impl FreedName {
         let why = if self.is_of_guess {
             format!(
                 "an import took {from} and {to} for one, and that is taken back. If the next import leaves this doubt, sort \
-                 the record. {HOW_TO_SORT}"
+                 the record. {HOW_TO_REVIEW}"
             )
         } else {
             format!("a rename, purge or move was lost: {}", advice(from, to))
@@ -120,8 +121,8 @@ impl FreedName {
 
     /// Whether both entries describe the same change, ignoring `at` and `is_taken`.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
-        (&self.from, &self.to, self.is_sorted, self.is_of_guess)
-            == (&other.from, &other.to, other.is_sorted, other.is_of_guess)
+        (&self.from, &self.to, self.is_reviewed, self.is_of_guess)
+            == (&other.from, &other.to, other.is_reviewed, other.is_of_guess)
     }
 }
 
@@ -131,25 +132,25 @@ impl Renames {
     }
 
     /// The lost renames that keep the record in doubt.
-    pub(crate) fn open(&self) -> impl Iterator<Item = &FreedName> {
-        self.lost.iter().filter(|lost| !lost.is_sorted)
+    pub(crate) fn unreviewed_renames(&self) -> impl Iterator<Item = &LostRename> {
+        self.lost.iter().filter(|lost| !lost.is_reviewed)
     }
 
     /// When the doubt began. This is the earliest time of any open entry, so that a forged rename cannot hide a real
     /// one.
     pub(crate) fn in_doubt_since(&self) -> Option<Timestamp> {
-        self.open().map(|lost| lost.at).min()
+        self.unreviewed_renames().map(|lost| lost.at).min()
     }
 
     /// Adds a lost rename, and returns whether that changed anything.
-    pub(crate) fn note(&mut self, new: FreedName) -> bool {
+    pub(crate) fn note(&mut self, new: LostRename) -> bool {
         let before = self.lost.clone();
         match self.lost.iter_mut().find(|lost| lost.is_like(&new)) {
             Some(lost) => lost.at = lost.at.min(new.at),
             None => self.lost.push(new),
         }
-        self.lost.order_by_key(|lost| (lost.is_sorted, lost.at));
-        self.lost.truncate(FREED_NAMES_MAX);
+        self.lost.order_by_key(|lost| (lost.is_reviewed, lost.at));
+        self.lost.truncate(LOST_RENAMES_MAX);
         self.lost != before
     }
 
@@ -166,19 +167,19 @@ impl Renames {
         for lost in &other.lost {
             self.note(lost.clone());
         }
-        self.doubt_keys(&other.unsorted);
+        self.doubt_keys(&other.unreviewed);
     }
 
     /// Keeps `keys` in doubt until an officer accepts them.
     pub(crate) fn doubt_keys(&mut self, keys: &[KeyId]) {
-        self.unsorted.retain(|key| !keys.contains(key));
-        self.unsorted.extend(keys);
-        self.unsorted.truncate(KEYS_PER_MACHINE_MAX);
+        self.unreviewed.retain(|key| !keys.contains(key));
+        self.unreviewed.extend(keys);
+        self.unreviewed.truncate(KEYS_PER_MACHINE_MAX);
     }
 
     pub(crate) fn absorb(&mut self, other: Self) {
         self.share_doubt_of(&other);
-        self.sorted_at = self.sorted_at.max(other.sorted_at);
+        self.reviewed_at = self.reviewed_at.max(other.reviewed_at);
         self.joined_at = self.joined_at.max(other.joined_at);
         self.labelled_at = self.labelled_at.max(other.labelled_at);
         other.guesses.into_iter().for_each(|guess| self.note_guess(guess));
@@ -195,7 +196,7 @@ impl Renames {
             self.accepted.insert(0, key);
             self.accepted.truncate(KEYS_PER_MACHINE_MAX);
         }
-        let was_unreviewed = self.unsorted.extract_if(.., |unreviewed| *unreviewed == key).count() > 0;
+        let was_unreviewed = self.unreviewed.extract_if(.., |unreviewed| *unreviewed == key).count() > 0;
         // The earlier users may be those of the other computer.
         if was_unreviewed && self.in_doubt_since().is_some() {
             self.joined_at = Some(now);
@@ -217,5 +218,5 @@ pub(crate) fn advice(from: &MachineId, to: &MachineId) -> String {
              `strongroom machine rename {from} {to}`"
         )
     };
-    format!("{repeat}. If the salvage still lists this, sort the record. {HOW_TO_SORT}")
+    format!("{repeat}. If the salvage still lists this, sort the record. {HOW_TO_REVIEW}")
 }

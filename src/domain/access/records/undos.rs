@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 
 use super::usage::Usage;
-use super::witnesses::Witnesses;
+use super::witnesses::SupportingImports;
 use crate::keys::sources::{ImportLog, KeySources};
 use crate::state::decision::Decision;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
 
-impl Witnesses {
+impl SupportingImports {
     /// Whether at least one supporting import is left, and each of them has a lost undo.
     pub(crate) fn await_undo<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
         for import in self.all() {
@@ -34,11 +34,12 @@ pub fn unit_awaits_undo<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, 
     if !has_any_lost_undo(rows)? {
         return Ok(false);
     }
-    Witnesses::of(Usage::read(rows, &machine.row_key())?.and_then(|usage| usage.unit_import)).await_undo(rows)
+    SupportingImports::of(Usage::read(rows, &machine.row_key())?.and_then(|usage| usage.unit_import))
+        .await_undo(rows)
 }
 
 /// Whether `import` is still in effect. A lost undo does not count here.
-pub(crate) fn stands<R: Rows>(rows: &R, import: RequestId) -> Result<bool, StateError> {
+pub(crate) fn is_in_effect<R: Rows>(rows: &R, import: RequestId) -> Result<bool, StateError> {
     Ok(rows.row::<ImportLog>(&import.row_key())?.is_none_or(|log| log.undone_at.is_none()))
 }
 
@@ -49,7 +50,7 @@ pub(crate) fn undone_among<'a, R: Rows>(
 ) -> Result<BTreeSet<RequestId>, StateError> {
     let mut undone = BTreeSet::new();
     for import in BTreeSet::from_iter(imports.copied()) {
-        undone.extend((!stands(rows, import)?).then_some(import));
+        undone.extend((!is_in_effect(rows, import)?).then_some(import));
     }
     Ok(undone)
 }

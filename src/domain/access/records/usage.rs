@@ -31,7 +31,7 @@ pub struct Usage {
     /// The keys of the drives that were locked when they were last reported.
     pub locked: Vec<LockedKey>,
     /// For each user whom an officer has assigned, the devices that the assignment covers.
-    pub orders: Vec<Order>,
+    pub orders: Vec<OfficerAssignment>,
     /// The serial number that imports know, if a device has reported another since, as after a mainboard replacement.
     pub listed_serial: Option<MachineId>,
     /// When the cluster was upgraded to level 13, if the computer is older; otherwise 0. Before that time, the sign-ins
@@ -155,7 +155,7 @@ pub struct LockedKey {
 /// The devices for which an officer has assigned a user. The user gets their keys, even if the devices are unverified.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Order {
+pub struct OfficerAssignment {
     /// The user.
     pub user: UserName,
     /// The devices.
@@ -216,18 +216,18 @@ impl Usage {
         self.locked.iter().find(|locked| locked.key_id == key)
     }
 
-    pub(crate) fn order_for(&self, user: &UserName) -> Option<&Order> {
+    pub(crate) fn officer_assignment_of(&self, user: &UserName) -> Option<&OfficerAssignment> {
         self.orders.iter().find(|order| order.user == *user)
     }
 
     /// Whether undoing `import` changes this row. That is possible even if the import's statement was dropped as a
     /// repetition.
     pub fn rests_on(&self, import: RequestId) -> bool {
-        self.witnesses().any(|supporter| supporter == import)
+        self.supporting_imports().any(|supporter| supporter == import)
     }
 
     /// The imports that support the computer's OU, source ids and guesses.
-    pub(crate) fn witnesses(&self) -> impl Iterator<Item = RequestId> {
+    pub(crate) fn supporting_imports(&self) -> impl Iterator<Item = RequestId> {
         let of_guesses =
             self.renames.guesses.iter().flat_map(|guess| [guess.placed_by.all(), guess.said_by.all()]);
         self.source_imports.values().flatten().chain(of_guesses.flatten()).chain(&self.unit_import).copied()

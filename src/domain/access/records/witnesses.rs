@@ -13,10 +13,10 @@ use crate::values::ids::{MachineId, RequestId};
 /// back when those are undone, because the unlisted ones may be undone too. The next import that states the fact brings
 /// it back.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Witnesses(Option<Vec<RequestId>>);
+pub struct SupportingImports(Option<Vec<RequestId>>);
 
-impl Witnesses {
-    pub(crate) const GONE: Self = Self(Some(Vec::new()));
+impl SupportingImports {
+    pub(crate) const ALL_UNDONE: Self = Self(Some(Vec::new()));
 
     /// The list of `imports`. Without any, the fact is permanent.
     pub(crate) fn of(imports: impl IntoIterator<Item = RequestId>) -> Self {
@@ -27,8 +27,8 @@ impl Witnesses {
         self.0.is_none()
     }
 
-    pub(crate) fn are_gone(&self) -> bool {
-        *self == Self::GONE
+    pub(crate) fn are_all_undone(&self) -> bool {
+        *self == Self::ALL_UNDONE
     }
 
     pub(crate) fn all(&self) -> &[RequestId] {
@@ -36,7 +36,7 @@ impl Witnesses {
     }
 
     /// Whether adding `import` would change the list.
-    pub(crate) fn lack(&self, import: RequestId) -> bool {
+    pub(crate) fn would_add(&self, import: RequestId) -> bool {
         self.may_lack(import) && self.all().len() < CLAIMS_MAX
     }
 
@@ -46,19 +46,19 @@ impl Witnesses {
     }
 
     pub(crate) fn add(&mut self, import: RequestId) {
-        if self.lack(import) {
+        if self.would_add(import) {
             self.0.get_or_insert_default().push(import);
         }
     }
 
-    pub(crate) fn strike(&mut self, import: RequestId) {
+    pub(crate) fn remove(&mut self, import: RequestId) {
         self.0.iter_mut().for_each(|list| list.retain(|listed| *listed != import));
     }
 }
 
 /// The imports that gave a computer the source id `source`. While they await a [lost undo](super::undos), the id causes
 /// no rename, and no user gets the keys that were matched by it.
-pub(crate) fn witnesses_of_id(usage: &Usage, source: &MachineId) -> Witnesses {
+pub(crate) fn imports_supporting_id(usage: &Usage, source: &MachineId) -> SupportingImports {
     let stated = usage.source_imports.iter().find(|(id, _)| id.has_host_of(source));
-    Witnesses::of(stated.into_iter().flat_map(|(_, imports)| imports.clone()))
+    SupportingImports::of(stated.into_iter().flat_map(|(_, imports)| imports.clone()))
 }

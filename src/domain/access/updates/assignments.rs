@@ -47,12 +47,15 @@ impl Computer {
         if self.is_level_12 {
             return self.released.end_with_names_of_report(at, cause, should_end);
         }
-        let others = self.other_names_where(|old| old.end.is_none() && should_end(old));
+        let others = self.assignments_of_same_accounts(|old| old.end.is_none() && should_end(old));
         self.end(at, cause, |old| should_end(old) || others.contains(old));
     }
 
     /// All assignments of the accounts that the selected assignments belong to: one for each name of an account.
-    pub(super) fn other_names_where(&self, is_selected: impl Fn(&Assignment) -> bool) -> Vec<Assignment> {
+    pub(super) fn assignments_of_same_accounts(
+        &self,
+        is_selected: impl Fn(&Assignment) -> bool,
+    ) -> Vec<Assignment> {
         let mut others = Vec::new();
         for selected in self.assignments.iter().filter(|selected| is_selected(selected)) {
             let names = self.account_of(selected).map_or(&[][..], |account| &account.names);
@@ -66,10 +69,10 @@ impl Computer {
     /// Drops the accounts and assignments that exceed the limits.
     pub(crate) fn bound_assignments(&mut self) {
         if self.is_level_12 {
-            return self.released.bound_by_name();
+            return self.released.bound_at_level_12();
         }
         while let Some(device) = self.device_to_trim() {
-            let primary = self.main_users(device).into_iter().cloned().collect::<Vec<_>>();
+            let primary = self.primary_users(device).into_iter().cloned().collect::<Vec<_>>();
             let accounts = &mut self.usage.entry(device).accounts;
             let least_needed = accounts
                 .iter()

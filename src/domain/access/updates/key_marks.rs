@@ -30,7 +30,7 @@ impl Usage {
     fn rename_key(&mut self, old: KeyId, new: KeyId) {
         let learnt = self.installations.iter_mut().flat_map(|installation| &mut installation.learnt);
         let locked = self.locked.iter_mut().map(|locked| &mut locked.key_id);
-        let doubted = self.renames.accepted.iter_mut().chain(&mut self.renames.unsorted);
+        let doubted = self.renames.accepted.iter_mut().chain(&mut self.renames.unreviewed);
         learnt.chain(locked).chain(doubted).filter(|key| **key == old).for_each(|key| *key = new);
     }
 }

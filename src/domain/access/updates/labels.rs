@@ -92,7 +92,7 @@ impl MachineAccess {
 
     /// Moves the computer to the OU `unit`. If the former OU requires approval, it is remembered, so that an import
     /// cannot lift that requirement by moving the computer.
-    pub(crate) fn move_to(&mut self, unit: &str, policy: &Policy) {
+    pub(crate) fn move_to_unit(&mut self, unit: &str, policy: &Policy) {
         let former = std::mem::replace(&mut self.unit, unit.to_owned());
         if former != unit && policy.guards_unit(&former) {
             self.remember_unit(&former);

@@ -1,7 +1,7 @@
 //! The updates of feature level 12, where access depends only on a computer's name: the user who was seen last never
 //! expires, the users of a trusted device get all keys, and a new device or serial number ends every assignment.
 
-use super::agent::sign_ins::{Call, Sighting};
+use super::agent::sign_ins::{Call, ReportedSignIn};
 use crate::access::computer::level_12::SAME_REPORT_MS;
 use crate::access::records::assignments::{ASSIGNMENTS_MAX, AssignedBy, Assignment, EndCause};
 use crate::access::records::devices::{DEVICES_MAX, KnownDevice, TrustLevel, remember_key};
@@ -17,8 +17,8 @@ use crate::values::ids::{DeviceId, Identity, KeyId, Timestamp, UserName};
 const SELF_NAMED_MAX: usize = ASSIGNMENTS_MAX / 2;
 
 impl MachineAccess {
-    pub(crate) fn note_users_by_name(&mut self, sighting: Sighting<'_>, now: Timestamp) {
-        let Sighting { device, users, at, call, .. } = sighting;
+    pub(crate) fn note_users_at_level_12(&mut self, sign_in: ReportedSignIn<'_>, now: Timestamp) {
+        let ReportedSignIn { device, users, at, call, .. } = sign_in;
         // An escrow names only one of perhaps several users. It is taken as complete only if there are no reports.
         let is_escrow = matches!(call, Call::NewKey | Call::StoredKey);
         if matches!(call, Call::Report(_)) || (is_escrow && self.reporter.is_none()) {
@@ -104,7 +104,7 @@ impl MachineAccess {
     }
 
     /// Drops the assignments that exceed the limits: the least important first, and of those the oldest.
-    pub(crate) fn bound_by_name(&mut self) {
+    pub(crate) fn bound_at_level_12(&mut self) {
         let is_self_named =
             |access: &Self, assignment: &Assignment| !access.is_trusted(assignment.source.device());
         while self.assignments.len() > SELF_NAMED_MAX {
@@ -132,7 +132,7 @@ impl MachineAccess {
     }
 
     /// Records that `device` has escrowed a new key.
-    pub(crate) fn note_new_key_by_name(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
+    pub(crate) fn note_new_key_at_level_12(&mut self, device: Option<DeviceId>, key: &KeyRecord) {
         let is_authoritative = self.is_authoritative(device);
         if let Some(sender) = self.devices.iter_mut().find(|sender| Some(sender.id) == device) {
             // A fleet key calls under a serial number. If the users already get one of its keys, this is their Mac.
@@ -159,7 +159,7 @@ impl MachineAccess {
     }
 
     /// Records that `device` has sent the secret of `key`, which is one of the escrowed `keys`.
-    pub(crate) fn note_resent_key_by_name<R: Rows>(
+    pub(crate) fn note_resent_key_at_level_12<R: Rows>(
         &mut self,
         rows: &R,
         device: Option<DeviceId>,
@@ -198,7 +198,7 @@ impl MachineAccess {
     }
 
     /// Adds a device at its first call. `keys` are the computer's keys.
-    pub(crate) fn add_device_by_name<R: Rows>(
+    pub(crate) fn add_device_at_level_12<R: Rows>(
         &mut self,
         rows: &R,
         (id, identity): (DeviceId, &Identity),

@@ -137,7 +137,7 @@ pub(crate) fn apply<S: State>(
     if let Some(reply) = requests::answered(context)? {
         return Ok(reply);
     }
-    denials::admit(context)?;
+    denials::check_not_blocked(context)?;
     let found = lookup::approval(context.state, decide.approval)?;
     let other_request = Request::queue(context.state, context.at)?
         .into_iter()

@@ -22,7 +22,7 @@ use crate::values::refusal::Refusal;
 use crate::values::tally::HOUR_MS;
 
 /// Refuses the request if its caller was denied too often within the last hour.
-pub(crate) fn admit<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
+pub(crate) fn check_not_blocked<S: State>(context: &mut ApplyContext<'_, S>) -> Result<(), ApplyError> {
     let tally = lookup::denials(context.state, &context.by().person())?;
     let Err(denial) = limit_denials(&tally.slots, context.at) else { return Ok(()) };
     count_unrecorded(context, tally);
@@ -67,7 +67,7 @@ pub(crate) fn record<S: State>(
 
 /// Counts a denial that the caller could not avoid. Such denials have a separate counter, so that they block no other
 /// request. Returns whether the denial is within the limit and should be audited.
-pub(crate) fn count_no_fault<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
+pub(crate) fn count_unavoidable<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
     // This key cannot collide with a person's name, which never contains a space.
     let person = format!("{} without fault", context.by().person());
     let mut tally = lookup::denials(context.state, &person)?;

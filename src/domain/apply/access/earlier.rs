@@ -3,7 +3,7 @@
 
 use super::AccessEdit;
 use crate::access::MachineAccess;
-use crate::access::updates::agent::sign_ins::{Call, Sighting};
+use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
 use crate::apply::ApplyContext;
 use crate::machines::MachineRecord;
 use crate::machines::reported::MachineReport;
@@ -18,8 +18,9 @@ pub(super) fn reported<S: State>(
     (report, at): (&MachineReport, Timestamp),
 ) -> Result<(), StateError> {
     let (access, device) = (&mut edit.access, edit.device);
-    let sighting = Sighting { device, users: &report.users, at, call: Call::Report(&[]), is_of_agent: true };
-    access.note_users(sighting, context.at);
+    let sign_in =
+        ReportedSignIn { device, users: &report.users, at, call: Call::Report(&[]), is_of_agent: true };
+    access.note_users(sign_in, context.at);
     access.reporter = Some((device, context.at));
     if access.is_authoritative(device) {
         access.release_keys_of(device);

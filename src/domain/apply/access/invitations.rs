@@ -1,7 +1,7 @@
 //! Creates, redeems and revokes invitations, and the profiles (CLI credentials) and node keys that result from them.
 //! [`invitations`](crate::access::credentials::invitations) explains the reasons for the rules.
 
-use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::RequestedAction;
 use crate::access::approvals::{self};
 use crate::access::credentials::enrolment::PublicKeyHash;
 use crate::access::credentials::invitations::{
@@ -11,9 +11,9 @@ use crate::access::credentials::invitations::{
 };
 use crate::access::credentials::scope::SCOPED_ROLES;
 use crate::access::credentials::setup::profiles_of_setup;
-use crate::access::people::leavers::stops_staff;
+use crate::access::people::leavers::blocks_staff;
 use crate::apply::cluster::nodes::{NODE_ADDRESS_MAX_BYTES, check_follows, check_keyring, check_text};
-use crate::apply::control::consent::{self, Wish};
+use crate::apply::control::consent::{self, ControlledAction};
 use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::audit::AuditEvent;
@@ -475,7 +475,7 @@ fn check_usable<S: State>(
     // A leaver may have kept the token.
     for by in invitation.approved_by.iter().chain([&invitation.created_by]).filter(|by| by.role != Role::Node)
     {
-        if stops_staff(context.state, &by.person())? {
+        if blocks_staff(context.state, &by.person())? {
             let why = format!(
                 "the account of {}, who made or approved the invitation, is disabled: ask for a new one",
                 by.name
@@ -489,9 +489,14 @@ fn check_usable<S: State>(
             return Err(Invalid::new("peer_address", "HOST:PORT, in ASCII and without spaces").into());
         }
         let (invitee, peer_address) = (invitation.invitee.clone(), peer_address.to_owned());
-        let deed = Deed::Admit { invitation: invitation.id, invitee, public_key: *public_key, peer_address };
-        let wish = Wish::of_inviter(context, deed, &invitation.created_by)?;
-        return Ok(consent::obtain(context, wish)?.use_up(context)?);
+        let deed = RequestedAction::Admit {
+            invitation: invitation.id,
+            invitee,
+            public_key: *public_key,
+            peer_address,
+        };
+        let action = ControlledAction::of_inviter(context, deed, &invitation.created_by)?;
+        return Ok(consent::find_or_request_approval(context, action)?.use_up(context)?);
     }
     if invitation.waits_for_approval(context.state)? {
         let id = invitation.id;

@@ -43,7 +43,7 @@ pub(super) fn free_former_names<S: State>(
             return Ok(false);
         }
         for row in machines {
-            edit_id(context, &row.machine, |rights| rights.rename_user(&row.user, current_name, until))?;
+            edit_id(context, &row.machine, |computer| computer.rename_user(&row.user, current_name, until))?;
         }
         let freed = std::slice::from_ref(name);
         invitations::end_self_service(context, freed)?;

@@ -10,10 +10,10 @@ use super::people::{self, PEOPLE_PER_ENTRY_MAX};
 use crate::access::approvals::request::UserChange;
 use crate::access::approvals::{self, LINK_WAITS};
 use crate::access::people::Person;
-use crate::access::people::accounts::{DirectoryRun, ImportedAccount, Stakes};
-use crate::access::people::leavers::{Disabled, FormerHolder, stops_caller, stops_staff};
+use crate::access::people::accounts::{AccessFinder, DirectoryRun, ImportedAccount};
+use crate::access::people::leavers::{Disabled, FormerHolder, blocks_caller, blocks_staff};
 use crate::apply::control::endings;
-use crate::apply::control::leave::Leave;
+use crate::apply::control::import_limit::ChangePermit;
 use crate::apply::{ApplyContext, ApplyError, check_count};
 use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
@@ -43,7 +43,7 @@ pub(crate) fn import<S: State>(
     if accounts[0].is_of_directory && DirectoryRun::read(context.state, ONLY_ROW)?.is_none() {
         run.put(context.state, ONLY_ROW);
     }
-    let (mut outcomes, mut linked, mut stakes) = (Vec::new(), Vec::new(), Stakes::default());
+    let (mut outcomes, mut linked, mut finder) = (Vec::new(), Vec::new(), AccessFinder::default());
     let mut disabled_staff = BTreeSet::new();
     let moves_names = !legacy::ONLY_OFFICERS_MOVE_NAMES.holds(context.state)?;
     for account in accounts {
@@ -54,9 +54,9 @@ pub(crate) fn import<S: State>(
         let release = if moves_names { joiners::release_to_end(context.state, account)? } else { None };
         let mut outcome = link(context, account, &mut linked)?;
         let (mut has_freed_names, mut refused) = (false, None);
-        for (name, person) in account.concerned(context.state)? {
+        for (name, person) in account.affected_people(context.state)? {
             let old = Disabled::of(context.state, &person)?;
-            let mark = account.mark_of(&person, old.as_ref(), context.at);
+            let mark = account.mark_after_import(&person, old.as_ref(), context.at);
             if mark == old {
                 continue;
             }
@@ -64,14 +64,14 @@ pub(crate) fn import<S: State>(
             if mark.as_ref().map(|disabled| &disabled.spared_staff)
                 != old.as_ref().map(|disabled| &disabled.spared_staff)
                 && let Some(refusal) =
-                    check_status_change(context, (account, &person, mark.as_ref()), &mut stakes)?
+                    check_status_change(context, (account, &person, mark.as_ref()), &mut finder)?
             {
                 refused = Some(ImportOutcome::Refused(refusal));
                 continue;
             }
             // A stand-in is a person whom a salvage has created only to carry the mark.
             let is_obsolete_stand_in = mark.is_none() && old.is_some_and(|old| old.is_of_stand_in);
-            disabled_staff.extend(switch(context, &person, &name, mark)?);
+            disabled_staff.extend(set_disabled(context, &person, &name, mark)?);
             if is_obsolete_stand_in {
                 people::delete(context, person)?;
                 has_freed_names = true;
@@ -120,7 +120,7 @@ fn link<S: State>(
     if has_stand_in && account.names.iter().all(|name| disabled_names.contains(name)) {
         return Ok(ImportOutcome::KnownBefore);
     }
-    people::link(context, &account.names_by_holder(context.state)?, Some(account), linked)
+    people::link(context, &account.names_for_linking(context.state)?, Some(account), linked)
 }
 
 /// Cancels the two-person requests and approvals of the `staff` with these account names.
@@ -136,7 +136,7 @@ pub(crate) fn end_consents<S: State>(
 
 /// Permanently revokes the access that only the mark of `person` blocks. Call this before the person loses `names`,
 /// because the mark no longer covers those names afterwards.
-pub(crate) fn end_stopped_access<S: State>(
+pub(crate) fn revoke_blocked_access<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &Person,
     names: &[UserName],
@@ -144,7 +144,7 @@ pub(crate) fn end_stopped_access<S: State>(
     if Disabled::of(context.state, person)?.is_some() {
         end_self_service(context, names)?;
     }
-    for name in end_stopped_certificates(context, person, names)? {
+    for name in revoke_blocked_certificates(context, person, names)? {
         end_access(context, &name, &|profile| person_of(&profile.name) == name, &|invitation| {
             is_token_of(invitation, &name)
         })?;
@@ -152,8 +152,8 @@ pub(crate) fn end_stopped_access<S: State>(
     Ok(())
 }
 
-/// Like [`end_stopped_access`], but does not revoke profiles. Returns the account names of the affected staff.
-pub(crate) fn end_stopped_certificates<S: State>(
+/// Like [`revoke_blocked_access`], but does not revoke profiles. Returns the account names of the affected staff.
+pub(crate) fn revoke_blocked_certificates<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &Person,
     names: &[UserName],
@@ -183,7 +183,7 @@ fn stopped_staff<S: State>(
 ) -> Result<BTreeSet<String>, StateError> {
     let mut stopped = BTreeSet::new();
     for account in names.iter().filter(|name| !name.is_sid()).map(|name| person_of(name.name())) {
-        stopped.extend(stops_staff(context.state, &account)?.then_some(account));
+        stopped.extend(blocks_staff(context.state, &account)?.then_some(account));
     }
     Ok(stopped)
 }
@@ -194,13 +194,13 @@ fn stopped_staff<S: State>(
 fn check_status_change<S: State>(
     context: &mut ApplyContext<'_, S>,
     (account, person, mark): (&ImportedAccount, &Person, Option<&Disabled>),
-    stakes: &mut Stakes,
+    finder: &mut AccessFinder,
 ) -> Result<Option<Refusal>, StateError> {
     if let Some(mark) = mark {
         // Store the mark temporarily, to find out whether it would block the caller.
         let old = Disabled::of(context.state, person)?;
         mark.clone().put(context.state, &person.key());
-        let blocks_caller = stops_caller(context.state, context.by(), &context.command.source.credential)?;
+        let blocks_caller = blocks_caller(context.state, context.by(), &context.command.source.credential)?;
         store_mark(context.state, person, old);
         if blocks_caller {
             let why = "this account has the name of the profile that imports it, and would stop it: import with another profile";
@@ -210,18 +210,18 @@ fn check_status_change<S: State>(
     if !approvals::is_on(context.state)? {
         return Ok(None);
     }
-    let Some(machine) = stakes.of(context.state, &account.names)? else { return Ok(None) };
+    let Some(machine) = finder.of(context.state, &account.names)? else { return Ok(None) };
     let (mut change, name) = (UserChange::default(), account.names[0].clone());
     let users = if mark.is_none() { &mut change.added } else { &mut change.ended };
     users.insert(name);
-    match Leave::ask(context, &machine, &change, 1)? {
+    match ChangePermit::ask(context, &machine, &change, 1)? {
         Some(permission) => permission.use_up(context).map(|()| None),
         None => Ok(Some(Refusal::Denied(LINK_WAITS.to_owned()))),
     }
 }
 
 /// Sets or clears the mark of `person`. Returns the account names of the staff who are blocked afterwards.
-pub(crate) fn switch<S: State>(
+pub(crate) fn set_disabled<S: State>(
     context: &mut ApplyContext<'_, S>,
     person: &Person,
     name: &UserName,

@@ -92,7 +92,7 @@ fn add_user<S: State>(
     }
     check_is_one_computer(context.state, access, typed_name)?;
     access.usage.renames.use_label(typed_name, None);
-    let have_devices_changed = !access.is_level_12 && access.note_order(user, typed_name);
+    let have_devices_changed = !access.is_level_12 && access.note_officer_assignment(user, typed_name);
     if let Some(index) = access
         .assignments
         .iter()
@@ -218,14 +218,14 @@ pub(crate) fn set_trust_level<S: State>(
 /// could then belong to one computer and the keys to the other.
 fn check_is_one_computer<S: State>(
     state: &S,
-    rights: &Computer,
+    computer: &Computer,
     typed_name: &MachineId,
 ) -> Result<(), ApplyError> {
-    let (machine, renames) = (&rights.machine, &rights.usage.renames);
-    if let Some(lost) = renames.open().next() {
+    let (machine, renames) = (&computer.machine, &computer.usage.renames);
+    if let Some(lost) = renames.unreviewed_renames().next() {
         return Err(lost.refusal(machine).into());
     }
-    if renames.sorted_at.is_some() && resolve(state, typed_name, "")?.id() != *machine {
+    if renames.reviewed_at.is_some() && resolve(state, typed_name, "")?.id() != *machine {
         return Err(Refusal::Conflict(format!(
             "{typed_name} may be another computer than {machine}, because a rename, purge or move was lost: \
              give the name {machine} if you mean that one"
@@ -250,7 +250,7 @@ fn release<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId) -> 
     }
     freed_names::release(context, machine)?;
     former_ids.iter().for_each(|former| labels::free_id(context, machine, former));
-    freed_names::settle(context, machine)?;
+    freed_names::end_doubt_if_resolved(context, machine)?;
     context.audit(AuditEvent::MachineReleased { machine: machine.clone() });
     Ok(())
 }

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 
 use super::ApplyContext;
 use super::compliance::others;
-use super::control::leave::is_importer;
+use super::control::import_limit::is_importer;
 use super::control::need;
 use super::control::users::UsersBefore;
 use super::keys::copies;
@@ -34,8 +34,8 @@ use crate::access::records::assignments::EndCause;
 use crate::access::records::labels::NAMES_MAX;
 use crate::access::records::releases;
 use crate::access::records::usage::Usage;
-use crate::access::updates::agent::drives::{History, locked_in};
-use crate::access::updates::agent::sign_ins::{Call, Sighting};
+use crate::access::updates::agent::drives::{ObsoleteKeys, locked_in};
+use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
 use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
 use crate::legacy;
@@ -62,7 +62,7 @@ pub(crate) struct AccessEdit {
     /// The report being processed was received before, so it does not count as a new sign-in.
     pub is_repeated: bool,
     /// The keys that the computer no longer has, according to the last processed report.
-    pub history: Option<History>,
+    pub history: Option<ObsoleteKeys>,
     /// The users before the edit. Set if the caller is an importer, whose changes are audited and may require approval.
     pub users_before: Option<UsersBefore>,
     stored: (Option<MachineAccess>, Option<Usage>),
@@ -113,7 +113,10 @@ impl AccessEdit {
     /// Audits an importer's changes to the users, or reverts them if they lack a required approval. Returns whether the
     /// changes are kept. Whoever the caller is, this first ends the assignments of leavers that the edit has brought
     /// back.
-    pub fn settle_users<S: State>(&mut self, context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
+    pub fn audit_or_revert_user_changes<S: State>(
+        &mut self,
+        context: &mut ApplyContext<'_, S>,
+    ) -> Result<bool, StateError> {
         let before = self.stored.0.as_ref().map_or(&[][..], |stored| &stored.assignments);
         self.access.end_returned_leavers(context.state, before, context.at)?;
         self.users_before.take().map_or(Ok(true), |before| before.settle(context, &mut self.access))
@@ -167,7 +170,8 @@ impl AccessEdit {
         call: Call<'_>,
     ) {
         let is_of_agent = context.by().role == Role::Agent;
-        self.access.note_users(Sighting { device: self.device, users, at, call, is_of_agent }, context.at);
+        self.access
+            .note_users(ReportedSignIn { device: self.device, users, at, call, is_of_agent }, context.at);
     }
 
     /// Records the users, the name and the drives in the newest `report` of `machine`. `at` is the report's effective
@@ -191,7 +195,7 @@ impl AccessEdit {
     }
 
     /// Processes a `report` that is older than the stored one according to the sender's clock.
-    pub fn reported_late<S: State>(
+    pub fn note_late_report<S: State>(
         &mut self,
         context: &ApplyContext<'_, S>,
         machine: Option<&MachineRecord>,
@@ -234,7 +238,7 @@ impl AccessEdit {
         if self.access.is_level_12 {
             earlier::reconsider_report(&mut self, context)?;
         }
-        self.settle_users(context)?;
+        self.audit_or_revert_user_changes(context)?;
         let Self { mut access, stored: (stored, stored_usage), .. } = self;
         let id = access.machine.clone();
         if stored.is_none()
@@ -244,14 +248,14 @@ impl AccessEdit {
         {
             return Ok(());
         }
-        access.end_lapsed(context.at);
+        access.end_expired(context.at);
         if access.life.retirement().is_some() || id.is_stand_in() {
             access.end(context.at, EndCause::Retired, |_| true);
         }
         let unshared = unmark_unused_shared_keys(context, &mut access)?;
         access.bound_assignments();
         let listings = std::mem::take(&mut access.usage.listings);
-        access.usage.listings = access.bounded(listings);
+        access.usage.listings = access.bounded_listings(listings);
         let before = stored.as_ref().map_or(&[][..], |stored| &stored.assignments);
         need::keep_with_machine(context, &mut access, before)?;
         if !access.is_level_12 {
@@ -270,7 +274,7 @@ impl AccessEdit {
         if stored.as_ref() == Some(&access.released) && !has_usage_changed {
             return Ok(());
         }
-        // `known_or_new` may have stored this count for a new computer since the edit began.
+        // `existing_or_new` may have stored this count for a new computer since the edit began.
         if stored.is_none() && !id.parts().1.is_empty() {
             access.earlier_namesakes =
                 lookup::access(context.state, &id)?.map_or(0, |row| row.earlier_namesakes);

@@ -49,7 +49,7 @@ pub(crate) fn sign_in<S: State>(
         }
         Err(refusal) => {
             // This does not count against the name's limit of denials, which would lock its rightful holder out.
-            if denials::count_no_fault(context)? {
+            if denials::count_unavoidable(context)? {
                 context.audit(event(Some(refusal.to_string())));
             }
             return Err(refusal.into());
@@ -138,7 +138,7 @@ pub(crate) fn release<S: State>(
     if machines == UNASSIGNED_PER_ENTRY_MAX {
         return Ok(Reply::Unfinished);
     }
-    person.iter().try_for_each(|person| super::leavers::end_stopped_access(context, person, &names))?;
+    person.iter().try_for_each(|person| super::leavers::revoke_blocked_access(context, person, &names))?;
     let had_profile = !keeps_machines && super::invitations::end_self_service(context, &names)?;
     // Staff are identified by the account name without its domain.
     let had_consents = remaining.is_none() && endings::end_consents_of(context, &name.name().to_lowercase())?;
@@ -232,14 +232,14 @@ fn end_assignments<S: State>(
         {
             after = Some(row.key());
             let machine: MachineRecord = context.state.required(&row.machine.row_key())?;
-            let rights = Computer::read(context.state, &machine, at)?;
+            let computer = Computer::read(context.state, &machine, at)?;
             let is_of_successor = |assignment: &&Assignment| {
-                let holder_and_sid = holder.zip(rights.sid_of(assignment));
+                let holder_and_sid = holder.zip(computer.sid_of(assignment));
                 holder_and_sid.is_some_and(|((held_at, holder), sid)| {
                     holder.lack_sid(sid) && assignment.first > held_at
                 })
             };
-            let (kept, ended): (Vec<&Assignment>, Vec<_>) = rights
+            let (kept, ended): (Vec<&Assignment>, Vec<_>) = computer
                 .current()
                 .filter(|assignment| names.contains(&assignment.user))
                 .partition(is_of_successor);

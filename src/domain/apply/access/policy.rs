@@ -2,7 +2,7 @@
 //!
 //! Setting the policy that is already in force changes nothing and is not audited.
 
-use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::RequestedAction;
 use crate::apply::audit::audit_expiry;
 use crate::apply::control::consent;
 use crate::apply::{ApplyContext, ApplyError, requests};
@@ -38,7 +38,11 @@ pub(crate) fn apply<S: State>(
     if is_new {
         // Validate first, so that nobody is asked to approve a policy that would be refused.
         lookup::compliance_policy(context.state)?.check_members(&wanted)?;
-        consent::guard(context, Deed::SetPolicy { policy, replaces: set.replaces }, None)?;
+        consent::require_approval(
+            context,
+            RequestedAction::SetPolicy { policy, replaces: set.replaces },
+            None,
+        )?;
         replace(context, &wanted, version, context.at)?;
     }
     requests::remember(context, Reply::PolicySet { version })

@@ -30,7 +30,9 @@ pub(in crate::apply) fn begin<S: State>(context: &mut ApplyContext<'_, S>) -> Re
 }
 
 /// Runs the next step, and returns whether there was one.
-pub(in crate::apply) fn go_on<S: State>(context: &mut ApplyContext<'_, S>) -> Result<bool, StateError> {
+pub(in crate::apply) fn continue_migration<S: State>(
+    context: &mut ApplyContext<'_, S>,
+) -> Result<bool, StateError> {
     let Some(progress) = ReleaseProgress::read(context.state, ONLY_ROW)? else { return Ok(false) };
     ReleaseProgress::delete(context.state, ONLY_ROW);
     step(context, progress).map(|()| true)

@@ -77,8 +77,8 @@ pub(crate) fn apply<S: State>(
 }
 
 /// Takes the next step of the migrations that raising the feature level has begun.
-pub(crate) fn go_on<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
+pub(crate) fn continue_migration<S: State>(context: &mut ApplyContext<'_, S>) -> Result<Reply, ApplyError> {
     context.check_role(Operation::Reseal, "does not index secrets")?;
-    let has_worked = copies::index_more(context)? || access::upgrade::go_on(context)?;
+    let has_worked = copies::index_more(context)? || access::upgrade::continue_migration(context)?;
     Ok(if has_worked { Reply::Unfinished } else { Reply::Reviewed })
 }

@@ -7,7 +7,7 @@
 //! A removed node can still open everything that was sealed until its removal. So the keyring that excludes it must
 //! have a new data key.
 
-use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::RequestedAction;
 use crate::access::credentials::invitations::NodeKeyRecord;
 use crate::apply::control::{consent, endings};
 use crate::apply::{ApplyContext, ApplyError, requests};
@@ -92,7 +92,11 @@ pub(crate) fn admit<S: State>(
         && key.map(|key| key.valid_key(context.state, context.at)).transpose()?.flatten().is_none()
     {
         let NodeRecord { id, peer_address, recipient, .. } = node.clone();
-        consent::guard(context, Deed::AddMember { node: id, peer_address, recipient }, None)?;
+        consent::require_approval(
+            context,
+            RequestedAction::AddMember { node: id, peer_address, recipient },
+            None,
+        )?;
     }
     // Two members may admit a new identity at once.
     let is_repeated = context.by().role == Role::Node

@@ -7,8 +7,8 @@
 //! keyring that follows the stored one was sealed to the current recipients.
 
 use super::nodes;
-use crate::access::approvals::request::Deed;
-use crate::apply::control::consent::{self, Wish};
+use crate::access::approvals::request::RequestedAction;
+use crate::apply::control::consent::{self, ControlledAction};
 use crate::apply::control::endings;
 use crate::apply::{ApplyContext, ApplyError, check_count, requests};
 use crate::audit::AuditEvent;
@@ -63,7 +63,8 @@ fn add<S: State>(
     }
     let (recipient, by, is_full) =
         (recipient.to_owned(), context.by(), stored.len() >= OFFLINE_RECIPIENTS_MAX);
-    let wish = Wish::of(context, Deed::AddRecipient { recipient: recipient.clone() }, None)?;
+    let action =
+        ControlledAction::of(context, RequestedAction::AddRecipient { recipient: recipient.clone() }, None)?;
     match stored.iter_mut().find(|entry| entry.recipient == recipient) {
         Some(entry) => {
             let Some(asked_by) = entry.asked_by.clone().filter(|_| entry.waits_until().is_some()) else {
@@ -72,9 +73,9 @@ fn add<S: State>(
             // Up to level 12, a second officer approves by sending the same command.
             let is_second =
                 legacy::SIX_SECOND_PERSONS.holds(context.state)? && by.is_second_to(&asked_by.person());
-            let consent = wish.consent(context)?;
+            let consent = action.consent(context)?;
             let second = consent.as_ref().map(|consent| consent.second.clone());
-            let Some(second) = second.or(is_second.then(|| by.clone())) else { return ask(context, wish) };
+            let Some(second) = second.or(is_second.then(|| by.clone())) else { return ask(context, action) };
             let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
             nodes::check_follows(&context.state.required(ONLY_ROW)?, keyring)?;
             (entry.since, entry.agreed_by) = (context.at, Some(second));
@@ -98,15 +99,15 @@ fn add<S: State>(
                 agreed_by: None,
             });
             context.state.put(&OfflineRecipients(stored));
-            ask(context, wish)
+            ask(context, action)
         }
     }
 }
 
 /// Requests the approval of a second officer.
-fn ask<S: State>(context: &mut ApplyContext<'_, S>, wish: Wish) -> Result<Reply, ApplyError> {
+fn ask<S: State>(context: &mut ApplyContext<'_, S>, action: ControlledAction) -> Result<Reply, ApplyError> {
     if !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
-        consent::ask_as_released(context, wish)?;
+        consent::request_mandatory_approval(context, action)?;
     }
     Ok(Reply::RecipientsChanged)
 }
@@ -145,7 +146,11 @@ fn remove<S: State>(
     let mut new_key_version = None;
     if removed.iter().any(is_in_use) {
         let recipients = removed.iter().map(|entry| entry.recipient.clone()).collect();
-        let consent = consent::demand(context, Deed::RemoveRecipients { recipients }, None)?;
+        let consent = consent::require_unconsumed_approval(
+            context,
+            RequestedAction::RemoveRecipients { recipients },
+            None,
+        )?;
         let Some(keyring) = keyring else { return Ok(Reply::Unfinished) };
         // The holder of a removed identity may have the data keys, from any earlier backup.
         nodes::check_rotates(&context.state.required(ONLY_ROW)?, keyring)?;
@@ -155,7 +160,7 @@ fn remove<S: State>(
     }
     endings::end_requests(
         context,
-        |request| matches!(&request.deed, Deed::AddRecipient { recipient } if recipients.contains(recipient)),
+        |request| matches!(&request.deed, RequestedAction::AddRecipient { recipient } if recipients.contains(recipient)),
     )?;
     for entry in removed {
         let key_version = new_key_version.filter(|_| is_in_use(&entry));

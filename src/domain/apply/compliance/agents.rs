@@ -24,7 +24,8 @@ pub(crate) fn report<S: State>(
     agent_report.check()?;
     let reply = compliance::apply(context, std::slice::from_ref(report))?;
     if matches!(&reply, Reply::ComplianceNoted(outcomes) if is_newest(outcomes)) {
-        let id = machine::addressed(context, &report.machine, domain_by(context.by(), &report.domain))?;
+        let id =
+            machine::resolve_and_note(context, &report.machine, domain_by(context.by(), &report.domain))?;
         let device = context.command.source.device();
         // Only the sender of the main report counts. A stranger using the name could otherwise hide or fake a change.
         let access = lookup::access(context.state, &id)?;

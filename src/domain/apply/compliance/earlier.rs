@@ -3,7 +3,7 @@
 
 use super::{MergedReports, accepted_outcome, merge, note_agents_domain, settle_confirmations};
 use crate::apply::ApplyContext;
-use crate::apply::keys::rotation::earlier::settle_by_report;
+use crate::apply::keys::rotation::earlier::retire_by_report;
 use crate::apply::machines::machine;
 use crate::command::UploadOutcome;
 use crate::legacy;
@@ -32,7 +32,7 @@ pub(super) fn store<S: State>(
 ) -> Result<Vec<UploadOutcome>, StateError> {
     let machine = lookup::machine(context.state, id)?;
     let MergedReports { outcomes, last, seen } = merge(context, (id, machine.as_ref()), reports, None)?;
-    let machine = machine.map(|record| settle_by_report(context, record)).transpose()?;
+    let machine = machine.map(|record| retire_by_report(context, record)).transpose()?;
     let outcomes = outcomes.into_iter().map(|merged| accepted_outcome(merged, machine.as_ref())).collect();
     machine::note_contact(context, machine, id, seen, last)?;
     Ok(outcomes)
@@ -46,7 +46,7 @@ pub(super) fn confirm<S: State>(
     merged: Merged,
 ) -> Result<UploadOutcome, StateError> {
     settle_confirmations(context, id, &mut last)?;
-    let machine = machine.map(|record| settle_by_report(context, record)).transpose()?;
+    let machine = machine.map(|record| retire_by_report(context, record)).transpose()?;
     let outcome = accepted_outcome(merged, machine.as_ref());
     machine::note_contact(context, machine, id, Vec::new(), Some(last))?;
     Ok(outcome)

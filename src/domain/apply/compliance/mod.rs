@@ -61,7 +61,7 @@ pub(crate) fn apply<S: State>(
     for ((name, domain), reports) in by_machine {
         let (indexes, reports): (Vec<usize>, Vec<MachineReport>) = reports.into_iter().unzip();
         // Resolve each name only now, because it may mean a computer that this batch has just created.
-        let machine = machine::addressed(context, name, domain)?;
+        let machine = machine::resolve_and_note(context, name, domain)?;
         let stored = receive(context, &machine, domain, reports)?;
         for (index, outcome) in indexes.into_iter().zip(stored) {
             outcomes[index] = Some(outcome);
@@ -88,7 +88,7 @@ fn receive<S: State>(
         // An importer may send the last report of a scrapped laptop every night.
         && (context.by().role == Role::Agent || reports.iter().any(|report| report.at > since))
     {
-        life::bring_back(context, &mut edit, false);
+        life::end_retirement(context, &mut edit, false);
     }
     for report in &mut reports {
         let namings = [Naming::Name(&report.name), Naming::Domain(&report.domain)];
@@ -96,7 +96,7 @@ fn receive<S: State>(
             keep_names(context, machine, std::slice::from_mut(report))?;
         }
     }
-    reports.iter().for_each(|report| edit.access.note_own_name(edit.device, &report.name));
+    reports.iter().for_each(|report| edit.access.note_reported_name(edit.device, &report.name));
     if !edit.access.is_authoritative(edit.device) {
         reports.iter().for_each(|report| edit.access.claim_name(&report.name));
         keep_names(context, machine, &mut reports)?;
@@ -190,7 +190,7 @@ fn store<S: State>(
     let MergedReports { outcomes, last, .. } =
         merge(context, (id, machine.as_ref()), reports, edit.as_mut())?;
     let machine =
-        machine.map(|record| rotation::settle_by_report(context, record, edit.as_ref())).transpose()?;
+        machine.map(|record| rotation::retire_by_report(context, record, edit.as_ref())).transpose()?;
     let outcomes = outcomes.into_iter().map(|merged| accepted_outcome(merged, machine.as_ref())).collect();
     // Processing a stored report again does not count as a check-in.
     let repeated =
@@ -237,7 +237,7 @@ fn merge<S: State>(
         if outcome != Merged::Superseded {
             edit.reported(context, machine, (&report, last.at))?;
         } else {
-            edit.reported_late(context, machine, &report)?;
+            edit.note_late_report(context, machine, &report)?;
         }
     }
     let ReportMerger { mut last, seen, record, name_before, is_replaced, history, .. } = merger;
@@ -277,7 +277,7 @@ fn confirm<S: State>(
         return Ok(changed);
     }
     if edit.access.life.retirement().is_some_and(|retirement| contact.at > retirement.since) {
-        life::bring_back(context, &mut edit, false);
+        life::end_retirement(context, &mut edit, false);
     }
     // Refresh the report's users only every 12 hours.
     if !edit.is_reporter() || is_contact_due(edit.access.reporter.map(|(_, at)| at), context.at) {
@@ -286,7 +286,7 @@ fn confirm<S: State>(
     }
     settle_confirmations(context, &contact.machine, &mut last)?;
     let machine =
-        machine.map(|record| rotation::settle_by_report(context, record, Some(&edit))).transpose()?;
+        machine.map(|record| rotation::retire_by_report(context, record, Some(&edit))).transpose()?;
     let outcome = accepted_outcome(merged, machine.as_ref());
     machine::note_contact(context, machine, &contact.machine, Vec::new(), Some(last))?;
     edit.finish(context)?;

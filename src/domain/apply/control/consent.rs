@@ -6,7 +6,7 @@ use super::{endings, many};
 use crate::access::approvals::request::{
     CHANGES_MAX, LISTED_MAX, REQUESTS_MAX, REQUESTS_OF_ONE_MAX, UserChange,
 };
-use crate::access::approvals::request::{Deed, Listed, Request};
+use crate::access::approvals::request::{Listed, Request, RequestedAction};
 use crate::access::approvals::reveal::DecideApproval;
 use crate::access::approvals::{self, second};
 use crate::access::credentials::setup::profiles_of_setup;
@@ -22,8 +22,8 @@ use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
 /// A controlled action: what a command is about to do, and on whose behalf. It is used to find the matching approval in
 /// the queue of requests, or to request one.
-pub(crate) struct Wish {
-    deed: Deed,
+pub(crate) struct ControlledAction {
+    deed: RequestedAction,
     /// The computer that the action affects, as an entry of a request's list.
     entry: Option<Listed>,
     /// The requester, and whether only root on a node may approve.
@@ -41,11 +41,11 @@ pub(crate) struct Consent {
     pub second: Identity,
 }
 
-impl Wish {
+impl ControlledAction {
     /// An action that the caller requests.
     pub fn of<S: State>(
         context: &ApplyContext<'_, S>,
-        deed: Deed,
+        deed: RequestedAction,
         machine: Option<&MachineId>,
     ) -> Result<Self, StateError> {
         let requester = (context.by().clone(), second::is_by_setup(context.state, &context.command.source)?);
@@ -56,7 +56,7 @@ impl Wish {
     /// An action on behalf of `inviter`, whose invitation token the caller has presented.
     pub fn of_inviter<S: State>(
         context: &ApplyContext<'_, S>,
-        deed: Deed,
+        deed: RequestedAction,
         inviter: &Identity,
     ) -> Result<Self, StateError> {
         // An invitation does not record which profile created it, so compare the inviter's name.
@@ -142,8 +142,8 @@ impl Wish {
         Ok(pending_denial(&store(context, request)))
     }
 
-    /// Like [`Wish::ask`], but adds all `machines` to a single request. A granted request is returned unchanged.
-    pub fn ask_for_all<S: State>(
+    /// Like [`ControlledAction::ask`], but adds all `machines` to a single request. A granted request is returned unchanged.
+    pub fn request_approval_for_all<S: State>(
         self,
         context: &mut ApplyContext<'_, S>,
         machines: &[MachineId],
@@ -180,7 +180,7 @@ impl Wish {
     }
 
     fn new_request<S: State>(&self, context: &mut ApplyContext<'_, S>) -> Result<Request, ApplyError> {
-        denials::admit(context)?;
+        denials::check_not_blocked(context)?;
         let mut open_requests = Request::queue(context.state, context.at)?;
         open_requests.retain(|request| request.asked_by.person() == self.requester.0.person());
         if open_requests.len() >= REQUESTS_OF_ONE_MAX {
@@ -234,7 +234,7 @@ impl Consent {
         // An explicit grant is already audited, and the audit record of a purge or a new recipient names the requester
         // itself.
         let is_audited = request.granted_by.as_ref() == Some(&second)
-            || matches!(request.deed, Deed::Purge | Deed::AddRecipient { .. });
+            || matches!(request.deed, RequestedAction::Purge | RequestedAction::AddRecipient { .. });
         if !is_audited {
             audit_decision(context, &request, true);
         }
@@ -248,42 +248,46 @@ impl Consent {
 
 /// While two-person control is on, requires an approval for `deed` and consumes it. Without one, queues a request and
 /// fails. Root on a node needs no approval.
-pub(crate) fn guard<S: State>(
+pub(crate) fn require_approval<S: State>(
     context: &mut ApplyContext<'_, S>,
-    deed: Deed,
+    deed: RequestedAction,
     machine: Option<&MachineId>,
 ) -> Result<(), ApplyError> {
-    demand(context, deed, machine)?.map_or(Ok(()), |consent| Ok(consent.use_up(context)?))
+    require_unconsumed_approval(context, deed, machine)?
+        .map_or(Ok(()), |consent| Ok(consent.use_up(context)?))
 }
 
 /// Like [`guard`], for a command that may span several log entries. The caller consumes the approval after the last
 /// step.
-pub(crate) fn demand<S: State>(
+pub(crate) fn require_unconsumed_approval<S: State>(
     context: &mut ApplyContext<'_, S>,
-    deed: Deed,
+    deed: RequestedAction,
     machine: Option<&MachineId>,
 ) -> Result<Option<Consent>, ApplyError> {
     if !approvals::is_on(context.state)? || context.by().role == Role::Node {
         return Ok(None);
     }
-    obtain(context, Wish::of(context, deed, machine)?).map(Some)
+    find_or_request_approval(context, ControlledAction::of(context, deed, machine)?).map(Some)
 }
 
 /// Returns the approval for the action. If there is none, queues a request and fails the command.
-pub(crate) fn obtain<S: State>(context: &mut ApplyContext<'_, S>, wish: Wish) -> Result<Consent, ApplyError> {
-    match wish.consent(context)? {
+pub(crate) fn find_or_request_approval<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    action: ControlledAction,
+) -> Result<Consent, ApplyError> {
+    match action.consent(context)? {
         Some(consent) => Ok(consent),
-        None => Err(wish.ask(context)?.into()),
+        None => Err(action.ask(context)?.into()),
     }
 }
 
 /// Requests approval for an action that always needs two people. While two-person control is off, the command reports
 /// success although the request is still pending, as it did in earlier releases.
-pub(crate) fn ask_as_released<S: State>(
+pub(crate) fn request_mandatory_approval<S: State>(
     context: &mut ApplyContext<'_, S>,
-    wish: Wish,
+    action: ControlledAction,
 ) -> Result<(), ApplyError> {
-    let pending = wish.ask(context)?;
+    let pending = action.ask(context)?;
     if approvals::is_on(context.state)? { Err(pending.into()) } else { Ok(()) }
 }
 

@@ -3,7 +3,7 @@
 
 use super::consent::store;
 use crate::access::approvals::request::REQUESTS_MAX;
-use crate::access::approvals::request::{Deed, Listed, Request};
+use crate::access::approvals::request::{Listed, Request, RequestedAction};
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::apply::ApplyContext;
 use crate::cluster::recipients::OfflineRecipients;
@@ -107,7 +107,7 @@ pub(crate) fn end_requests<S: State>(
     is_ended: impl Fn(&Request) -> bool,
 ) -> Result<(), StateError> {
     for request in Request::queue(context.state, context.at)?.into_iter().filter(is_ended) {
-        if let Deed::AddRecipient { recipient } = &request.deed {
+        if let RequestedAction::AddRecipient { recipient } = &request.deed {
             drop_waiting_recipients(context, |waiting| waiting == recipient)?;
         }
         store(context, Request { expires_at: Timestamp(0), ..request });
@@ -118,7 +118,7 @@ pub(crate) fn end_requests<S: State>(
 /// Removes `machine` from the requests for `deed`. A request is deleted with its last computer.
 pub(crate) fn strike<S: State>(
     context: &mut ApplyContext<'_, S>,
-    deed: &Deed,
+    deed: &RequestedAction,
     machine: &MachineId,
 ) -> Result<(), StateError> {
     for mut request in Request::open_for(context.state, deed, context.at)? {

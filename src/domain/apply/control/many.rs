@@ -1,6 +1,6 @@
 //! Applies [requests for many keys](crate::access::approvals::many), and their pages.
 
-use super::consent::Wish;
+use super::consent::ControlledAction;
 use crate::access::approvals::many::{
     self, ASKED_PER_ENTRY_MAX, AskMany, ManyRequest, PAGE_KEYS_MAX, RevealMany,
 };
@@ -22,8 +22,8 @@ pub(crate) fn ask<S: State>(context: &mut ApplyContext<'_, S>, asked: &AskMany) 
     check_count("machines", asked.machines.len(), ASKED_PER_ENTRY_MAX)?;
     let policy = crate::policy::in_force(context.state)?;
     asked.check(context.state, &policy, (context.by(), &context.command.source))??;
-    let wish = Wish::of(context, asked.deed(), None)?;
-    let request = wish.ask_for_all(context, &asked.machines, many::lifetime_ms(&policy))?;
+    let action = ControlledAction::of(context, asked.deed(), None)?;
+    let request = action.request_approval_for_all(context, &asked.machines, many::lifetime_ms(&policy))?;
     Ok(Reply::ApprovalAsked(ApprovalAsked { approval: request.id, expires_at: request.expires_at }))
 }
 

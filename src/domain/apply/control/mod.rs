@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `consent` | requesting an approval, granting or rejecting it, and using it |
 //! | `endings` | the events that invalidate a request or an approval |
-//! | `leave` | the daily limit on changes by one person's imports |
+//! | `import_limit` | the daily limit on changes by one person's imports |
 //! | `many` | requests for many keys, and their pages |
 //! | `names` | imported names, OUs and name links that count against that limit |
 //! | `need` | how a key keeps its need for approval |
@@ -13,7 +13,7 @@
 
 pub(super) mod consent;
 pub(super) mod endings;
-pub(super) mod leave;
+pub(super) mod import_limit;
 pub(super) mod many;
 pub(super) mod names;
 pub(super) mod need;
@@ -22,7 +22,7 @@ pub(super) mod users;
 
 use super::{ApplyContext, ApplyError, requests};
 use crate::access::approvals;
-use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::RequestedAction;
 use crate::access::records::control::Control;
 use crate::command::Reply;
 use crate::latest::AddedEvent;
@@ -38,7 +38,7 @@ pub(super) fn switch<S: State>(context: &mut ApplyContext<'_, S>, is_on: bool) -
         return Ok(reply);
     }
     if !is_on {
-        consent::guard(context, Deed::EndControl, None)?;
+        consent::require_approval(context, RequestedAction::EndControl, None)?;
     }
     set(context, is_on)?;
     requests::remember(context, Reply::Noted)

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use super::leave::{Leave, began_at, is_importer, may_change, other_change, waiting_time};
+use super::import_limit::{ChangePermit, began_at, is_importer, may_change, other_change, waiting_time};
 use crate::access::MachineAccess;
-use crate::access::approvals::need::Demands;
+use crate::access::approvals::need::ApprovalPatterns;
 use crate::access::approvals::{self, USER_CHANGES_PER_DAY};
 use crate::access::computer::Computer;
 use crate::access::people::Person;
@@ -50,28 +50,28 @@ impl Naming<'_> {
 /// approval under the matching patterns even while a naming itself awaits approval.
 pub(crate) fn may_name<S: State, const N: usize>(
     context: &mut ApplyContext<'_, S>,
-    rights: &mut Computer,
+    computer: &mut Computer,
     namings: [Naming<'_>; N],
 ) -> Result<[bool; N], StateError> {
     if !is_importer(context) || !approvals::is_on(context.state)? {
         return Ok([true; N]);
     }
-    let targets = namings.map(|naming| naming.targets(&rights.machine));
+    let targets = namings.map(|naming| naming.targets(&computer.machine));
     if targets.iter().all(Option::is_none) {
         return Ok([true; N]);
     }
     let policy = crate::policy::in_force(context.state)?;
-    let demands = Demands::of(&policy);
+    let demands = ApprovalPatterns::of(&policy);
     let matches_per_naming =
         targets.map(|target| target.map(|target| demands.matching(&target)).unwrap_or_default());
     let found = BTreeSet::from_iter(matches_per_naming.iter().flatten().cloned());
-    let what = new_needs(context, &rights.machine, &demands, &found)?;
-    let may = what.map_or(Ok(true), |what| may_change(context, &rights.machine, what))?;
+    let what = new_needs(context, &computer.machine, &demands, &found)?;
+    let may = what.map_or(Ok(true), |what| may_change(context, &computer.machine, what))?;
     // Remember the patterns even if the naming is allowed here: it may still have to wait because it removes the
     // computer from a group.
-    if !found.is_empty() && lookup::machine(context.state, &rights.machine)?.is_some() {
+    if !found.is_empty() && lookup::machine(context.state, &computer.machine)?.is_some() {
         let now = waiting_time(context)?;
-        let (time, kept) = rights.usage.imported_needs.get_or_insert_with(|| (now, Vec::new()));
+        let (time, kept) = computer.usage.imported_needs.get_or_insert_with(|| (now, Vec::new()));
         *time = time.with(now);
         demands.keep(kept, found);
     }
@@ -96,7 +96,7 @@ pub(crate) fn may_give_domain<S: State>(
 pub(super) fn new_needs<S: State>(
     context: &ApplyContext<'_, S>,
     id: &MachineId,
-    demands: &Demands<'_>,
+    demands: &ApprovalPatterns<'_>,
     found: &BTreeSet<String>,
 ) -> Result<Option<String>, StateError> {
     let rows = &*context.state;
@@ -157,7 +157,7 @@ pub(crate) fn may_link<S: State>(
         return Ok(true);
     }
     let (policy, mut needs_approval) = (crate::policy::in_force(context.state)?, false);
-    let (domains, demands) = (&policy.domains, Demands::of(&policy));
+    let (domains, demands) = (&policy.domains, ApprovalPatterns::of(&policy));
     for entry in after.names.iter().filter(|_| demands.names_people()) {
         needs_approval |= !demands.on_user(context.state, &entry.name)?.is_empty();
     }
@@ -173,7 +173,7 @@ pub(crate) fn may_link<S: State>(
     // Either all computers fit into the daily limit, or all are listed in the request.
     let mut change = other_change(format!("only these names are linked: {linked}"));
     change.ended.extend(leaver.cloned());
-    let permits = rows.iter().map(|row| Leave::ask(context, &row.machine, &change, rows.len() as u64));
+    let permits = rows.iter().map(|row| ChangePermit::ask(context, &row.machine, &change, rows.len() as u64));
     let permits = permits.collect::<Result<Vec<_>, _>>()?;
     let may = permits.iter().all(Option::is_some);
     permits.into_iter().flatten().try_for_each(|permit| permit.use_up(context))?;

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::consent;
-use crate::access::approvals::need::{Demands, FormerLinks};
-use crate::access::approvals::request::Deed;
+use crate::access::approvals::need::{ApprovalPatterns, FormerLinks};
+use crate::access::approvals::request::RequestedAction;
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{Assignment, EndCause};
 use crate::access::records::key_past::{FORMER_MACHINES_MAX, KEPT_PATTERNS_MAX, KeyPast};
@@ -29,10 +29,10 @@ pub(crate) fn keep_with_key<S: State>(
         return Ok(());
     }
     let (policy, before) = (crate::policy::in_force(context.state)?, KeyPast::of(context.state, key.id)?);
-    let (demands, rights, mut past) =
-        (Demands::of(&policy), access_of(context, &key.machine)?, before.clone());
-    demands.keep(&mut past.patterns, demands.on_machine(context.state, &rights, key)?);
-    past.was_lost |= rights.life.loss.is_some();
+    let (demands, computer, mut past) =
+        (ApprovalPatterns::of(&policy), access_of(context, &key.machine)?, before.clone());
+    demands.keep(&mut past.patterns, demands.on_machine(context.state, &computer, key)?);
+    past.was_lost |= computer.life.loss.is_some();
     if is_leaving {
         add_machine(&mut past, key);
     }
@@ -65,27 +65,27 @@ fn add_machine(past: &mut KeyPast, key: &KeyRecord) {
 }
 
 /// Stores with the computer the approval patterns of users whose assignments are being dropped. Call this before
-/// `rights` replaces a row that had the assignments `before`.
+/// `computer` replaces a row that had the assignments `before`.
 pub(crate) fn keep_with_machine<S: State>(
     context: &ApplyContext<'_, S>,
-    rights: &mut Computer,
+    computer: &mut Computer,
     before: &[Assignment],
 ) -> Result<(), StateError> {
-    let mut pairs = before.iter().zip(&rights.assignments);
-    if rights.is_level_12
-        || (before.len() <= rights.assignments.len() && pairs.all(|(old, new)| old.user == new.user))
+    let mut pairs = before.iter().zip(&computer.assignments);
+    if computer.is_level_12
+        || (before.len() <= computer.assignments.len() && pairs.all(|(old, new)| old.user == new.user))
     {
         return Ok(());
     }
     let policy = crate::policy::in_force(context.state)?;
-    let demands = Demands::of(&policy);
+    let demands = ApprovalPatterns::of(&policy);
     for old in before.iter().filter(|_| demands.names_people()) {
         let end = old.end.unwrap_or((context.at, EndCause::Removed));
         let is_kept = |new: &Assignment| {
             new.user == old.user && new.end.is_none_or(|(at, _)| at >= end.0 || old.end.is_none())
         };
-        if !rights.assignments.iter().any(is_kept) {
-            keep_user(context, rights, &demands, (&old.user, end))?;
+        if !computer.assignments.iter().any(is_kept) {
+            keep_user(context, computer, &demands, (&old.user, end))?;
         }
     }
     Ok(())
@@ -94,11 +94,11 @@ pub(crate) fn keep_with_machine<S: State>(
 /// Stores with the computer the approval patterns that match `user`, whose assignment has this `end`.
 pub(crate) fn keep_user<S: State>(
     context: &ApplyContext<'_, S>,
-    rights: &mut Computer,
-    demands: &Demands<'_>,
+    computer: &mut Computer,
+    demands: &ApprovalPatterns<'_>,
     (user, end): (&UserName, (Timestamp, EndCause)),
 ) -> Result<(), StateError> {
-    let former = &mut rights.usage.former_users;
+    let former = &mut computer.usage.former_users;
     for pattern in demands.on_user(context.state, user)? {
         former
             .retain(|entry| demands.has(&entry.pattern) && (entry.pattern != pattern || entry.end.0 > end.0));
@@ -117,7 +117,7 @@ pub(crate) fn keep_with_names<'a, S: State>(
     change: impl FnOnce(&mut ApplyContext<'a, S>),
 ) -> Result<(), StateError> {
     let policy = crate::policy::in_force(context.state)?;
-    let demands = Demands::of(&policy);
+    let demands = ApprovalPatterns::of(&policy);
     let mut before = Vec::new();
     if demands.names_people() && !legacy::SIX_SECOND_PERSONS.holds(context.state)? {
         // A new link can also disprove the assumption that the same name in two domains is one person.
@@ -150,7 +150,7 @@ pub(crate) fn forget_links<S: State>(
         marked.extend(FormerLinks::read(context.state, &FormerLinks::row_key(name))?.map(|_| name.clone()));
     }
     if !marked.is_empty() {
-        consent::guard(context, Deed::ForgetLinks { names: marked.clone() }, None)?;
+        consent::require_approval(context, RequestedAction::ForgetLinks { names: marked.clone() }, None)?;
     }
     marked.iter().for_each(|name| FormerLinks::delete(context.state, &FormerLinks::row_key(name)));
     Ok(!marked.is_empty())

@@ -4,7 +4,7 @@
 
 use super::consent::store;
 use super::endings;
-use crate::access::approvals::request::{Deed, Listed, Request};
+use crate::access::approvals::request::{Listed, Request, RequestedAction};
 use crate::access::approvals::request::{REQUESTS_MAX, UserChange};
 use crate::access::credentials::invitations::is_meant;
 use crate::apply::ApplyContext;
@@ -22,7 +22,7 @@ use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 const READ_RECORDS_MAX: u64 = 50_000;
 
 struct EarlierRequest {
-    deed: Deed,
+    deed: RequestedAction,
     machine: Option<MachineId>,
     by: Identity,
     at: Timestamp,
@@ -56,7 +56,9 @@ pub(in crate::apply) fn queue_earlier_requests<S: State>(
         }
     }
     let is_queued = |recipient: &str| {
-        requests.iter().any(|request| request.deed == Deed::AddRecipient { recipient: recipient.to_owned() })
+        requests
+            .iter()
+            .any(|request| request.deed == RequestedAction::AddRecipient { recipient: recipient.to_owned() })
     };
     endings::drop_waiting_recipients(context, |recipient| !is_queued(recipient))?;
     requests.into_iter().for_each(|request| drop(store(context, request)));
@@ -74,11 +76,16 @@ fn read_trail<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<EarlierRequ
         for AuditRecord { by, at, event, .. } in page {
             match event.into_released() {
                 Some(AuditEvent::PurgeRequested { machine }) => {
-                    pending.push(EarlierRequest { deed: Deed::Purge, machine: Some(machine), by, at });
+                    pending.push(EarlierRequest {
+                        deed: RequestedAction::Purge,
+                        machine: Some(machine),
+                        by,
+                        at,
+                    });
                 }
                 Some(AuditEvent::RecipientRequested { recipient }) => {
                     pending.push(EarlierRequest {
-                        deed: Deed::AddRecipient { recipient },
+                        deed: RequestedAction::AddRecipient { recipient },
                         machine: None,
                         by,
                         at,
@@ -101,7 +108,7 @@ fn read_trail<S: State>(context: &ApplyContext<'_, S>) -> Result<Vec<EarlierRequ
 }
 
 fn still_waits<S: State>(context: &ApplyContext<'_, S>, asked: &EarlierRequest) -> Result<bool, StateError> {
-    if let Deed::AddRecipient { recipient } = &asked.deed {
+    if let RequestedAction::AddRecipient { recipient } = &asked.deed {
         let OfflineRecipients(recipients) = OfflineRecipients::read(context.state, context.at)?;
         return Ok(recipients.iter().any(|entry| {
             entry.recipient == *recipient && entry.since == asked.at && entry.waits_until().is_some()

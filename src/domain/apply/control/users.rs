@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::leave::{Leave, deed_of, is_importer, waiting_time};
+use super::import_limit::{ChangePermit, deed_of, is_importer, waiting_time};
 use super::names::new_needs;
 use crate::access::MachineAccess;
 use crate::access::approvals;
-use crate::access::approvals::need::Demands;
+use crate::access::approvals::need::ApprovalPatterns;
 use crate::access::approvals::request::UserChange;
-use crate::access::approvals::request::{Deed, Listed};
+use crate::access::approvals::request::{Listed, RequestedAction};
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment};
 use crate::access::records::drives::ClosedKey;
@@ -47,9 +47,9 @@ impl UsersBefore {
     /// `None` up to feature level 12, which neither limits nor audits imported users.
     pub fn of<S: State>(
         context: &ApplyContext<'_, S>,
-        rights: &Computer,
+        computer: &Computer,
     ) -> Result<Option<Self>, StateError> {
-        if rights.is_level_12 {
+        if computer.is_level_12 {
             return Ok(None);
         }
         // One import may add the users of a computer row by row. That does not count as changing existing users.
@@ -58,71 +58,71 @@ impl UsersBefore {
                 && context.at.0 < assignment.rights_from.0.saturating_add(DAY_MS)
         };
         let is_on = approvals::is_on(context.state)?;
-        let rows = is_on.then(|| Box::new((rights.released.clone(), rights.usage.clone())));
+        let rows = is_on.then(|| Box::new((computer.released.clone(), computer.usage.clone())));
         Ok(Some(Self {
-            users: users_of(rights),
-            counts_all_changes: is_on && !rights.current().all(is_from_this_import),
+            users: users_of(computer),
+            counts_all_changes: is_on && !computer.current().all(is_from_this_import),
             rows,
         }))
     }
 
-    /// Accepts the change of users in `rights`, or rolls it back if it has to wait for approval. Returns whether it was
+    /// Accepts the change of users in `computer`, or rolls it back if it has to wait for approval. Returns whether it was
     /// accepted.
     pub fn settle<S: State>(
         self,
         context: &mut ApplyContext<'_, S>,
-        rights: &mut Computer,
+        computer: &mut Computer,
     ) -> Result<bool, StateError> {
-        rights.end_lapsed(context.at);
-        let after = users_of(rights);
+        computer.end_expired(context.at);
+        let after = users_of(computer);
         let mut change =
             UserChange { added: &after - &self.users, ended: &self.users - &after, ..UserChange::default() };
         let before =
             self.rows.as_ref().filter(|_| self.counts_all_changes && change.count() == 0).map(|rows| &rows.0);
-        let closed = before.map(|before| newly_closed(context, rights, before)).transpose()?;
+        let closed = before.map(|before| newly_closed(context, computer, before)).transpose()?;
         let (new_keys, old_keys): (Vec<_>, _) =
             closed.into_iter().flatten().partition(|key| key.position == context.position);
         change.other.extend(old_keys.iter().map(|key| format!("key {} goes to an earlier owner", key.id)));
         // Even a user whose assignment ends at once, such as an earlier owner, can make the existing keys require
         // approval.
-        let needs = self.needs_by_new_users(context, rights)?;
+        let needs = self.needs_by_new_users(context, computer)?;
         change.other.extend(needs.clone().filter(|_| change.count() == 0));
         let ended = change.ended.clone();
-        let is_allowed = self.allow(context, &rights.machine, change, needs.is_some())?;
+        let is_allowed = self.allow(context, &computer.machine, change, needs.is_some())?;
         if let Some((access, usage)) = self.rows.filter(|_| !is_allowed).map(|rows| *rows) {
             let MachineAccess { assignments, imports, closed_keys, new_volume_at, system_volume, .. } =
                 access;
-            rights.released = MachineAccess {
+            computer.released = MachineAccess {
                 assignments,
                 imports,
                 closed_keys,
                 new_volume_at,
                 system_volume,
-                ..rights.released.clone()
+                ..computer.released.clone()
             };
-            rights.usage = Usage { imported_needs: rights.usage.imported_needs.take(), ..usage };
+            computer.usage = Usage { imported_needs: computer.usage.imported_needs.take(), ..usage };
             // The key in this row belongs to that earlier owner, even though the change of users was rolled back.
-            rights.closed_keys.extend(new_keys.iter().map(|key| ClosedKey {
+            computer.closed_keys.extend(new_keys.iter().map(|key| ClosedKey {
                 key_id: key.id,
                 at: Timestamp(0),
                 by_import: true,
             }));
         }
         for user in ended {
-            let earlier = rights.usage.waiting_ends.remove(&user);
+            let earlier = computer.usage.waiting_ends.remove(&user);
             if !is_allowed {
                 let time = waiting_time(context)?;
-                rights.usage.waiting_ends.insert(user, earlier.map_or(time, |earlier| earlier.with(time)));
+                computer.usage.waiting_ends.insert(user, earlier.map_or(time, |earlier| earlier.with(time)));
             }
         }
         Ok(is_allowed)
     }
 
-    /// Like [`new_needs`], for the approval patterns that match the newly assigned users in `rights`.
+    /// Like [`new_needs`], for the approval patterns that match the newly assigned users in `computer`.
     fn needs_by_new_users<S: State>(
         &self,
         context: &ApplyContext<'_, S>,
-        rights: &Computer,
+        computer: &Computer,
     ) -> Result<Option<String>, StateError> {
         let Some((before, _)) = self.rows.as_deref() else { return Ok(None) };
         let is_new = |assignment: &&Assignment| {
@@ -133,16 +133,16 @@ impl UsersBefore {
                     .any(|old| (&old.user, old.end) == (&assignment.user, assignment.end))
         };
         let users =
-            Vec::from_iter(rights.assignments.iter().filter(is_new).map(|assignment| &assignment.user));
+            Vec::from_iter(computer.assignments.iter().filter(is_new).map(|assignment| &assignment.user));
         if users.is_empty() {
             return Ok(None);
         }
         let policy = crate::policy::in_force(context.state)?;
-        let (demands, mut found) = (Demands::of(&policy), BTreeSet::new());
+        let (demands, mut found) = (ApprovalPatterns::of(&policy), BTreeSet::new());
         for user in users.into_iter().filter(|_| !demands.is_empty()) {
             found.extend(demands.on_user(context.state, user)?);
         }
-        new_needs(context, &rights.machine, &demands, &found)
+        new_needs(context, &computer.machine, &demands, &found)
     }
 
     /// Whether the caller may end all assignments by retiring the computer.
@@ -165,11 +165,11 @@ impl UsersBefore {
             return Ok(true);
         }
         if self.counts_all_changes || adds_need {
-            let Some(leave) = Leave::ask(context, machine, &users, 1)? else { return Ok(false) };
-            leave.use_up(context)?;
+            let Some(permit) = ChangePermit::ask(context, machine, &users, 1)? else { return Ok(false) };
+            permit.use_up(context)?;
         }
         // An undo writes its own audit records.
-        if deed_of(context) == Deed::ImportUsers && users.other.is_empty() {
+        if deed_of(context) == RequestedAction::ImportUsers && users.other.is_empty() {
             context.imported.changed.push(Listed { machine: machine.clone(), users });
         }
         Ok(true)
@@ -190,7 +190,7 @@ pub(crate) fn note_user_of_key<S: State>(
     let mut past = KeyPast::of(context.state, key.id)?;
     if is_new {
         let policy = crate::policy::in_force(context.state)?;
-        let demands = Demands::of(&policy);
+        let demands = ApprovalPatterns::of(&policy);
         demands.keep(&mut past.patterns, demands.on_user(context.state, user)?);
     }
     if std::mem::replace(&mut past.user_waits_since, is_new.then_some(context.at)).is_some() || is_new {
@@ -237,6 +237,6 @@ fn newly_closed<S: State>(
     ids.filter_map(|id| lookup::key(context.state, id).transpose()).collect()
 }
 
-fn users_of(rights: &Computer) -> BTreeSet<UserName> {
-    rights.current().map(|assignment| assignment.user.clone()).collect()
+fn users_of(computer: &Computer) -> BTreeSet<UserName> {
+    computer.current().map(|assignment| assignment.user.clone()).collect()
 }

@@ -52,7 +52,7 @@ pub(crate) fn reserve_slot<S: State>(
                 return Ok(true);
             }
             batch::flush(context, id)?;
-            free_slot(context, &mut keys)?;
+            archive_if_due(context, &mut keys)?;
             KEYS_PER_MACHINE_MAX - keys.len()
         }
     };
@@ -66,7 +66,7 @@ pub(crate) fn reserve_slot<S: State>(
 
 /// Archives old keys if that is due, and returns whether one more key fits. `keys` are the unarchived keys of one
 /// computer, and are updated.
-pub(crate) fn free_slot<S: State>(
+pub(crate) fn archive_if_due<S: State>(
     context: &mut ApplyContext<'_, S>,
     keys: &mut Vec<MachineKey>,
 ) -> Result<bool, StateError> {

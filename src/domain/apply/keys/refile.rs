@@ -18,7 +18,7 @@ use crate::keys::sources::{KeySources, Withdrawal};
 use crate::keys::{KeyHistory, KeyOrigin, KeyRecord, KeyState, MachineKey, OlderKey};
 use crate::legacy;
 use crate::reports::lookup;
-use crate::salvage::LASTING;
+use crate::salvage::HELD_INDEFINITELY;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row, State, StateError};
@@ -71,7 +71,7 @@ pub(crate) fn for_each<T>(
 }
 
 /// Moves a key to the place `to`, and returns the moved key. The id in `to` must be the key's own, or unused.
-pub(crate) fn to_place<S: State>(
+pub(crate) fn move_to_place<S: State>(
     context: &mut ApplyContext<'_, S>,
     key: &KeyRecord,
     to: KeyPlace,
@@ -99,7 +99,7 @@ pub(crate) fn place_under_free_id<S: State>(
 }
 
 /// Frees the id of `holder`, and gives it to `rival` if there is one. Returns the holder under its new id.
-pub(crate) fn displace<S: State>(
+pub(crate) fn free_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     holder: &KeyRecord,
     rival: Option<&KeyRecord>,
@@ -122,7 +122,7 @@ fn move_key<S: State>(
     let is_same_machine = old.machine == new.machine;
     if !is_same_machine {
         need::keep_with_key(context, old, true)?;
-        freed_names::take_key(context, &new.machine)?;
+        freed_names::note_key_of_unknown_origin(context, &new.machine)?;
     }
     edit_id(context, &old.machine, |access| {
         if is_same_machine { access.rename_key(old.id, new.id) } else { access.forget_proofs_of(old.id) }
@@ -307,7 +307,7 @@ pub(crate) fn change_state<S: State>(
     let sources = KeySources::read(context.state, key_id)?;
     // An officer's withdrawal ends a hold against purging, so it is audited even if the key was already withdrawn.
     let is_officer_confirming = withdrawal == Some(Withdrawal::ByOfficer)
-        && (holds::lift(context, key_id)? == Some(LASTING) || sources.withdrawal != withdrawal)
+        && (holds::lift(context, key_id)? == Some(HELD_INDEFINITELY) || sources.withdrawal != withdrawal)
         && !legacy::PURGE_TAKES_ANY_KEY.holds(context.state)?;
     context.state.put(&KeySources { withdrawal, ..sources });
     if state == key.state && !is_officer_confirming {
@@ -317,7 +317,7 @@ pub(crate) fn change_state<S: State>(
         need::keep_with_key(context, &key, false)?;
     }
     if key.state.is_disputed_or_withdrawn() && !state.is_disputed_or_withdrawn() {
-        freed_names::take_key(context, &key.machine)?;
+        freed_names::note_key_of_unknown_origin(context, &key.machine)?;
     }
     if state == KeyState::Active {
         context.state.delete::<KeyHistory>(&key_id.row_key());

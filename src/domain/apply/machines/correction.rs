@@ -52,7 +52,7 @@ pub(crate) fn apply<S: State>(
             })?;
         }
         Correction::Lose { machine, reason, at } => {
-            change_machine(context, machine, |context, edit| life::lose(context, edit, reason, *at))?
+            change_machine(context, machine, |context, edit| life::mark_lost(context, edit, reason, *at))?
         }
         Correction::Reactivate { machine } => change_machine(context, machine, life::reactivate)?,
         Correction::Rotate { machine } => rotate(context, &known_machine(context, machine)?)?,
@@ -116,7 +116,7 @@ fn change_key<S: State>(
     let key = stored_key(context, id)?;
     let machine = key.machine.clone();
     change(context, key)?;
-    Ok(freed_names::settle(context, &machine)?)
+    Ok(freed_names::end_doubt_if_resolved(context, &machine)?)
 }
 
 fn rename<S: State>(
@@ -155,7 +155,7 @@ fn move_key<S: State>(
     to: &MachineId,
 ) -> Result<(), ApplyError> {
     to.check_is_one()?;
-    let machine = machine::addressed(context, to, "")?;
+    let machine = machine::resolve_and_note(context, to, "")?;
     if machine == key.machine {
         return Ok(());
     }
@@ -170,8 +170,8 @@ fn move_key<S: State>(
         copies.extend((is_rival && candidate.key.state == KeyState::Disputed).then_some(candidate.key));
     }
     let volume = copies.first().unwrap_or(key).volume.clone();
-    let moved = refile::to_place(context, key, KeyPlace { key_id: key.id, machine, volume })?;
-    imports::vouch(context, &moved)?;
+    let moved = refile::move_to_place(context, key, KeyPlace { key_id: key.id, machine, volume })?;
+    imports::confirm_by_officer(context, &moved)?;
     for copy in copies {
         edit_id(context, &moved.machine, |access| access.copy_proofs(&copy, moved.id))?;
         refile::change_state(
@@ -191,7 +191,7 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
     }
     if let Some(id) = KeySources::read(context.state, key.id)?.stands_for {
         if let Some(holder) = lookup::key(context.state, id)? {
-            let loser = refile::displace(context, &holder, Some(&key))?;
+            let loser = refile::free_id(context, &holder, Some(&key))?;
             refile::change_state(
                 context,
                 loser.id,
@@ -199,11 +199,11 @@ fn restore<S: State>(context: &mut ApplyContext<'_, S>, mut key: KeyRecord) -> R
                 "another key of its id is restored",
             )?;
         } else {
-            refile::to_place(context, &key, KeyPlace { key_id: id, ..key.place() })?;
+            refile::move_to_place(context, &key, KeyPlace { key_id: id, ..key.place() })?;
         }
         key = stored_key(context, id)?;
     }
-    imports::vouch(context, &key)?;
+    imports::confirm_by_officer(context, &key)?;
     holds::note_filed(context, &key)?;
     let now = context.at;
     edit(context, &known_machine(context, &key.machine)?, |access| {
@@ -219,7 +219,7 @@ fn restore_withheld<S: State>(context: &mut ApplyContext<'_, S>, key: KeyRecord)
     let mut edit = AccessEdit::without_caller(context, &known_machine(context, &key.machine)?)?;
     let was_in_doubt = edit.access.usage.renames.accept(key.id, context.at);
     let (key_id, machine, state) = (key.id, key.machine.clone(), key.state);
-    let was_held = holds::is_lasting(context.state, key_id)?;
+    let was_held = holds::has_permanent_hold(context.state, key_id)?;
     if edit.access.release_if_without_sender(key_id) || was_in_doubt || was_held {
         let reason = String::from(match edit.access.withheld.contains(&key_id) {
             true => "its place is accepted, but it stays withheld until its device is trusted",

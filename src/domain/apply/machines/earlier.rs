@@ -39,7 +39,7 @@ pub(super) fn import_machine<S: State>(
 ) -> Result<ImportOutcome, StateError> {
     let existing = lookup::machine(context.state, id)?;
     let (has_new_details, is_new) = (inventory::describe(context, id, imported)?, existing.is_none());
-    let mut machine = machine::known_or_new(context, existing, id, context.at)?;
+    let mut machine = machine::existing_or_new(context, existing, id, context.at)?;
     let users_before = machine.users.len();
     for user in imported.users.iter().rev() {
         if machine.users.len() < USERS_PER_MACHINE_MAX && !machine.users.contains(user) {

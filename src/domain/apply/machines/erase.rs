@@ -3,7 +3,7 @@
 use super::{holds, labels, machine, review};
 use crate::access::MachineAccess;
 use crate::access::approvals;
-use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::RequestedAction;
 use crate::access::approvals::request::purge_asked_by;
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
 use crate::access::computer::Computer;
@@ -12,7 +12,7 @@ use crate::access::names::{MachineName, reported_names};
 use crate::access::people::{Person, UserNames};
 use crate::access::records::releases;
 use crate::apply::access::{AccessEdit, edit, enrolment, indexed_users, people};
-use crate::apply::control::consent::{self, Wish};
+use crate::apply::control::consent::{self, ControlledAction};
 use crate::apply::control::endings;
 use crate::apply::keys::{copies, refile};
 use crate::apply::{ApplyContext, ApplyError, compliance};
@@ -58,10 +58,10 @@ pub(crate) fn purge<S: State>(
     let legacy_requester = life.purge_asked_by(context.at).filter(|_| has_legacy_approvals).cloned();
     if life.purge_asked_by(context.at).is_none() {
         // Any earlier request has expired, or the computer has received a key or been in use since it was made.
-        endings::strike(context, &Deed::Purge, id)?;
+        endings::strike(context, &RequestedAction::Purge, id)?;
     }
-    let wish = Wish::of(context, Deed::Purge, Some(id))?;
-    let consent = wish.consent(context)?;
+    let action = ControlledAction::of(context, RequestedAction::Purge, Some(id))?;
+    let consent = action.consent(context)?;
     let requester = consent.as_ref().map(|consent| consent.first().clone());
     if let Some(requester) =
         requester.or(legacy_requester.filter(|requester| by.is_second_to(&requester.person())))
@@ -79,7 +79,7 @@ pub(crate) fn purge<S: State>(
         context.audit(AuditEvent::PurgeRequested { machine: id.clone() });
     }
     if !has_legacy_approvals {
-        consent::ask_as_released(context, wish)?;
+        consent::request_mandatory_approval(context, action)?;
     }
     Ok(Reply::Corrected)
 }
@@ -93,7 +93,7 @@ fn hand_over_ids<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineI
                 .filter(|rival| rival.state == KeyState::Disputed && rival.machine != *machine)
             {
                 // The rival stays disputed, because nobody has confirmed that it is correct.
-                refile::displace(context, &key, Some(&rival))?;
+                refile::free_id(context, &key, Some(&rival))?;
                 break;
             }
         }
@@ -155,7 +155,7 @@ pub(crate) fn forget_description<S: State>(
         context.state.delete::<MachineName>(&row.key());
     }
     (access.names, access.serial, access.former_ids) = (Vec::new(), None, Vec::new());
-    access.move_to("", &*crate::policy::in_force(context.state)?);
+    access.move_to_unit("", &*crate::policy::in_force(context.state)?);
     context.state.delete::<InventoryRecord>(&id.row_key());
     Ok(())
 }
@@ -184,9 +184,9 @@ pub(crate) fn forget<S: State>(
         }
     }
     crate::apply::access::invitations::end_self_service(context, &names)?;
-    person
-        .iter()
-        .try_for_each(|person| crate::apply::access::leavers::end_stopped_access(context, person, &names))?;
+    person.iter().try_for_each(|person| {
+        crate::apply::access::leavers::revoke_blocked_access(context, person, &names)
+    })?;
     person.map(|person| people::delete(context, person)).transpose()?;
     Ok(Reply::Corrected)
 }

@@ -28,30 +28,30 @@ pub(super) fn begin_move<S: State>(
     (from, into): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
     let now = context.at;
-    let prepare_record = |rows: &S, rights: &mut Computer, other: &MachineId| {
+    let prepare_record = |rows: &S, computer: &mut Computer, other: &MachineId| {
         // Reopen a reviewed doubt if this move involves its names: an officer may repeat the rename although the record
         // now belongs to the other computer with that name, and an outdated source may reverse the rename.
         if !from.has_host_of(into) {
-            for lost in &mut rights.usage.renames.lost {
-                let has_had_name = rights
+            for lost in &mut computer.usage.renames.lost {
+                let has_had_name = computer
                     .released
                     .former_ids
                     .iter()
                     .chain([from, into])
                     .any(|id| id.has_host_of(&lost.from));
-                lost.is_sorted &=
+                lost.is_reviewed &=
                     !(has_had_name && (lost.to.has_host_of(other) || lost.from.has_host_of(other)));
             }
         }
-        note_names(rows, rights, now)
+        note_names(rows, computer, now)
     };
-    change(context, from, |rows, rights| prepare_record(rows, rights, into))?;
+    change(context, from, |rows, computer| prepare_record(rows, computer, into))?;
     if lookup::access(context.state, into)?.is_some_and(|access| access.absorbing.as_ref() == Some(from)) {
         return Ok(());
     }
-    change(context, into, |rows, rights| {
-        rights.usage.renames.joined_at = Some(now);
-        prepare_record(rows, rights, from)
+    change(context, into, |rows, computer| {
+        computer.usage.renames.joined_at = Some(now);
+        prepare_record(rows, computer, from)
     })
 }
 
@@ -62,9 +62,9 @@ pub(crate) fn share_doubt<S: State>(
     (from, into): (&MachineId, &MachineId),
 ) -> Result<(), StateError> {
     let from_record = access_of(context, from)?;
-    change(context, into, |rows, rights| {
-        if !from_record.is_in_time_for(rows, into)? {
-            rights.usage.renames.share_doubt_of(&from_record.usage.renames);
+    change(context, into, |rows, computer| {
+        if !from_record.rename_would_end_doubt(rows, into)? {
+            computer.usage.renames.share_doubt_of(&from_record.usage.renames);
         }
         Ok(())
     })
@@ -76,15 +76,16 @@ pub(super) fn note_repeat<S: State>(
     context: &mut ApplyContext<'_, S>,
     (from, into): (&MachineId, &MachineId),
 ) -> Result<bool, StateError> {
-    let (now, is_in_time) = (context.at, access_of(context, from)?.is_in_time_for(context.state, into)?);
+    let (now, is_in_time) =
+        (context.at, access_of(context, from)?.rename_would_end_doubt(context.state, into)?);
     if is_in_time {
-        change(context, from, |_, rights| {
-            rights
+        change(context, from, |_, computer| {
+            computer
                 .usage
                 .renames
                 .lost
                 .iter_mut()
-                .filter(|lost| !lost.is_sorted)
+                .filter(|lost| !lost.is_reviewed)
                 .for_each(|lost| lost.at = now);
             Ok(())
         })?;
@@ -94,13 +95,13 @@ pub(super) fn note_repeat<S: State>(
 
 /// Records that `machine` has a key whose escrow time does not show which computer it belongs to: the key comes from
 /// another record, or the import that first brought it is undone.
-pub(crate) fn take_key<S: State>(
+pub(crate) fn note_key_of_unknown_origin<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
 ) -> Result<(), StateError> {
     let now = context.at;
-    change(context, machine, |_, rights| {
-        rights.usage.renames.joined_at = Some(now);
+    change(context, machine, |_, computer| {
+        computer.usage.renames.joined_at = Some(now);
         Ok(())
     })
 }
@@ -111,15 +112,15 @@ pub(crate) fn release<S: State>(
     machine: &MachineId,
 ) -> Result<(), StateError> {
     let now = context.at;
-    change(context, machine, |rows, rights| {
-        let has_others = names_in_use(rows, rights)?.iter().any(|id| id != machine);
-        if has_others { note_names(rows, rights, now) } else { Ok(()) }
+    change(context, machine, |rows, computer| {
+        let has_others = names_in_use(rows, computer)?.iter().any(|id| id != machine);
+        if has_others { note_names(rows, computer, now) } else { Ok(()) }
     })
 }
 
 /// Ends the doubt about `machine` in one of two cases: its lost renames were repeated in time, or an officer's review
 /// is complete, which means that the record has one name and each of its keys is accepted or withdrawn.
-pub(crate) fn settle<S: State>(
+pub(crate) fn end_doubt_if_resolved<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
 ) -> Result<(), StateError> {
@@ -129,20 +130,24 @@ pub(crate) fn settle<S: State>(
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&machine.row_key())?)?;
     let (names, domains) =
         (names_in_use(context.state, &edit.access)?, crate::policy::in_force(context.state)?.domains.clone());
-    let is_in_time = edit.access.is_in_time_for(context.state, machine)?;
+    let is_in_time = edit.access.rename_would_end_doubt(context.state, machine)?;
     let Computer { released: access, usage: Usage { renames, .. }, .. } = &mut edit.access;
     // Read one key more than can be accepted, so that a record with too many keys stays in doubt until some are moved.
     let mut unaccepted = first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX + 1)?;
     unaccepted.retain(|key| !renames.accepted.contains(&key.id));
-    if is_in_time && !renames.open().any(|lost| names.iter().any(|id| is_same_id(&domains, id, &lost.from))) {
+    if is_in_time
+        && !renames
+            .unreviewed_renames()
+            .any(|lost| names.iter().any(|id| is_same_id(&domains, id, &lost.from)))
+    {
         renames.guesses.iter_mut().filter(|guess| guess.casts_doubt()).for_each(Guess::close);
-        renames.lost.retain(|lost| lost.is_sorted);
+        renames.lost.retain(|lost| lost.is_reviewed);
     } else if names.iter().all(|id| id.has_host_of(machine))
         && unaccepted.iter().all(|key| key.state == KeyState::Withdrawn)
     {
-        renames.lost.iter_mut().for_each(|lost| (lost.is_sorted, lost.is_of_guess) = (true, false));
+        renames.lost.iter_mut().for_each(|lost| (lost.is_reviewed, lost.is_of_guess) = (true, false));
         renames.guesses.iter_mut().for_each(Guess::close);
-        (renames.sorted_at, renames.unsorted) =
+        (renames.reviewed_at, renames.unreviewed) =
             (Some(context.at), unaccepted.iter().map(|key| key.id).collect());
         for id in access.former_ids.iter().chain(&access.serial).filter(|id| !id.has_host_of(machine)) {
             labels::free_id(context, machine, id);
@@ -155,24 +160,29 @@ pub(crate) fn settle<S: State>(
 }
 
 /// Stores a [`NameUse`] for each current name of the computer, from which a later salvage judges a lost rename.
-fn note_names<R: Rows>(rows: &R, rights: &mut Computer, at: Timestamp) -> Result<(), StateError> {
-    let MachineRecord { first_seen, .. } = rows.required(&rights.machine.row_key())?;
-    let last = rights.arrivals(rows)?.into_iter().max();
-    for id in names_in_use(rows, rights)? {
+fn note_names<R: Rows>(rows: &R, computer: &mut Computer, at: Timestamp) -> Result<(), StateError> {
+    let MachineRecord { first_seen, .. } = rows.required(&computer.machine.row_key())?;
+    let last = computer.arrivals(rows)?.into_iter().max();
+    for id in names_in_use(rows, computer)? {
         // What the other record had before a merge did not arrive under this id, so only later arrivals count.
-        let noted_at =
-            rights.usage.renames.uses.get(&id).filter(|_| id != rights.machine).map(|name_use| name_use.at);
+        let noted_at = computer
+            .usage
+            .renames
+            .uses
+            .get(&id)
+            .filter(|_| id != computer.machine)
+            .map(|name_use| name_use.at);
         let last_arrival = last.filter(|_| last > noted_at).unwrap_or_default();
-        rights.usage.renames.note_use(id, NameUse { at, first_seen, last_arrival });
+        computer.usage.renames.note_use(id, NameUse { at, first_seen, last_arrival });
     }
     Ok(())
 }
 
 /// The current and former ids that still resolve to the computer, except source ids.
-fn names_in_use<R: Rows>(rows: &R, rights: &Computer) -> Result<Vec<MachineId>, StateError> {
+fn names_in_use<R: Rows>(rows: &R, computer: &Computer) -> Result<Vec<MachineId>, StateError> {
     let mut names = Vec::new();
-    for id in [&rights.machine].into_iter().chain(&rights.former_ids).filter(|id| !id.is_source_id()) {
-        names.extend((resolve(rows, id, "")?.id() == rights.machine).then(|| id.clone()));
+    for id in [&computer.machine].into_iter().chain(&computer.former_ids).filter(|id| !id.is_source_id()) {
+        names.extend((resolve(rows, id, "")?.id() == computer.machine).then(|| id.clone()));
     }
     Ok(names)
 }

@@ -3,7 +3,7 @@
 //! A *guess* is a conclusion from imports that two names mean the same computer. For example, a key of PC-1 is imported
 //! again under PC-2, so PC-1 is renamed. If either import is undone, the record may hold two computers.
 
-use super::freed_names::{change, settle};
+use super::freed_names::{change, end_doubt_if_resolved};
 use super::labels;
 use crate::access::computer::Computer;
 use crate::access::matching::sources::renames_of;
@@ -11,10 +11,10 @@ use crate::access::names::is_same_id;
 use crate::access::names::{MachineName, domain_of, is_same_domain, resolve};
 use crate::access::records::guesses::{Evidence, Guess, just_before};
 use crate::access::records::key_past::KeyPast;
-use crate::access::records::renames::{FREED_NAMES_MAX, Renames};
-use crate::access::records::witnesses::{Witnesses, witnesses_of_id};
+use crate::access::records::renames::{LOST_RENAMES_MAX, Renames};
+use crate::access::records::witnesses::{SupportingImports, imports_supporting_id};
 use crate::apply::access::access_of;
-use crate::apply::control::leave::may_change;
+use crate::apply::control::import_limit::may_change;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{ImportLog, KeySources};
@@ -49,7 +49,7 @@ fn prepare_guess<S: State>(
     context: &ApplyContext<'_, S>,
     (from, to): (&MachineId, &MachineId),
     evidence: Evidence,
-) -> Result<(Guess, Witnesses), StateError> {
+) -> Result<(Guess, SupportingImports), StateError> {
     let (rows, old) = (&*context.state, access_of(context, from)?);
     let other_imports = old.imports.iter().filter(|row| Some(row.import) != context.import);
     let until = just_before(lookup::machine(rows, to)?.map_or(context.at, |record| record.first_seen));
@@ -57,10 +57,10 @@ fn prepare_guess<S: State>(
     let (placed_by, id_imports) = match &evidence {
         Evidence::Key(id) => {
             let past = KeyPast::of(rows, *id)?;
-            let placed_by = old.witnesses_of(rows, &rows.required(&id.row_key())?)?;
-            (placed_by, past.joined.map(|joined| witnesses_of_id(&old.usage, &joined.source)))
+            let placed_by = old.imports_supporting_key(rows, &rows.required(&id.row_key())?)?;
+            (placed_by, past.joined.map(|joined| imports_supporting_id(&old.usage, &joined.source)))
         }
-        Evidence::Id(id) => (witnesses_of_id(&old.usage, id), None),
+        Evidence::Id(id) => (imports_supporting_id(&old.usage, id), None),
         Evidence::Row => Default::default(),
     };
     let mut guess = Guess {
@@ -68,9 +68,9 @@ fn prepare_guess<S: State>(
         named_at: other_imports.map(|row| row.at).max().unwrap_or_default(),
         // Keys and users from another record keep their old timestamps, so after such a merge no time counts as safe.
         alone_until: if joined_at > Some(until) { Timestamp(0) } else { until },
-        used_by: Witnesses::default(),
+        used_by: SupportingImports::default(),
         placed_by,
-        ..Guess::of_label((from, to), Witnesses::of(context.import), context.at)
+        ..Guess::of_label((from, to), SupportingImports::of(context.import), context.at)
     };
     let (from_domain, to_domain) = (domain_of(rows, from)?, domain_of(rows, to)?);
     let domains_match = from_domain.is_empty()
@@ -90,8 +90,8 @@ pub(super) fn note<S: State>(
     machine: &MachineId,
     guess: Guess,
 ) -> Result<(), StateError> {
-    change(context, machine, |_, rights| {
-        rights.usage.renames.note_guess(guess);
+    change(context, machine, |_, computer| {
+        computer.usage.renames.note_guess(guess);
         Ok(())
     })
 }
@@ -107,8 +107,8 @@ pub(super) fn use_label<S: State>(
         return Ok(());
     }
     let import = context.import;
-    change(context, machine, |_, rights| {
-        rights.usage.renames.use_label(name, import);
+    change(context, machine, |_, computer| {
+        computer.usage.renames.use_label(name, import);
         Ok(())
     })
 }
@@ -117,11 +117,11 @@ pub(super) fn use_label<S: State>(
 pub(super) fn use_id<S: State>(
     context: &mut ApplyContext<'_, S>,
     (machine, id): (&MachineId, &MachineId),
-    id_imports: Witnesses,
+    id_imports: SupportingImports,
     import: Option<RequestId>,
 ) -> Result<(), StateError> {
-    change(context, machine, |rows, rights| {
-        let renames = &mut rights.usage.renames;
+    change(context, machine, |rows, computer| {
+        let renames = &mut computer.usage.renames;
         if let (None, Some(first)) = (renames.guess_of_label(id), id_imports.all().first()) {
             let at = rows.row::<ImportLog>(&first.row_key())?.map_or(Timestamp(0), |log| log.began_at);
             renames.note_guess(Guess::of_label((machine, id), id_imports, at));
@@ -140,8 +140,9 @@ pub(super) fn confirm<S: State>(
     is_confirmed: impl Fn(&Guess) -> bool,
 ) -> Result<(), StateError> {
     let guesses = renames_of(context.state, machine)?.guesses;
-    let adds_support =
-        |import: &RequestId| guesses.iter().any(|guess| is_confirmed(guess) && guess.said_by.lack(*import));
+    let adds_support = |import: &RequestId| {
+        guesses.iter().any(|guess| is_confirmed(guess) && guess.said_by.would_add(*import))
+    };
     let Some(import) = context.import.filter(adds_support) else { return Ok(()) };
     revise(context, machine, |guesses| {
         guesses.iter_mut().filter(|guess| is_confirmed(guess)).for_each(|guess| guess.said_by.add(import))
@@ -170,10 +171,10 @@ pub(super) fn undo<S: State>(
     };
     revise(context, machine, |guesses| {
         for guess in guesses {
-            guess.said_by.strike(import);
-            guess.placed_by.strike(import);
+            guess.said_by.remove(import);
+            guess.placed_by.remove(import);
             if is_use_gone {
-                guess.used_by.strike(import);
+                guess.used_by.remove(import);
             }
         }
     })
@@ -187,12 +188,16 @@ fn may_have_key_of<S: State>(
     machine: &MachineId,
     since: Timestamp,
 ) -> Result<bool, StateError> {
-    let rights = access_of(context, machine)?;
+    let computer = access_of(context, machine)?;
     for key in first_keys_of(context.state, machine, KEYS_PER_MACHINE_MAX)? {
         if key.escrowed_at > since
             && key.state != KeyState::Withdrawn
-            && rights.rests_on_imports(&key)
-            && rights.witnesses_of(context.state, &key)?.all().iter().all(|supporter| *supporter == import)
+            && computer.rests_on_imports(&key)
+            && computer
+                .imports_supporting_key(context.state, &key)?
+                .all()
+                .iter()
+                .all(|supporter| *supporter == import)
         {
             return Ok(true);
         }
@@ -218,7 +223,7 @@ pub(crate) fn note_moved<S: State>(
         guesses
             .iter_mut()
             .filter(is_reversed)
-            .for_each(|guess| (guess.said_by, guess.was_reversed) = (Witnesses::GONE, true))
+            .for_each(|guess| (guess.said_by, guess.was_reversed) = (SupportingImports::ALL_UNDONE, true))
     })
 }
 
@@ -230,37 +235,45 @@ fn revise<S: State>(
     edit: impl FnOnce(&mut [Guess]),
 ) -> Result<(), StateError> {
     let before = renames_of(context.state, machine)?;
-    change(context, machine, |rows, rights| {
-        let mut guesses = std::mem::take(&mut rights.usage.renames.guesses);
+    change(context, machine, |rows, computer| {
+        let mut guesses = std::mem::take(&mut computer.usage.renames.guesses);
         edit(&mut guesses);
         for guess in guesses.iter_mut().filter(|guess| guess.is_refuted()) {
-            if rights.is_reported(guess) {
+            if computer.is_confirmed_by_device(guess) {
                 guess.close();
-            } else if guess.placed_by.are_gone() && was_only_a_name(rows, rights, guess)? {
-                guess.placed_by = Witnesses::default();
+            } else if guess.placed_by.are_all_undone() && was_only_a_name(rows, computer, guess)? {
+                guess.placed_by = SupportingImports::default();
             }
         }
-        replace_doubts(&mut rights.usage.renames, &guesses);
+        replace_doubts(&mut computer.usage.renames, &guesses);
         guesses.retain(|guess| guess.evidence != Evidence::Row || guess.is_open());
-        rights.usage.renames.guesses = guesses;
+        computer.usage.renames.guesses = guesses;
         Ok(())
     })?;
-    let rights = access_of(context, machine)?;
-    for guess in
-        rights.usage.renames.guesses.iter().filter(|guess| guess.is_void() && !before.guesses.contains(guess))
+    let computer = access_of(context, machine)?;
+    for guess in computer
+        .usage
+        .renames
+        .guesses
+        .iter()
+        .filter(|guess| guess.is_void() && !before.guesses.contains(guess))
     {
-        labels::serial_rows(machine, &guess.to)
+        labels::alias_rows(machine, &guess.to)
             .for_each(|row| context.state.delete::<MachineName>(&row.key()));
     }
     // An officer may already have given the computer its old name back, which ends the doubt.
-    if rights.is_in_time_for(context.state, machine)? { settle(context, machine) } else { Ok(()) }
+    if computer.rename_would_end_doubt(context.state, machine)? {
+        end_doubt_if_resolved(context, machine)
+    } else {
+        Ok(())
+    }
 }
 
 /// Removes the doubts that came from `guesses` (unless the list is full), and adds those that the guesses cause now.
 fn replace_doubts(renames: &mut Renames, guesses: &[Guess]) {
     let doubts = || guesses.iter().map(|guess| (guess, guess.doubt()));
     let joined_by = |guess: &Guess| Some(guess.at).filter(|_| guess.evidence != Evidence::Row);
-    let is_full = renames.open().count() == FREED_NAMES_MAX;
+    let is_full = renames.unreviewed_renames().count() == LOST_RENAMES_MAX;
     for (guess, doubt) in doubts().filter(|_| !is_full) {
         if renames.lost.extract_if(.., |lost| lost.is_like(&doubt)).count() > 0 {
             renames.joined_at = renames.joined_at.max(joined_by(guess));
@@ -273,7 +286,8 @@ fn replace_doubts(renames: &mut Renames, guesses: &[Guess]) {
         renames.note(doubt);
     }
     // If the evidence was under the wrong computer to begin with, even those users and keys may not belong together.
-    let misfiled = guesses.iter().filter(|guess| guess.placed_by.are_gone()).map(|guess| guess.at).max();
+    let misfiled =
+        guesses.iter().filter(|guess| guess.placed_by.are_all_undone()).map(|guess| guess.at).max();
     renames.joined_at = renames.joined_at.max(misfiled);
     if renames.in_doubt_since().is_none() {
         renames.accepted.clear();
@@ -281,17 +295,17 @@ fn replace_doubts(renames: &mut Renames, guesses: &[Guess]) {
 }
 
 /// Whether nothing remains of the computer `guess.from` except keys that were also imported under `guess.to`.
-fn was_only_a_name<R: Rows>(rows: &R, rights: &Computer, guess: &Guess) -> Result<bool, StateError> {
-    if resolve(rows, &guess.from, "")?.id() == rights.machine
-        || rights
+fn was_only_a_name<R: Rows>(rows: &R, computer: &Computer, guess: &Guess) -> Result<bool, StateError> {
+    if resolve(rows, &guess.from, "")?.id() == computer.machine
+        || computer
             .assignments
             .iter()
             .any(|assignment| !assignment.source.is_import() && assignment.rights_from < guess.at)
-        || rights.imports.iter().any(|row| row.at <= guess.named_at)
+        || computer.imports.iter().any(|row| row.at <= guess.named_at)
     {
         return Ok(false);
     }
-    for key in first_keys_of(rows, &rights.machine, KEYS_PER_MACHINE_MAX)? {
+    for key in first_keys_of(rows, &computer.machine, KEYS_PER_MACHINE_MAX)? {
         let claims = KeySources::read(rows, key.id)?.claims;
         if key.escrowed_at <= guess.named_at.max(guess.alone_until)
             && key.state != KeyState::Withdrawn

@@ -16,7 +16,7 @@ use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{ImportLog, KeySources, Withdrawal};
 use crate::legacy;
 use crate::reports::lookup;
-use crate::salvage::{Decision, LASTING, Subject};
+use crate::salvage::{Decision, HELD_INDEFINITELY, Subject};
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, State, StateError};
 use crate::values::ids::{KeyId, MachineId, Timestamp};
@@ -31,16 +31,16 @@ const OLD_KEY_MS: u64 = 30 * DAY_MS;
 const KEYS_IN_REFUSAL_MAX: usize = 8;
 
 /// Refuses the purge of a computer if one of its first `count` keys is held.
-pub(super) fn check<R: Rows>(rows: &R, rights: &Computer, count: usize) -> Result<(), ApplyError> {
+pub(super) fn check<R: Rows>(rows: &R, computer: &Computer, count: usize) -> Result<(), ApplyError> {
     if legacy::PURGE_TAKES_ANY_KEY.holds(rows)? {
         return Ok(());
     }
-    let (machine, doubt, mut held) = (&rights.machine, rights.doubt_about_purge(rows)?, Vec::new());
+    let (machine, doubt, mut held) = (&computer.machine, computer.doubt_about_purge(rows)?, Vec::new());
     for key in &first_keys_of(rows, machine, count)? {
         let is_withdrawn = KeySources::read(rows, key.id)?.withdrawal == Some(Withdrawal::ByOfficer);
-        if is_lasting(rows, key.id)?
+        if has_permanent_hold(rows, key.id)?
             || (!is_withdrawn
-                && (doubt.is_some() || is_held(rows, rights, key)? || is_imported_elsewhere(rows, key)?))
+                && (doubt.is_some() || is_held(rows, computer, key)? || is_imported_elsewhere(rows, key)?))
         {
             held.push(key.id.to_string());
         }
@@ -69,8 +69,8 @@ pub(super) fn check<R: Rows>(rows: &R, rights: &Computer, count: usize) -> Resul
 }
 
 /// Whether `key` is not covered by the current retirement of its computer, or the computer is not retired.
-fn is_held<R: Rows>(rows: &R, rights: &Computer, key: &KeyRecord) -> Result<bool, StateError> {
-    let (life, is_by_import) = (&rights.life, rights.is_retired_by_import(rows)?);
+fn is_held<R: Rows>(rows: &R, computer: &Computer, key: &KeyRecord) -> Result<bool, StateError> {
+    let (life, is_by_import) = (&computer.life, computer.is_retired_by_import(rows)?);
     let Some(since) = life.retirement().map(|retirement| retirement.since) else { return Ok(true) };
     let made_at = lookup::origin(rows, key.id)?.map(|origin| origin.made_at);
     let is_old = made_at.is_some_and(|at| since.0.saturating_sub(at.0) > OLD_KEY_MS);
@@ -137,12 +137,12 @@ pub(crate) fn hold_for<S: State>(
     if let Some(home) = home {
         Subject::Home(key, home).decide(context.state, context.at);
     }
-    extend(context, key, LASTING)
+    extend(context, key, HELD_INDEFINITELY)
 }
 
 /// Whether `key` has a hold that no retirement ends.
-pub(super) fn is_lasting<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
-    Ok(Subject::Hold(key).decided_at(rows)? == Some(LASTING))
+pub(super) fn has_permanent_hold<R: Rows>(rows: &R, key: KeyId) -> Result<bool, StateError> {
+    Ok(Subject::Hold(key).decided_at(rows)? == Some(HELD_INDEFINITELY))
 }
 
 /// Whether `key` is withheld from the users of its computer because a restore has lost its move to another one.
@@ -150,8 +150,8 @@ pub(crate) fn awaits_move<S: State>(
     context: &ApplyContext<'_, S>,
     key: &KeyRecord,
 ) -> Result<bool, StateError> {
-    Ok(is_lasting(context.state, key.id)?
-        && access_of(context, &key.machine)?.usage.renames.unsorted.contains(&key.id))
+    Ok(has_permanent_hold(context.state, key.id)?
+        && access_of(context, &key.machine)?.usage.renames.unreviewed.contains(&key.id))
 }
 
 /// Resets the hold of `key` after its computer was decided: lifts any old hold, and holds it if that computer is
@@ -192,8 +192,8 @@ fn end_doubt<S: State>(
     machine: &MachineId,
     key: KeyId,
 ) -> Result<(), StateError> {
-    if is_lasting(context.state, key)? {
-        edit_id(context, machine, |access| access.usage.renames.unsorted.retain(|id| *id != key))?;
+    if has_permanent_hold(context.state, key)? {
+        edit_id(context, machine, |access| access.usage.renames.unreviewed.retain(|id| *id != key))?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::access::records::imports::ImportStatement;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::undos::forget_lost_undo;
 use crate::apply::access::{AccessEdit, access_of};
-use crate::apply::control::leave;
+use crate::apply::control::import_limit;
 use crate::apply::keys::escrow::Offer;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{batch, copies};
@@ -77,7 +77,7 @@ pub(crate) fn is_new_machine<S: State>(
 
 /// Applies what a row says about the users of its computer, whose record must already be written. Returns false if the
 /// change of users was left out because it waits for approval.
-pub(crate) fn state_users<S: State>(
+pub(crate) fn apply_row_users<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     (users, notes): (&[UserName], RowNotes),
@@ -97,7 +97,7 @@ pub(crate) fn state_users<S: State>(
     edit.access.replace_users_of_single_keys(context.state, users, made_at.unwrap_or(at), at)?;
     let (users, overrules) = (edit.access.under_barred_names(context.state, users)?, notes.overrules);
     edit.access.apply_statement(ImportStatement { import, at, users, made_at, has_new_key, overrules });
-    let is_applied = edit.settle_users(context)?;
+    let is_applied = edit.audit_or_revert_user_changes(context)?;
     batch::owners_changed(context, edit).map(|()| is_applied)
 }
 
@@ -109,11 +109,11 @@ pub(crate) fn claim<S: State>(
     is_new: bool,
 ) -> Result<(), StateError> {
     let mut sources = KeySources::read(context.state, key.id)?;
-    let only_follows = offer.only_follows(key) && !legacy::ANY_ROW_CLAIMS.holds(context.state)?;
+    let lacks_machine_for = offer.lacks_machine_for(key) && !legacy::ANY_ROW_CLAIMS.holds(context.state)?;
     let import = match () {
         () if is_new => offer.import,
         // A key without claims does not depend on imports, and a row without a computer does not say where it belongs.
-        () if sources.claims.is_empty() || only_follows => None,
+        () if sources.claims.is_empty() || lacks_machine_for => None,
         () => claimant(context, offer, key)?,
     };
     if import.is_some() {
@@ -126,7 +126,7 @@ pub(crate) fn claim<S: State>(
     // The row confirms an earlier rename only if it is allowed to rename, and has the computer's current id.
     if sources.refiled_at > 0 && offer.notes.rename != Renaming::Never && offer.escrow.machine == key.machine
     {
-        guesses::confirm(context, &key.machine, |guess| guess.is_said_by_key(key))?;
+        guesses::confirm(context, &key.machine, |guess| guess.is_supported_by_key(key))?;
     }
     if offer.notes.is_disclosed {
         copies::disclose(context, key, context.at)?;
@@ -135,7 +135,8 @@ pub(crate) fn claim<S: State>(
         && (is_new || !key.state.is_disputed_or_withdrawn())
         && !sources.is_vouched()
         && access_of(context, &key.machine)?.rests_on_imports(key)
-        && (is_new || leave::may_change(context, &key.machine, format!("key {} counts as invalid", key.id))?)
+        && (is_new
+            || import_limit::may_change(context, &key.machine, format!("key {} counts as invalid", key.id))?)
     {
         refile::change_state(context, key.id, Verdict::Disputed, "its source knows that it is invalid")?;
         let (withdrawal, updated) =
@@ -200,7 +201,7 @@ pub(crate) fn claim_move<S: State>(
     to: KeyPlace,
 ) -> Result<(), ApplyError> {
     keep_first_place(context, key)?;
-    let key = refile::to_place(context, key, to)?;
+    let key = refile::move_to_place(context, key, to)?;
     let mut sources = KeySources::read(context.state, key.id)?;
     sources.claim(context.state, KeyClaim { overrules: true, ..claim_of(context, offer, &key) })?;
     context.state.put(&sources);
@@ -233,7 +234,10 @@ pub(crate) fn claim_salvaged<S: State>(
 }
 
 /// Records that an officer has decided which computer `key` belongs to. No undo changes that.
-pub(crate) fn vouch<S: State>(context: &mut ApplyContext<'_, S>, key: &KeyRecord) -> Result<(), StateError> {
+pub(crate) fn confirm_by_officer<S: State>(
+    context: &mut ApplyContext<'_, S>,
+    key: &KeyRecord,
+) -> Result<(), StateError> {
     let claims = vec![KeyClaim { overrules: true, ..lasting_claim(context, key)? }];
     let sources = KeySources::read(context.state, key.id)?;
     context.state.put(&KeySources { claims, ..sources });

@@ -45,7 +45,7 @@ pub(super) fn note<S: State>(
     if let Err(invalid) = imported.check() {
         return Ok(ImportOutcome::Refused(invalid.into()));
     }
-    let id = &machine::addressed(context, &imported.machine, &imported.description.domain)?;
+    let id = &machine::resolve_and_note(context, &imported.machine, &imported.description.domain)?;
     if legacy::NO_ASSIGNMENTS.holds(context.state)? {
         return earlier::import_machine(context, id, imported);
     }
@@ -56,7 +56,7 @@ pub(super) fn note<S: State>(
     let has_new_details = may_name && describe(context, id, imported)?;
     machine::note_machine(context, record, id, Vec::new())?;
     let before = (edit.access.users(), edit.access.life.clone());
-    imports::state_users(context, &mut edit, (&imported.users, notes), (made_at, false))?;
+    imports::apply_row_users(context, &mut edit, (&imported.users, notes), (made_at, false))?;
     if may_name {
         edit.access.note_name(&imported.description.name);
     }

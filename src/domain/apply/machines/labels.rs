@@ -10,9 +10,9 @@ use crate::access::records::guesses::Guess;
 use crate::access::records::labels::MachineLabel;
 use crate::access::records::machine_access::FORMER_IDS_MAX;
 use crate::access::records::undos::unit_awaits_undo;
-use crate::access::records::witnesses::Witnesses;
+use crate::access::records::witnesses::SupportingImports;
 use crate::apply::access::AccessEdit;
-use crate::apply::control::leave::is_importer;
+use crate::apply::control::import_limit::is_importer;
 use crate::apply::control::names::{self, Naming};
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
@@ -51,7 +51,7 @@ pub(super) fn store<S: State>(
     // A device always belongs to the computer in its certificate, whatever serial number it reports.
     let is_import = is_importer(context);
     let domain = domain_by(context.by(), &label.domain);
-    let id_by_name = machine::addressed(context, &label.machine, domain)?;
+    let id_by_name = machine::resolve_and_note(context, &label.machine, domain)?;
     let id = if is_import { label.place(context.state)?.id() } else { id_by_name.clone() };
     if is_import && id != id_by_name && label.renamed_machine(context.state)?.is_some() {
         adopt_name(context, &id_by_name, &id)?;
@@ -86,7 +86,7 @@ pub(super) fn store<S: State>(
                 || (is_import && edit.access.has_undone_serial(serial)))
     }) {
         if let Some(old) = edit.access.serial.replace(serial.clone()) {
-            serial_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
+            alias_rows(&id, &old).for_each(|row| context.state.delete::<MachineName>(&row.key()));
             if edit.access.is_level_12 {
                 earlier::replace_computer(context, &mut edit, existing.as_ref())?;
             }
@@ -95,7 +95,7 @@ pub(super) fn store<S: State>(
         // already resolve to a computer. Otherwise it is only searchable.
         let resolved = resolve(context.state, serial, "")?;
         let is_name = is_import && matches!(resolved, NamedMachine::New(_));
-        put_name(context, serial_rows(&id, serial).find(|row| row.is_told != is_name));
+        put_name(context, alias_rows(&id, serial).find(|row| row.is_told != is_name));
         if !edit.access.is_level_12 {
             let renames = &mut edit.access.usage.renames;
             renames.guesses.retain(|guess| guess.is_used() || !guess.is_of_label(serial));
@@ -104,7 +104,11 @@ pub(super) fn store<S: State>(
             }
             // Record a guess even if the serial number resolves to another computer, because an officer may type any.
             if is_name || (is_import && resolved.id() != id) {
-                renames.note_guess(Guess::of_label((&id, serial), Witnesses::of(context.import), context.at));
+                renames.note_guess(Guess::of_label(
+                    (&id, serial),
+                    SupportingImports::of(context.import),
+                    context.at,
+                ));
             }
         }
     }
@@ -117,13 +121,13 @@ pub(super) fn store<S: State>(
         && (label.unit != edit.access.unit || unit_awaits_undo(context.state, &id)?)
         && (existing.is_none() || names::may_regroup(context, &edit.access, (&label.unit, None))?)
     {
-        edit.access.move_to(&label.unit, &*crate::policy::in_force(context.state)?);
+        edit.access.move_to_unit(&label.unit, &*crate::policy::in_force(context.state)?);
         edit.access.usage.unit_import = context.import.filter(|_| !edit.access.is_level_12);
     }
-    let confirms = context.import.is_some_and(|import| edit.access.is_news_for_guess(import, label));
+    let confirms = context.import.is_some_and(|import| edit.access.is_new_to_guess(import, label));
     edit.finish(context)?;
     if confirms {
-        guesses::confirm(context, &id, |guess| guess.is_said_by_label(label))?;
+        guesses::confirm(context, &id, |guess| guess.is_supported_by_label(label))?;
     }
     Ok(())
 }
@@ -142,14 +146,14 @@ fn adopt_name<S: State>(
     let mut edit = AccessEdit::without_caller(context, &context.state.required(&id.row_key())?)?;
     if edit.access.former_ids.len() < FORMER_IDS_MAX {
         edit.access.former_ids.push(name.clone());
-        put_name(context, serial_rows(id, name).find(|row| !row.is_told));
+        put_name(context, alias_rows(id, name).find(|row| !row.is_told));
     }
     Ok(edit.finish(context)?)
 }
 
 /// Frees a former id or the serial number of `machine` for other computers. A search still finds `machine` by it.
 pub(crate) fn free_id<S: State>(context: &mut ApplyContext<'_, S>, machine: &MachineId, id: &MachineId) {
-    for row in serial_rows(machine, id) {
+    for row in alias_rows(machine, id) {
         if row.is_told {
             context.state.put(&row);
         } else {
@@ -160,7 +164,7 @@ pub(crate) fn free_id<S: State>(context: &mut ApplyContext<'_, S>, machine: &Mac
 
 /// The two possible index rows for a serial number or a former id: one that resolves it to the computer like its own
 /// name, and one (`is_told`) that only a search uses.
-pub(crate) fn serial_rows(machine: &MachineId, serial: &MachineId) -> impl Iterator<Item = MachineName> {
+pub(crate) fn alias_rows(machine: &MachineId, serial: &MachineId) -> impl Iterator<Item = MachineName> {
     let search_row = machine.reported_name(serial.as_str(), FeatureLevel::VERSION_0_2);
     search_row.into_iter().flat_map(|row| [MachineName { is_told: false, ..row.clone() }, row])
 }
@@ -170,7 +174,7 @@ pub(crate) fn name_rows(access: &MachineAccess) -> Vec<MachineName> {
     let search_rows =
         access.names.iter().filter_map(|name| access.machine.reported_name(name, FeatureLevel::VERSION_0_2));
     search_rows
-        .chain(access.serial.iter().chain(&access.former_ids).flat_map(|id| serial_rows(&access.machine, id)))
+        .chain(access.serial.iter().chain(&access.former_ids).flat_map(|id| alias_rows(&access.machine, id)))
         .collect()
 }
 

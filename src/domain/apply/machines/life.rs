@@ -1,7 +1,7 @@
 //! Retires a computer, marks it as lost, and reactivates it.
 
 use super::machine;
-use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::RequestedAction;
 use crate::access::records::life::{Loss, RetiredBy};
 use crate::apply::access::AccessEdit;
 use crate::apply::control::{consent, endings};
@@ -44,7 +44,7 @@ pub(crate) fn retire<S: State>(
 }
 
 /// Ends the computer's retirement, if there is one. With `was_mistake`, the assignments that it ended are restored too.
-pub(crate) fn bring_back<S: State>(
+pub(crate) fn end_retirement<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     was_mistake: bool,
@@ -62,12 +62,12 @@ pub(crate) fn reactivate<S: State>(
     edit: &mut AccessEdit,
 ) -> Result<(), ApplyError> {
     if edit.access.life.loss.is_some() {
-        consent::guard(context, Deed::EndLoss, Some(&edit.access.machine))?;
+        consent::require_approval(context, RequestedAction::EndLoss, Some(&edit.access.machine))?;
     }
     if edit.access.life.loss.take().is_some() && edit.access.life.retirement().is_none() {
         context.audit(AuditEvent::MachineReactivated { machine: edit.access.machine.clone() });
     }
-    bring_back(context, edit, true);
+    end_retirement(context, edit, true);
     Ok(())
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn note_source<S: State>(
 ) -> Result<(), StateError> {
     let cause = edit.access.life.retirement().map(|retirement| retirement.cause);
     if cause == Some(RetiredBy::Undo) || (cause == Some(RetiredBy::Import) && is_retired == Some(false)) {
-        bring_back(context, edit, true);
+        end_retirement(context, edit, true);
     }
     match is_retired {
         Some(false) => edit.access.life.is_retired_in_source = false,
@@ -118,13 +118,13 @@ pub(crate) fn undo_source<S: State>(
     let last = edit.access.imports.iter().rfind(|statement| statement.at <= retirement.since);
     if log.began_at <= retirement.since && last.is_some_and(|statement| statement.import == import) {
         edit.access.life.is_retired_in_source = false;
-        bring_back(context, edit, true);
+        end_retirement(context, edit, true);
     }
     Ok(())
 }
 
 /// Marks a computer as lost at the time `at` (by default, now), and records whether it was encrypted at that time.
-pub(crate) fn lose<S: State>(
+pub(crate) fn mark_lost<S: State>(
     context: &mut ApplyContext<'_, S>,
     edit: &mut AccessEdit,
     reason: &str,
@@ -139,7 +139,7 @@ pub(crate) fn lose<S: State>(
         return Ok(());
     }
     // Cancel any request to clear the Lost status, because its approver did not know of this loss.
-    endings::strike(context, &Deed::EndLoss, &machine)?;
+    endings::strike(context, &RequestedAction::EndLoss, &machine)?;
     let at = at.unwrap_or(context.at).min(context.at);
     let contact = lookup::last_contact(context.state, &machine)?;
     let state_at_loss =

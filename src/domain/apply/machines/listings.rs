@@ -7,7 +7,7 @@ use crate::access::records::key_past::KeyPast;
 use crate::access::records::listings::{DeviceFact, Stated};
 use crate::apply::ApplyContext;
 use crate::apply::access::{access_of, edit_id};
-use crate::apply::control::leave;
+use crate::apply::control::import_limit;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
 use crate::state::growth::AddedRow as _;
@@ -46,10 +46,10 @@ pub(super) fn store<S: State>(
             let key: KeyRecord = context.state.required(&id.row_key())?;
             let (before, mut new) = (KeyPast::of(context.state, *id)?, Stated::by(import, *device));
             if has_two_person_control {
-                let rights = access_of(context, &key.machine)?;
+                let computer = access_of(context, &key.machine)?;
                 let after =
                     KeyPast { devices: before.devices_with(context.state, new.clone())?, ..before.clone() };
-                if takes_from_user(context.state, &key, (&rights, &before), (&rights, &after))? {
+                if takes_from_user(context.state, &key, (&computer, &before), (&computer, &after))? {
                     new.waits_since =
                         pending_since(context, &key.machine, format!("it has keys of the device {device}"))?;
                 }
@@ -85,9 +85,9 @@ fn pending_since<S: State>(
     machine: &MachineId,
     description: String,
 ) -> Result<Option<Timestamp>, StateError> {
-    if leave::may_change(context, machine, description)? {
+    if import_limit::may_change(context, machine, description)? {
         Ok(None)
     } else {
-        leave::began_at(context).map(Some)
+        import_limit::began_at(context).map(Some)
     }
 }

@@ -18,7 +18,7 @@ use crate::state::{Row, State, StateError};
 use crate::values::ids::{MachineId, Timestamp, UserName};
 
 /// Returns the `existing` record of a computer, or a new one that is first seen at `at`. The caller must write it.
-pub(crate) fn known_or_new<S: State>(
+pub(crate) fn existing_or_new<S: State>(
     context: &mut ApplyContext<'_, S>,
     existing: Option<MachineRecord>,
     id: &MachineId,
@@ -46,7 +46,7 @@ pub(crate) fn known_or_new<S: State>(
 
 /// Resolves `name` to a computer's id, which is a new id if no computer has that name. `domain` is empty unless the
 /// caller has given it separately from the name. Also stores a newly learned domain, and notes any use of a guess.
-pub(crate) fn addressed<S: State>(
+pub(crate) fn resolve_and_note<S: State>(
     context: &mut ApplyContext<'_, S>,
     name: &MachineId,
     domain: &str,
@@ -138,7 +138,7 @@ pub(crate) fn note_machine<S: State>(
     users_seen: Vec<(UserName, Timestamp)>,
 ) -> Result<(), StateError> {
     let before = existing.clone();
-    let mut machine = known_or_new(context, existing, id, context.at)?;
+    let mut machine = existing_or_new(context, existing, id, context.at)?;
     earlier::note_users(context, &mut machine, users_seen);
     if before.as_ref() != Some(&machine) {
         context.state.put(&machine);

@@ -104,14 +104,14 @@ fn move_all<S: State>(
     // A merge that repeats a lost rename frees the old name, as the rename did.
     let is_freed = freed_names::note_repeat(context, (from, into))? && has_no_device(context.state, from)?;
     review::join_rest(context, context.state.required(&from.row_key())?, into, is_rename || keeps_name)?;
-    for row in labels::serial_rows(into, from) {
+    for row in labels::alias_rows(into, from) {
         if row.is_told == (keeps_name && !is_freed) {
             context.state.delete::<MachineName>(&row.key());
         } else {
             context.state.put(&row);
         }
     }
-    freed_names::settle(context, into)?;
+    freed_names::end_doubt_if_resolved(context, into)?;
     for id in access_of(context, into)?.released.shared {
         fingerprints.extend(lookup::key(context.state, id)?.map(|key| key.fingerprint));
     }

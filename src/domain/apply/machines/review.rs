@@ -10,7 +10,7 @@
 
 use super::{earlier, labels, machine};
 use crate::access::MachineAccess;
-use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::RequestedAction;
 use crate::access::computer::Computer;
 use crate::access::names::{self, MachineName};
 use crate::apply::access::{AccessEdit, indexed_users};
@@ -119,7 +119,9 @@ fn join<S: State>(
         for row in older.iter().filter(|row| row.key_id == key.id) {
             context.state.delete::<OlderKey>(&row.key());
         }
-        if older.iter().any(|row| row.key_id == key.id) || !capacity::free_slot(context, &mut target_keys)? {
+        if older.iter().any(|row| row.key_id == key.id)
+            || !capacity::archive_if_due(context, &mut target_keys)?
+        {
             capacity::archive(context, into, key.id)?;
         } else {
             let row = MachineKey { machine: into.clone(), key_id: key.id, fingerprint: key.fingerprint };
@@ -166,7 +168,7 @@ pub(crate) fn join_rest<S: State>(
     move_labels(context, &from_record, into)?;
     // One computer is in use if either of its records is.
     if may_reactivate && from_record.life.retirement().is_none() {
-        super::life::bring_back(context, &mut edit, false);
+        super::life::end_retirement(context, &mut edit, false);
     }
     let are_both_imported = !from_record.imports.is_empty() && !edit.access.imports.is_empty();
     edit.access.absorb(from_record);
@@ -176,11 +178,13 @@ pub(crate) fn join_rest<S: State>(
             edit.access.close_keys_at(context.state, &changes)?;
         }
         let assignments_before = edit.access.assignments.clone();
-        edit.access.end_lapsed(context.at);
+        edit.access.end_expired(context.at);
         edit.access.bound_assignments();
         need::keep_with_machine(context, &mut edit.access, &assignments_before)?;
         // Cancel any request to clear the Lost status of either record: its approver did not know of the other.
-        [&from.id, into].into_iter().try_for_each(|id| endings::strike(context, &Deed::EndLoss, id))?;
+        [&from.id, into]
+            .into_iter()
+            .try_for_each(|id| endings::strike(context, &RequestedAction::EndLoss, id))?;
     }
     for user in indexed_users(context.state, &from)?.values() {
         context.state.delete::<UserMachine>(&UserMachine::row_key(user, &from.id));

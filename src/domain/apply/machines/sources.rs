@@ -15,9 +15,9 @@ use crate::access::records::listings::{DeviceFact, Tie};
 use crate::access::records::machine_access::FORMER_IDS_MAX;
 use crate::access::records::source_ids::SOURCE_IDS_MAX;
 use crate::access::records::usage::Usage;
-use crate::access::records::witnesses::{Witnesses, witnesses_of_id};
+use crate::access::records::witnesses::{SupportingImports, imports_supporting_id};
 use crate::apply::access::{access_of, edit_id};
-use crate::apply::control::leave::{Leave, is_importer, may_change};
+use crate::apply::control::import_limit::{ChangePermit, is_importer, may_change};
 use crate::apply::keys::refile;
 use crate::apply::{ApplyContext, ApplyError, MACHINES_PER_ENTRY_MAX, check_count};
 use crate::command::Reply;
@@ -95,7 +95,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             return Ok(confirm(context, &id, link)?);
         }
         LinkChange::Agrees(key) => {
-            let id_imports = witnesses_of_id(&access_of(context, &id)?.usage, &link.source);
+            let id_imports = imports_supporting_id(&access_of(context, &id)?.usage, &link.source);
             note_agreement(context, &key, (&link.source, id_imports.all()), import)?;
             return Ok(edit_id(context, &id, |access| note_import(&mut access.usage, &link.source, import))?);
         }
@@ -118,7 +118,8 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             return store(context, link);
         }
         LinkChange::Join(from) => {
-            let Some(leave) = Leave::for_other(context, &from, format!("its keys move to {id}"))? else {
+            let Some(permit) = ChangePermit::for_other(context, &from, format!("its keys move to {id}"))?
+            else {
                 return Ok(());
             };
             let (keys, now) = (first_keys_of(context.state, &from, REFILED_PER_ENTRY_MAX)?, context.at);
@@ -126,10 +127,11 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             let ids = source_ids_of(context.state, &id)?;
             ids.iter().rev().skip(SOURCE_IDS_MAX - 1).try_for_each(|old| free_id(context, &id, old))?;
             merge::join_keys(context, &from, &id)?;
-            leave.use_up(context)?;
+            permit.use_up(context)?;
         }
         LinkChange::Rename(from) => {
-            let Some(leave) = Leave::for_other(context, &from, format!("it is renamed to {id}"))? else {
+            let Some(permit) = ChangePermit::for_other(context, &from, format!("it is renamed to {id}"))?
+            else {
                 return Ok(());
             };
             let keys = first_keys_of(context.state, &from, REFILED_PER_ENTRY_MAX)?;
@@ -145,7 +147,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
                     guesses::note(context, &id, Guess { evidence: Evidence::Key(key.id), ..guess.clone() })?;
                 }
             }
-            leave.use_up(context)?;
+            permit.use_up(context)?;
         }
     }
     forget_unused_ids(context, &id)?;
@@ -159,7 +161,7 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, link: &SourceLink) -> Resu
             note_import(&mut access.usage, &link.source, import);
         }
     })?;
-    for row in labels::serial_rows(&id, &link.source) {
+    for row in labels::alias_rows(&id, &link.source) {
         if has_room && !row.is_told {
             context.state.put(&row);
         } else {
@@ -218,18 +220,18 @@ fn note_row_by_id<S: State>(
     device: Uuid,
     facts: &[DeviceFact],
 ) -> Result<(), ApplyError> {
-    let (rights, id) = (access_of(context, machine)?, &device.to_string().parse::<MachineId>()?);
-    let has_id = rights.former_ids.iter().chain([machine]).any(|machine_id| machine_id.has_host_of(id));
-    let mut supporters = witnesses_of_id(&rights.usage, id);
+    let (computer, id) = (access_of(context, machine)?, &device.to_string().parse::<MachineId>()?);
+    let has_id = computer.former_ids.iter().chain([machine]).any(|machine_id| machine_id.has_host_of(id));
+    let mut supporters = imports_supporting_id(&computer.usage, id);
     for fact in facts.iter().filter(|_| !has_id) {
         if let DeviceFact::Key(key, key_device) = fact
             && *key_device == device
             && let Some(key) = lookup::key(context.state, *key)?.filter(|key| key.machine == *machine)
         {
-            supporters = rights.witnesses_of(context.state, &key)?;
+            supporters = computer.imports_supporting_key(context.state, &key)?;
         }
     }
-    let existing_guess = rights.usage.renames.guess_of_label(id);
+    let existing_guess = computer.usage.renames.guess_of_label(id);
     if context
         .import
         .is_none_or(|import| !existing_guess.map_or(&supporters, |guess| &guess.said_by).may_lack(import))
@@ -248,14 +250,14 @@ fn note_agreement<S: State>(
     (source, id_imports): (&MachineId, &[RequestId]),
     by: Option<RequestId>,
 ) -> Result<(), StateError> {
-    let key_imports = access_of(context, &key.machine)?.witnesses_of(context.state, key)?;
+    let key_imports = access_of(context, &key.machine)?.imports_supporting_key(context.state, key)?;
     let Some(first) = key_imports.all().first() else { return Ok(()) };
     let supporters = id_imports
         .iter()
         .filter(|import| *import != first)
         .chain([first])
         .filter(|import| Some(**import) != by);
-    guesses::use_id(context, (&key.machine, source), Witnesses::of(supporters.copied()), by)
+    guesses::use_id(context, (&key.machine, source), SupportingImports::of(supporters.copied()), by)
 }
 
 /// Marks `keys` as belonging to another computer with the same name, so that the users of `machine` do not get them.
@@ -340,7 +342,7 @@ pub(super) fn undo<S: State>(
             Some(Detached::Done) => {}
             // Keep the id: it withholds the remaining keys from the users of another computer with the same name.
             Some(Detached::Never) | None => {
-                was_first.then(|| freed_names::take_key(context, machine)).transpose()?;
+                was_first.then(|| freed_names::note_key_of_unknown_origin(context, machine)).transpose()?;
                 edit_id(context, machine, |access| {
                     drop(access.usage.source_imports.insert(source, imports))
                 })?;
@@ -380,11 +382,13 @@ fn detach_id<S: State>(
         }
         keys.push(key);
     }
-    let leave =
-        match (!keys.is_empty()).then(|| Leave::for_other(context, machine, description)).transpose()? {
-            Some(None) => return Ok(Detached::Waits),
-            leave => leave.flatten(),
-        };
+    let permit = match (!keys.is_empty())
+        .then(|| ChangePermit::for_other(context, machine, description))
+        .transpose()?
+    {
+        Some(None) => return Ok(Detached::Waits),
+        permit => permit.flatten(),
+    };
     // The command is retried if a key must be resealed. So ask for the sealings first, and remove the id last.
     let place_under_id = |key: &KeyRecord| KeyPlace { machine: source.clone(), ..key.place() };
     refile::sealed_for(
@@ -392,7 +396,7 @@ fn detach_id<S: State>(
         keys.iter().take(REFILED_PER_ENTRY_MAX).map(|key| (key, place_under_id(key))).collect(),
     )?;
     for key in &keys {
-        refile::to_place(context, key, place_under_id(key))?;
+        refile::move_to_place(context, key, place_under_id(key))?;
         let mut sources = KeySources::read(context.state, key.id)?;
         sources
             .claims
@@ -403,7 +407,7 @@ fn detach_id<S: State>(
         edit_pasts(context, std::slice::from_ref(key), |_, past| past.joined = None)?;
     }
     drop_id(context, machine, source)?;
-    leave.map(|leave| leave.use_up(context)).transpose()?;
+    permit.map(|permit| permit.use_up(context)).transpose()?;
     Ok(Detached::Done)
 }
 
@@ -439,6 +443,6 @@ fn free_id<S: State>(
     machine: &MachineId,
     source: &MachineId,
 ) -> Result<(), StateError> {
-    labels::serial_rows(machine, source).for_each(|row| context.state.delete::<MachineName>(&row.key()));
+    labels::alias_rows(machine, source).for_each(|row| context.state.delete::<MachineName>(&row.key()));
     edit_id(context, machine, |access| access.former_ids.retain(|id| !id.has_host_of(source)))
 }

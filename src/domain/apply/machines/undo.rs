@@ -6,12 +6,12 @@
 //! disputed if its computer depends on imports that are no longer remembered, because those may be undone too.
 
 use super::{erase, freed_names, guesses, life, machine, sources};
-use crate::access::approvals::need::needs_second_person;
+use crate::access::approvals::need::requires_approval;
 use crate::access::records::guesses::Guess;
 use crate::access::records::life::RetiredBy;
 use crate::access::records::undos::after_lost_undos;
 use crate::apply::access::{AccessEdit, access_of, edit_id};
-use crate::apply::control::leave::{self, Leave};
+use crate::apply::control::import_limit::{self, ChangePermit};
 use crate::apply::control::names;
 use crate::apply::control::users::UsersBefore;
 use crate::apply::keys::refile::{self, Verdict};
@@ -44,7 +44,7 @@ pub(crate) fn apply<S: State>(
         ))
         .into());
     };
-    leave::guard_undo(context, &log)?;
+    import_limit::guard_undo(context, &log)?;
     if !allows(context.by().role, Operation::Correct) && legacy::SIX_SECOND_PERSONS.holds(context.state)? {
         keys.iter().try_for_each(|id| check_still_requires_approval(context, import, *id))?;
     }
@@ -88,7 +88,7 @@ fn check_still_requires_approval<S: State>(
     };
     if machines.iter().any(|machine| *machine != key.machine)
         && access_of(context, &key.machine)?.rests_on_imports(&key)
-        && needs_second_person(context.state, &key, context.at)?
+        && requires_approval(context.state, &key, context.at)?
     {
         let why = format!(
             "key {id} would leave {}, whose keys need an approval: an officer can undo this import",
@@ -118,17 +118,17 @@ fn undo_key<S: State>(
         let leaves_its_users = is_only_imported
             && !key.state.is_disputed_or_withdrawn()
             && (sources.is_in_doubt() || sources.ruling().is_none_or(|ruling| ruling.machine != key.machine));
-        let leave = match leaves_its_users
-            .then(|| Leave::for_other(context, &key.machine, String::new()))
+        let permit = match leaves_its_users
+            .then(|| ChangePermit::for_other(context, &key.machine, String::new()))
             .transpose()?
         {
             // The daily limit is used up, so this key waits for approval.
             Some(None) => return Ok(()),
-            leave => leave.flatten(),
+            permit => permit.flatten(),
         };
         // Move the key before removing the claim: if the move needs resealing, the retry finds the key by that claim.
         if let Some(ruling) = sources.ruling().filter(|_| is_only_imported) {
-            let machine = machine::addressed(context, &ruling.machine, "")?;
+            let machine = machine::resolve_and_note(context, &ruling.machine, "")?;
             // The name may have gone to another computer since.
             let former_record = access_of(context, &machine)?;
             let is_another_computer = !ruling.import.is_some_and(|import| former_record.is_named_by(import))
@@ -137,7 +137,7 @@ fn undo_key<S: State>(
             let is_former_machine_gone = machine != key.machine
                 && (is_another_computer
                     || (!ruling.overrules && sources::lacks_id_of(context.state, &machine, id)?)
-                    || former_record.usage.renames.sorted_at >= Some(key.escrowed_at));
+                    || former_record.usage.renames.reviewed_at >= Some(key.escrowed_at));
             if is_former_machine_gone && !key.state.is_disputed_or_withdrawn() {
                 refile::change_state(
                     context,
@@ -148,7 +148,7 @@ fn undo_key<S: State>(
             }
             let machine = if is_former_machine_gone { key.machine.clone() } else { machine };
             let key = context.state.required(&id.row_key())?;
-            let moved = refile::to_place(
+            let moved = refile::move_to_place(
                 context,
                 &key,
                 KeyPlace { key_id: id, machine, volume: ruling.volume.clone() },
@@ -158,7 +158,7 @@ fn undo_key<S: State>(
             made_at.into_iter().for_each(|made_at| context.state.put(&KeyOrigin { key_id: id, made_at }));
             batch::keys_changed(context, &moved.machine)?;
         }
-        leave.map(|leave| leave.use_up(context)).transpose()?;
+        permit.map(|permit| permit.use_up(context)).transpose()?;
         let stored = KeySources::read(context.state, id)?;
         context.state.put(&KeySources { claims: sources.claims.clone(), ..stored });
         let is_rival = sources.stands_for.is_some() && sources.withdrawal.is_none();
@@ -177,7 +177,7 @@ fn undo_key<S: State>(
         {
             dispute_until_imported(context, import, id)?;
         } else if has_placed && !leaves_its_users && !key.state.is_disputed_or_withdrawn() {
-            freed_names::take_key(context, &key.machine)?;
+            freed_names::note_key_of_unknown_origin(context, &key.machine)?;
         }
     }
     if sources.withdrawal == Some(Withdrawal::Overruled(import)) {
@@ -280,7 +280,7 @@ fn promote_sole_rival<S: State>(
         rivals.extend(counts.then_some(rival));
     }
     if let [only] = rivals.as_slice() {
-        refile::displace(context, &holder, Some(only))?;
+        refile::free_id(context, &holder, Some(only))?;
         // The promoted key stays disputed if its own source has marked it as invalid.
         if KeySources::read(context.state, id)?.withdrawal.is_none() {
             bring_back(context, (undone, id), Verdict::InUse, "the other key of its id is withdrawn")?;
@@ -304,7 +304,7 @@ fn undo_machine<S: State>(
     if record.usage.unit_import == Some(import) && names::may_regroup(context, &record, ("", None))? {
         let policy = crate::policy::in_force(context.state)?;
         edit_id(context, id, |access| {
-            access.move_to("", &policy);
+            access.move_to_unit("", &policy);
             access.usage.unit_import = None;
         })?;
     }
@@ -320,7 +320,7 @@ fn undo_machine<S: State>(
     edit.users_before = UsersBefore::of(context, &edit.access)?;
     edit.access.recall_repetitions(context.state, import)?;
     edit.access.undo_import(import, context.at);
-    if !edit.settle_users(context)? {
+    if !edit.audit_or_revert_user_changes(context)? {
         edit.finish(context)?;
         return Ok(false);
     }
@@ -338,7 +338,8 @@ fn undo_machine<S: State>(
     for stored in &keys {
         is_orphaned &= KeySources::read(context.state, stored.key.id)?.is_undone();
     }
-    if is_orphaned && (keys.is_empty() || edit.access.usage.witnesses().all(|supporter| supporter == import))
+    if is_orphaned
+        && (keys.is_empty() || edit.access.usage.supporting_imports().all(|supporter| supporter == import))
     {
         // A wrong serial number or domain would make the next import treat this as a different computer.
         let names = edit.access.names.clone();

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use super::people::revoke;
 use crate::access::approvals::reveal::{APPROVALS_MAX, Approval};
-use crate::access::people::accounts::{ENDED_ACCOUNTS_MAX, Stakes};
-use crate::access::people::leavers::{Disabled, FormerHolder, is_built_in, would_stop_staff};
+use crate::access::people::accounts::{AccessFinder, ENDED_ACCOUNTS_MAX};
+use crate::access::people::leavers::{Disabled, FormerHolder, is_built_in, would_block_staff};
 use crate::access::people::{PERSON_NAMES_MAX, Person};
 use crate::access::records::releases::NameDigest;
 use crate::apply::access::{invitations, leavers, people};
@@ -69,7 +69,7 @@ impl<'a> DisabledAccount<'a> {
         Ok(self.holders.is_empty()
             && self.freed.is_empty()
             && !self.unheld.is_empty()
-            && Stakes::default().of(rows, &self.unheld)?.is_none())
+            && AccessFinder::default().of(rows, &self.unheld)?.is_none())
     }
 
     /// The quota cost. Each additional account name counts, because it may belong to another member of staff.
@@ -103,7 +103,7 @@ impl<'a> DisabledAccount<'a> {
             let is_of_other = |other: &&UserName| person.names.iter().all(|entry| entry.name != **other);
             add_new(&mut merged.parts, parts.filter(is_of_other), PERSON_NAMES_MAX);
             if old.as_ref() != Some(&merged) {
-                let staff = leavers::switch(context, person, name, Some(merged))?;
+                let staff = leavers::set_disabled(context, person, name, Some(merged))?;
                 leavers::end_consents(context, &staff)?;
             }
         }
@@ -118,7 +118,7 @@ impl<'a> DisabledAccount<'a> {
             let account = person_of(name.name());
             if !name.is_sid()
                 && !self.mark.spared_staff.contains(&account)
-                && would_stop_staff(context.state, &account, self.sid.as_ref())?
+                && would_block_staff(context.state, &account, self.sid.as_ref())?
             {
                 revoke(context, &account, &[], *at)?;
                 if end_certificates(context, FormerHolder::digest_of_staff(&account), self.mark.since)? {

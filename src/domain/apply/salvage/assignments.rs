@@ -3,7 +3,7 @@
 
 use super::machines::find_machine;
 use crate::access::MachineAccess;
-use crate::access::approvals::need::Demands;
+use crate::access::approvals::need::ApprovalPatterns;
 use crate::access::computer::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::releases::{FoundBy, found_at, released_at};
@@ -33,10 +33,10 @@ pub(super) fn without_leaver<S: State>(
         if end > release && cause != EndCause::Released && (has_own_sid || !ended.source.is_import()) {
             return Ok(None);
         }
-        let is_of_leaver = |rights: &Computer, assignment: &Assignment, at| {
+        let is_of_leaver = |computer: &Computer, assignment: &Assignment, at| {
             // A late release spares the name's next holder if their SID differs.
             let is_spared = assignment.rights_from < at
-                && rights.sid_of(assignment).is_some_and(|sid| rights.sid_of(ended) != Some(sid));
+                && computer.sid_of(assignment).is_some_and(|sid| computer.sid_of(ended) != Some(sid));
             at == release && assignment.rights_from <= salvage && !is_spared
         };
         let has_ended = edit.access.end_overlooked_leavers(context.state, is_of_leaver, context.at)?;
@@ -160,7 +160,7 @@ fn reapply_end<S: State>(
         access.end(at, cause, must_end);
         // Use the current time: the untrusted source chooses `at`, and must not control which keys require approval.
         let policy = crate::policy::in_force(context.state)?;
-        need::keep_user(context, access, &Demands::of(&policy), (&ended.user, (context.at, cause)))?;
+        need::keep_user(context, access, &ApprovalPatterns::of(&policy), (&ended.user, (context.at, cause)))?;
     }
     // The cluster may have lost the assignment itself. Store it as ended, or an import or device would create it again.
     let sources =

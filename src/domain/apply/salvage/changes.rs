@@ -7,7 +7,7 @@ use crate::access::people::leavers::FormerHolder;
 use crate::access::records::assignments::EndCause;
 use crate::access::records::control::Control;
 use crate::access::records::releases::NameDigest;
-use crate::access::records::renames::FreedName;
+use crate::access::records::renames::LostRename;
 use crate::access::records::undos::note_lost_undo;
 use crate::apply::access::approval;
 use crate::apply::audit::reconcile;
@@ -283,11 +283,11 @@ fn reapply<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Re
         Change::MachineRetired { machine, cause, reason } => {
             return machines::retire(context, machine, (*cause, reason), at, None);
         }
-        Change::KeysInUse { machine, keys, is_lasting } => {
-            return Ok(machines::hold_in_use(context, (machine, *is_lasting), keys, at)?);
+        Change::KeysInUse { machine, keys, has_permanent_hold } => {
+            return Ok(machines::hold_in_use(context, (machine, *has_permanent_hold), keys, at)?);
         }
         Change::MachineRenamed { from, to, is_taken, keys } => {
-            let rename = FreedName::new((from, to), *is_taken, at);
+            let rename = LostRename::new((from, to), *is_taken, at);
             return Ok(renames::note(context, &rename, (lost.first_seen, keys))?);
         }
         Change::MachinePurged { machine, keys } => {

@@ -7,7 +7,7 @@ use crate::access::MachineAccess;
 use crate::access::names::{find_by_name, resolve};
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::life::{Loss, RetiredBy};
-use crate::access::records::renames::{FreedName, UNKNOWN_AGE};
+use crate::access::records::renames::{LostRename, UNKNOWN_AGE};
 use crate::apply::access::{AccessEdit, access_of, edit, edit_id};
 use crate::apply::keys::copies;
 use crate::apply::keys::refile::{self, Verdict};
@@ -178,7 +178,7 @@ pub(super) fn retire_purged<S: State>(
 ) -> Result<bool, ApplyError> {
     let why = (RetiredBy::Officer, "it was purged in a history that the cluster has lost");
     let has_changed = awaits_purge(context, name, keys, at)? && retire(context, name, why, at, Some(keys))?;
-    let freed = FreedName::new((name, name), false, at);
+    let freed = LostRename::new((name, name), false, at);
     Ok(super::renames::note(context, &freed, (Some(UNKNOWN_AGE), keys))? || has_changed)
 }
 
@@ -186,7 +186,7 @@ pub(super) fn retire_purged<S: State>(
 /// retired before the time `at` or will retire with the next import. Returns whether anything changed.
 pub(super) fn hold_in_use<S: State>(
     context: &mut ApplyContext<'_, S>,
-    (home, is_lasting): (&MachineId, bool),
+    (home, has_permanent_hold): (&MachineId, bool),
     keys: &[KeyId],
     at: Timestamp,
 ) -> Result<bool, StateError> {
@@ -196,8 +196,8 @@ pub(super) fn hold_in_use<S: State>(
         if Subject::Filing(*id).decided_at(context.state)? > Some(at) {
             continue;
         }
-        if is_lasting || resolve(context.state, home, "")?.id() != key.machine {
-            has_changed |= holds::hold_for(context, *id, Some(home).filter(|_| !is_lasting))?;
+        if has_permanent_hold || resolve(context.state, home, "")?.id() != key.machine {
+            has_changed |= holds::hold_for(context, *id, Some(home).filter(|_| !has_permanent_hold))?;
         } else if access_of(context, &key.machine)?
             .life
             .retirement()

@@ -8,7 +8,7 @@ use super::machines::{await_move, machines_once_called};
 use crate::access::computer::Computer;
 use crate::access::names::is_same_id;
 use crate::access::records::guesses::{Evidence, Guess};
-use crate::access::records::renames::FreedName;
+use crate::access::records::renames::LostRename;
 use crate::apply::ApplyContext;
 use crate::apply::access::{access_of, edit_id};
 use crate::apply::machines::freed_names;
@@ -25,17 +25,17 @@ pub(super) fn apply<S: State>(
     at: Timestamp,
 ) -> Result<bool, StateError> {
     let found = wrongly_renamed(context, lost, at)?;
-    for (rights, reversal) in &found {
-        edit_id(context, &rights.machine, |access| {
+    for (computer, reversal) in &found {
+        edit_id(context, &computer.machine, |access| {
             access.usage.renames.note(reversal.clone());
         })?;
         if let Some(key) =
-            lookup::key(context.state, lost.key_id)?.filter(|key| key.machine == rights.machine)
+            lookup::key(context.state, lost.key_id)?.filter(|key| key.machine == computer.machine)
         {
             await_move(context, &key, None)?;
         }
         // An officer may have renamed it back already.
-        freed_names::settle(context, &rights.machine)?;
+        freed_names::end_doubt_if_resolved(context, &computer.machine)?;
     }
     Ok(!found.is_empty())
 }
@@ -46,9 +46,9 @@ pub(super) fn is_open<S: State>(
     lost: &Misfiled,
     at: Timestamp,
 ) -> Result<bool, StateError> {
-    Ok(wrongly_renamed(context, lost, at)?
-        .iter()
-        .any(|(rights, reversal)| rights.usage.renames.open().any(|open| open.from == reversal.from)))
+    Ok(wrongly_renamed(context, lost, at)?.iter().any(|(computer, reversal)| {
+        computer.usage.renames.unreviewed_renames().any(|open| open.from == reversal.from)
+    }))
 }
 
 /// Each record that was wrongly renamed after the time `at`, with the rename that would reverse the mistake.
@@ -56,22 +56,22 @@ pub(super) fn wrongly_renamed<S: State>(
     context: &ApplyContext<'_, S>,
     lost: &Misfiled,
     at: Timestamp,
-) -> Result<Vec<(Computer, FreedName)>, StateError> {
+) -> Result<Vec<(Computer, LostRename)>, StateError> {
     let (mut ids, mut found) = (machines_once_called(context, &lost.from)?, Vec::new());
     ids.extend(lookup::key(context.state, lost.key_id)?.map(|key| key.machine));
     for id in ids {
-        let rights = access_of(context, &id)?;
-        if rights.former_ids.is_empty() && rights.absorbing.is_none() {
+        let computer = access_of(context, &id)?;
+        if computer.former_ids.is_empty() && computer.absorbing.is_none() {
             continue;
         }
         let domains = crate::policy::in_force(context.state)?.domains.clone();
-        let Some((from, to)) = wrong_rename(&domains, &rights, lost, at) else { continue };
-        let renames = &rights.usage.renames;
+        let Some((from, to)) = wrong_rename(&domains, &computer, lost, at) else { continue };
+        let renames = &computer.usage.renames;
         let is_used_since = renames.uses.get(from).is_some_and(|name_use| name_use.last_arrival > at)
             || renames.guesses.iter().any(|guess| guess.from == *from && guess.named_at > at);
         if !lost.leaves_nothing || is_used_since {
-            let reversal = FreedName::new((to, from), false, at);
-            found.push((rights, reversal));
+            let reversal = LostRename::new((to, from), false, at);
+            found.push((computer, reversal));
         }
     }
     Ok(found)
@@ -81,12 +81,12 @@ pub(super) fn wrongly_renamed<S: State>(
 /// moved between.
 fn wrong_rename<'r>(
     domains: &Domains,
-    rights: &'r Computer,
+    computer: &'r Computer,
     lost: &Misfiled,
     at: Timestamp,
 ) -> Option<(&'r MachineId, &'r MachineId)> {
-    let renames = &rights.usage.renames;
-    let since = at.max(renames.sorted_at.unwrap_or_default());
+    let renames = &computer.usage.renames;
+    let since = at.max(renames.reviewed_at.unwrap_or_default());
     // The rename is right if the source made it too, if the key was already on the right computer, or if it only added
     // the domain.
     let is_right = |guess: &Guess| {
@@ -98,7 +98,7 @@ fn wrong_rename<'r>(
         .iter()
         .find(|guess| guess.evidence == Evidence::Key(lost.key_id) && guess.at > since && !is_right(guess));
     guess.map(|guess| (&guess.from, &guess.to)).or_else(|| {
-        let ids = || [&rights.machine].into_iter().chain(&rights.absorbing).chain(&rights.former_ids);
+        let ids = || [&computer.machine].into_iter().chain(&computer.absorbing).chain(&computer.former_ids);
         let matching_id = |name| ids().find(|id| !id.is_source_id() && is_same_id(domains, id, name));
         let (from, to) = (matching_id(&lost.from)?, matching_id(lost.to.as_ref()?)?);
         // Feature level 12 did not store the time of a rename.

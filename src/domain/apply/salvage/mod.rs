@@ -33,7 +33,7 @@ use crate::access::MachineAccess;
 use crate::access::matching::sources::renames_of;
 use crate::access::names::domain_by;
 use crate::access::records::assignments::Assignment;
-use crate::access::updates::agent::sign_ins::{Call, Sighting};
+use crate::access::updates::agent::sign_ins::{Call, ReportedSignIn};
 use crate::apply::machines::imports::claim_salvaged;
 use crate::audit::AuditEvent;
 use crate::cluster::KeyringRecord;
@@ -182,7 +182,7 @@ pub(crate) fn apply<S: State>(
     let mut outcomes = Vec::with_capacity(keys.len());
     for salvaged in keys {
         let machine = &salvaged.key.machine;
-        if machine::addressed(context, machine, "")? != *machine {
+        if machine::resolve_and_note(context, machine, "")? != *machine {
             // The keys before this one are already stored, and are skipped when the batch is offered again.
             return Ok(Reply::OldDataKey { current });
         }
@@ -270,7 +270,7 @@ fn salvage_key<S: State>(
     }
     let mut keys: Vec<MachineKey> =
         context.state.rows(&MachineKey::prefix(&key.machine), None, KEYS_PER_MACHINE_MAX)?;
-    if !capacity::free_slot(context, &mut keys)? {
+    if !capacity::archive_if_due(context, &mut keys)? {
         return Err(escrow::machine_is_full(&key.machine).into());
     }
     if legacy::NO_ASSIGNMENTS.holds(context.state)? {
@@ -312,8 +312,10 @@ fn store<S: State>(context: &mut ApplyContext<'_, S>, salvaged: &SalvagedKey) ->
     let takes_users = is_new || edit.access.is_level_12;
     for (user, at) in users_until(salvaged, now).filter(|_| takes_users) {
         let users = &[user];
-        edit.access
-            .note_users(Sighting { device: None, users, at, call: Call::LateReport, is_of_agent: false }, at);
+        edit.access.note_users(
+            ReportedSignIn { device: None, users, at, call: Call::LateReport, is_of_agent: false },
+            at,
+        );
     }
     edit.access.request_volume_check();
     edit.access.life.restart_purge_wait(now);
@@ -345,7 +347,7 @@ fn put_key<S: State>(
     if let Some(history) = history {
         context.state.put(&KeyHistory { key_id, ..history.clone() });
     }
-    let mut machine = machine::known_or_new(context, existing, &key.machine, escrowed_at)?;
+    let mut machine = machine::existing_or_new(context, existing, &key.machine, escrowed_at)?;
     let owed = [machine.rotation_owed_since, rotation::rotation_due_since(context, &machine)?];
     machine.rotation_owed_since = owed.into_iter().flatten().min();
     Ok(machine)

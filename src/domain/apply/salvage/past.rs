@@ -9,7 +9,7 @@ use crate::access::records::assignments::Assignment;
 use crate::access::records::lost_users::LostUser;
 use crate::access::records::machine_access::FORMER_IDS_MAX;
 use crate::access::records::releases::{NameDigest, released_at};
-use crate::access::records::witnesses::witnesses_of_id;
+use crate::access::records::witnesses::imports_supporting_id;
 use crate::apply::access::{AccessEdit, access_of};
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError};
@@ -72,10 +72,10 @@ pub(super) fn end_leaver<S: State>(
 /// any.
 fn end_leavers<S: State>(
     context: &ApplyContext<'_, S>,
-    rights: &mut Computer,
+    computer: &mut Computer,
     releases: &[Timestamp],
 ) -> Result<bool, StateError> {
-    rights.end_overlooked_leavers(
+    computer.end_overlooked_leavers(
         context.state,
         |_, assignment, at| assignment.rights_from > at && releases.contains(&at),
         context.at,
@@ -85,11 +85,11 @@ fn end_leavers<S: State>(
 /// The quota cost of `past`. It counts as removing access if it can take a key from a current user.
 pub(super) fn cost<S: State>(context: &ApplyContext<'_, S>, past: &MachinePast) -> Result<Cost, StateError> {
     for machine in records_of(context, past)? {
-        let rights = Computer::read(context.state, &machine, context.at)?;
+        let computer = Computer::read(context.state, &machine, context.at)?;
         let is_reinstalled =
-            rights.usage.installations.iter().any(|installation| installation.began_at.is_some())
+            computer.usage.installations.iter().any(|installation| installation.began_at.is_some())
                 || past.users.iter().any(|user| user.later_device.is_some());
-        for assignment in rights.current() {
+        for assignment in computer.current() {
             if (is_reinstalled && assignment.source.is_import())
                 || released_at(context.state, &assignment.user)?.is_some()
             {
@@ -131,16 +131,17 @@ fn has_lost_external_id<S: State>(
         && *id != past.machine
         && *id != holder.id
         && (holder.first_seen < past.first_seen
-            || witnesses_of_id(&access_of(context, &holder.id)?.usage, id).await_undo(context.state)?))
+            || imports_supporting_id(&access_of(context, &holder.id)?.usage, id)
+                .await_undo(context.state)?))
 }
 
 /// The users about whom `past` knows more than the computer's record does, except those who have been erased since.
 fn missing_users<S: State>(
     context: &ApplyContext<'_, S>,
-    rights: &Computer,
+    computer: &Computer,
     past: &MachinePast,
 ) -> Result<Vec<LostUser>, StateError> {
-    let (known_users, mut missing) = (rights.all_users_ever(context.state, context.at)?, Vec::new());
+    let (known_users, mut missing) = (computer.all_users_ever(context.state, context.at)?, Vec::new());
     for new in &past.users {
         let (since, current_at) = (new.since.min(context.at), new.current_at.map(|at| at.min(context.at)));
         let has_ended_later = |assignment: &Assignment| {
@@ -152,7 +153,7 @@ fn missing_users<S: State>(
             old.name == new.name
                 && old.since <= since
                 && (old.later_device.is_some() || new.later_device.is_none())
-                && (old.current_at >= current_at || rights.assignments.iter().any(has_ended_later))
+                && (old.current_at >= current_at || computer.assignments.iter().any(has_ended_later))
         };
         if !known_users.iter().any(is_known) && new.name.erased_at(context.state)? < Some(since) {
             missing.push(LostUser { since, current_at, salvaged_at: context.at, ..*new });
@@ -172,7 +173,7 @@ fn store_machine<S: State>(
             return Ok(false);
         }
     }
-    let id = machine::addressed(context, &past.machine, "")?;
+    let id = machine::resolve_and_note(context, &past.machine, "")?;
     machine::note_machine(context, None, &id, Vec::new())?;
     machine::note_domain(context, &id, &past.domain).map(|()| true)
 }

@@ -174,7 +174,7 @@ pub(super) fn release<S: State>(
     let is_bound = |person: &Person| person.binding.as_ref().is_some_and(|binding| binding.at < at);
     if let Some(person) = Person::named(context.state, name)?.filter(is_bound) {
         let remaining = people::remaining_name(Some(&person), name);
-        leavers::end_stopped_certificates(context, &person, names)?;
+        leavers::revoke_blocked_certificates(context, &person, names)?;
         releases::note_freed(context.state, names, at);
         people::remove_names(context, person, names, remaining)?;
     } else if !is_new_release {
@@ -216,7 +216,7 @@ pub(super) fn forget<S: State>(
         context.audit(AuditEvent::PersonForgotten { name: name.clone(), machines: changed });
     }
     let Some(person) = person else { return Ok(()) };
-    leavers::end_stopped_certificates(context, &person, &names)?;
+    leavers::revoke_blocked_certificates(context, &person, &names)?;
     releases::note_freed(context.state, &names, at);
     people::delete(context, person)
 }

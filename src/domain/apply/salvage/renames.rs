@@ -7,7 +7,7 @@ use crate::access::matching::sources::renames_of;
 use crate::access::names::is_same_id;
 use crate::access::records::guesses::Guess;
 use crate::access::records::releases::recorded_since;
-use crate::access::records::renames::{FREED_NAMES_MAX, FreedName, NameUse};
+use crate::access::records::renames::{LOST_RENAMES_MAX, LostRename, NameUse};
 use crate::apply::ApplyContext;
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::{freed_names, guesses};
@@ -20,7 +20,7 @@ use crate::values::ids::{KeyId, MachineId, Timestamp};
 /// Stores `lost` on the computer that matches `first_seen` or has one of the `keys`. Returns whether anything changed.
 pub(super) fn note<S: State>(
     context: &mut ApplyContext<'_, S>,
-    lost: &FreedName,
+    lost: &LostRename,
     (first_seen, keys): (Option<Timestamp>, &[KeyId]),
 ) -> Result<bool, StateError> {
     let (holder, mut key_holders, mut has_changed) =
@@ -32,15 +32,15 @@ pub(super) fn note<S: State>(
     for id in machines_once_called(context, &lost.from)? {
         let Some(machine) = lookup::machine(context.state, &id)? else { continue };
         let mut edit = AccessEdit::without_caller(context, &machine)?;
-        let rights = &mut edit.access;
+        let computer = &mut edit.access;
         // The lost rename may be the doubt from a refuted guess that this record also has. Refute that guess instead,
         // because an import can resolve the resulting doubt.
         let is_same_guess = |guess: &&Guess| {
             guess.is_used()
                 && !(lost.is_taken && guess.said_by.is_none())
-                && FreedName { is_of_guess: false, is_taken: lost.is_taken, ..guess.doubt() } == *lost
+                && LostRename { is_of_guess: false, is_taken: lost.is_taken, ..guess.doubt() } == *lost
         };
-        if let Some(guess) = rights.usage.renames.guesses.iter().find(is_same_guess) {
+        if let Some(guess) = computer.usage.renames.guesses.iter().find(is_same_guess) {
             if lost.is_taken && !guess.was_reversed {
                 guesses::note_moved(context, (&id, &lost.to), &guess.evidence)?;
                 has_changed = true;
@@ -49,11 +49,11 @@ pub(super) fn note<S: State>(
             continue;
         }
         if (holder.as_ref() == Some(&id)
-            || rights.former_ids.iter().any(|former| is_same_id(domains, former, &lost.from)))
+            || computer.former_ids.iter().any(|former| is_same_id(domains, former, &lost.from)))
             && (key_holders.contains(&id)
-                || first_seen.is_some_and(|at| matches_first_seen(domains, (&machine, rights), lost, at)))
-            && remaining_doubt(context, domains, rights, lost)?
-                .is_some_and(|new| rights.usage.renames.note(new))
+                || first_seen.is_some_and(|at| matches_first_seen(domains, (&machine, computer), lost, at)))
+            && remaining_doubt(context, domains, computer, lost)?
+                .is_some_and(|new| computer.usage.renames.note(new))
         {
             edit.finish(context)?;
             has_changed = true;
@@ -73,13 +73,13 @@ pub(super) fn note<S: State>(
 /// import or device renames it back.
 fn note_under_new_id<S: State>(
     context: &mut ApplyContext<'_, S>,
-    lost: &FreedName,
+    lost: &LostRename,
 ) -> Result<bool, StateError> {
     let Some(machine) = find_machine(context, &lost.to)? else { return Ok(false) };
     let mut edit = AccessEdit::without_caller(context, &machine)?;
     let has_changed =
         !edit.access.former_ids.iter().chain([&machine.id]).any(|id| id.has_host_of(&lost.from))
-            && edit.access.usage.renames.note(FreedName { is_sorted: true, ..lost.clone() });
+            && edit.access.usage.renames.note(LostRename { is_reviewed: true, ..lost.clone() });
     if has_changed {
         edit.finish(context)?;
     }
@@ -94,8 +94,8 @@ pub(super) fn is_open<S: State>(
 ) -> Result<bool, StateError> {
     for id in machines_once_called(context, from)? {
         let renames = renames_of(context.state, &id)?;
-        if renames.open().count() == FREED_NAMES_MAX
-            || renames.open().any(|open| (&open.from, &open.to) == (from, to))
+        if renames.unreviewed_renames().count() == LOST_RENAMES_MAX
+            || renames.unreviewed_renames().any(|open| (&open.from, &open.to) == (from, to))
         {
             return Ok(true);
         }
@@ -106,11 +106,11 @@ pub(super) fn is_open<S: State>(
 /// Whether the record may be the computer of `lost`, which the source first saw at `first_seen`.
 fn matches_first_seen(
     domains: &Domains,
-    (machine, rights): (&MachineRecord, &Computer),
-    lost: &FreedName,
+    (machine, computer): (&MachineRecord, &Computer),
+    lost: &LostRename,
     first_seen: Timestamp,
 ) -> bool {
-    let used = last_use_of(domains, rights, &lost.from);
+    let used = last_use_of(domains, computer, &lost.from);
     let id_first_seen = used.map_or(machine.first_seen, |name_use| name_use.first_seen);
     let is_same = [id_first_seen, machine.first_seen].contains(&first_seen)
         // After a merge, a source at feature level 12 has only the time of the older record.
@@ -121,8 +121,8 @@ fn matches_first_seen(
 }
 
 /// The last use of the id `name`, in any spelling.
-fn last_use_of<'r>(domains: &Domains, rights: &'r Computer, name: &MachineId) -> Option<&'r NameUse> {
-    let uses = rights.usage.renames.uses.iter().filter(|(id, _)| is_same_id(domains, id, name));
+fn last_use_of<'r>(domains: &Domains, computer: &'r Computer, name: &MachineId) -> Option<&'r NameUse> {
+    let uses = computer.usage.renames.uses.iter().filter(|(id, _)| is_same_id(domains, id, name));
     uses.map(|(_, name_use)| name_use).max_by_key(|name_use| name_use.at)
 }
 
@@ -131,16 +131,16 @@ fn last_use_of<'r>(domains: &Domains, rights: &'r Computer, name: &MachineId) ->
 fn remaining_doubt<S: State>(
     context: &ApplyContext<'_, S>,
     domains: &Domains,
-    rights: &Computer,
-    lost: &FreedName,
-) -> Result<Option<FreedName>, StateError> {
-    let renames = &rights.usage.renames;
-    if renames.sorted_at >= Some(lost.at)
-        && renames.lost.iter().any(|rename| rename.is_sorted && rename.from == lost.from)
+    computer: &Computer,
+    lost: &LostRename,
+) -> Result<Option<LostRename>, StateError> {
+    let renames = &computer.usage.renames;
+    if renames.reviewed_at >= Some(lost.at)
+        && renames.lost.iter().any(|rename| rename.is_reviewed && rename.from == lost.from)
     {
         return Ok(None);
     }
-    let (at, is_late) = match last_use_of(domains, rights, &lost.from) {
+    let (at, is_late) = match last_use_of(domains, computer, &lost.from) {
         Some(name_use) => {
             let mut others =
                 renames.uses.iter().filter(|(id, _)| **id == lost.from || !is_same_id(domains, id, &lost.to));
@@ -149,22 +149,22 @@ fn remaining_doubt<S: State>(
         // Feature level 12 did not store the time of a rename.
         None => {
             let until = recorded_since(context.state)?.max(lost.at);
-            (until, rights.arrivals(context.state)?.iter().any(|at| lost.at < *at && *at <= until))
+            (until, computer.arrivals(context.state)?.iter().any(|at| lost.at < *at && *at <= until))
         }
     };
-    let keeps_name = find_machine(context, &lost.from)?.is_some_and(|machine| machine.id == rights.machine);
+    let keeps_name = find_machine(context, &lost.from)?.is_some_and(|machine| machine.id == computer.machine);
     // The record had given up the name before the lost rename.
     if !keeps_name && at == lost.at {
         return Ok(None);
     }
-    let has_old_id = keeps_name && rights.machine.has_host_of(&lost.from);
+    let has_old_id = keeps_name && computer.machine.has_host_of(&lost.from);
     let is_repeated = !lost.is_purge()
         && !has_old_id
-        && rights.former_ids.iter().chain([&rights.machine]).any(|id| is_same_id(domains, id, &lost.to));
+        && computer.former_ids.iter().chain([&computer.machine]).any(|id| is_same_id(domains, id, &lost.to));
     // The repeated rename was too late if a key, user or label arrived between the lost rename and the repetition.
     Ok(if is_late || !is_repeated {
         Some(lost.clone())
     } else {
-        keeps_name.then(|| FreedName { at, ..lost.clone() })
+        keeps_name.then(|| LostRename { at, ..lost.clone() })
     })
 }

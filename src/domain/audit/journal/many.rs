@@ -16,7 +16,7 @@ use super::approvals::{asked_for, open_requests};
 use super::degraded::{Decision, DegradedOutcome, Grounds, PendingEntries, Situation};
 use super::{DegradedAsk, DegradedDecision, DegradedReveal, JournalEntry, JournalEvent};
 use crate::access::approvals::many::{self, AskMany, ManyRequest, RevealMany};
-use crate::access::approvals::request::{Deed, Request};
+use crate::access::approvals::request::{Request, RequestedAction};
 use crate::access::disclosure::{REPEAT_MAX_MS, RevealRequest};
 use crate::state::{Rows, StateError};
 use crate::values::digest::Canonical;
@@ -44,7 +44,10 @@ impl HeldLists {
             let (list, ask) = (self.0.get(&asked.id)?, asked_for(own, asked.id)?);
             let request = Request {
                 id: asked.id,
-                deed: Deed::RevealMany { reason: asked.reason, selection: RequestId(asked.key_id.0) },
+                deed: RequestedAction::RevealMany {
+                    reason: asked.reason,
+                    selection: RequestId(asked.key_id.0),
+                },
                 machines: list.len() as u64,
                 asked_by: asked.asked_by,
                 needs_root: false,

@@ -2,8 +2,8 @@
 
 use super::dice::Dice;
 use super::world::{
-    Computer, Day, Deed, Drive, Event, Inventory, People, Person, Proof, STRANGER, System, TECHNICIAN, Who,
-    World,
+    Computer, Day, Drive, Event, Inventory, People, Person, Proof, RequestedAction, STRANGER, System,
+    TECHNICIAN, Who, World,
 };
 
 pub const DAYS: Day = 100;
@@ -15,7 +15,7 @@ const PC: usize = 0;
 
 /// The later part of an event.
 enum Sequel {
-    Do(Deed),
+    Do(RequestedAction),
     Visit(Who),
     Return(People, bool),
     OpenDataDrive(usize),
@@ -29,7 +29,7 @@ pub struct Life {
     pub world: World,
     dice: Dice,
     sequels: Vec<(Day, Sequel)>,
-    deeds: Vec<Deed>,
+    deeds: Vec<RequestedAction>,
     /// Whether the company tells its officer of hand-overs and loans.
     has_routine: bool,
 }
@@ -50,7 +50,7 @@ impl Life {
     }
 
     /// Moves the world to the evening of `day`, and returns what was done.
-    pub fn live(&mut self, day: Day) -> Vec<Deed> {
+    pub fn live(&mut self, day: Day) -> Vec<RequestedAction> {
         self.world.day = day;
         if day.is_multiple_of(EXPORT_EVERY) {
             self.export();
@@ -109,7 +109,7 @@ impl Life {
                 self.note(Event::Namesake);
                 let who = self.add_person(self.world.people[leaver].account.clone(), Some(leaver));
                 self.computer().met.insert(who);
-                self.deeds.push(Deed::PortalSignIn(who));
+                self.deeds.push(RequestedAction::PortalSignIn(who));
             }
             Sequel::UseNameAgain(host) => {
                 self.note(Event::NameUsedAgain);
@@ -122,7 +122,7 @@ impl Life {
             }
             Sequel::Undo(who) => {
                 self.world.wrongly_named.insert(who, true);
-                self.deeds.push(Deed::UndoWrongImport);
+                self.deeds.push(RequestedAction::UndoWrongImport);
             }
             Sequel::Event => self.draw_event(),
         }
@@ -162,7 +162,7 @@ impl Life {
         let who = people.pop_first().unwrap();
         self.world.people[who].has_left = true;
         if self.dice.percent(50) {
-            self.deeds.push(Deed::Release { pc: PC, who });
+            self.deeds.push(RequestedAction::Release { pc: PC, who });
         }
         people.insert(self.hire());
         self.give(people, false);
@@ -179,13 +179,15 @@ impl Life {
         };
         self.note(event);
         // What the old installation was still to do today never happens.
-        self.deeds.retain(|deed| !matches!(deed, Deed::Round { pc: PC, .. } | Deed::Recover { .. }));
+        self.deeds.retain(|deed| {
+            !matches!(deed, RequestedAction::Round { pc: PC, .. } | RequestedAction::Recover { .. })
+        });
         let (people, came_encrypted) = (self.computer().people().clone(), self.dice.percent(60));
         self.computer().drives[0] =
             self.add_drive(Drive { is_reinstalled: true, came_encrypted, people, ..Drive::default() });
         let data = self.computer().drives.get(1).copied();
         data.iter().for_each(|drive| self.world.drives[*drive].is_locked = true);
-        self.deeds.push(Deed::Wipe { pc: PC });
+        self.deeds.push(RequestedAction::Wipe { pc: PC });
         let installer = self.dice.percent(50).then_some(TECHNICIAN);
         self.round(PC, installer);
         if self.dice.percent(50) {
@@ -208,7 +210,7 @@ impl Life {
         if self.is_theirs(drive) {
             self.note(Event::DataDriveOpened);
             let who = *self.computer().people().first().unwrap();
-            self.deeds.push(Deed::Recover { pc: PC, drive, who });
+            self.deeds.push(RequestedAction::Recover { pc: PC, drive, who });
             self.world.drives[drive].is_locked = false;
             self.round(PC, Some(who));
         }
@@ -241,7 +243,7 @@ impl Life {
 
     fn recover(&mut self) {
         let (drive, who) = (self.computer().drives[0], *self.computer().people().first().unwrap());
-        self.deeds.push(Deed::Recover { pc: PC, drive, who });
+        self.deeds.push(RequestedAction::Recover { pc: PC, drive, who });
     }
 
     fn wrong_import(&mut self) {
@@ -250,7 +252,7 @@ impl Life {
             let who = self.hire();
             self.computer().met.insert(who);
             self.world.wrongly_named.insert(who, false);
-            self.deeds.push(Deed::WrongImport { pc: PC, who });
+            self.deeds.push(RequestedAction::WrongImport { pc: PC, who });
             self.after(&[1, 6], Sequel::Undo(who));
         }
     }
@@ -258,17 +260,17 @@ impl Life {
     fn duplicate(&mut self) {
         if self.world.day > self.computer().rollout && self.computer().last_of(&[Event::Merge]).is_none() {
             self.note(Event::Merge);
-            self.deeds.push(Deed::ImportTag { pc: PC });
-            self.after(&[2, 9], Sequel::Do(Deed::MergeTag { pc: PC }));
+            self.deeds.push(RequestedAction::ImportTag { pc: PC });
+            self.after(&[2, 9], Sequel::Do(RequestedAction::MergeTag { pc: PC }));
         }
     }
 
     fn stranger(&mut self) {
         self.note(Event::Stranger);
         self.computer().met.insert(STRANGER);
-        self.deeds.push(Deed::StrangerCalls { pc: PC });
+        self.deeds.push(RequestedAction::StrangerCalls { pc: PC });
         for later in 1..self.dice.pick(&[1, 3, 7]) {
-            self.after(&[later * 3], Sequel::Do(Deed::StrangerCalls { pc: PC }));
+            self.after(&[later * 3], Sequel::Do(RequestedAction::StrangerCalls { pc: PC }));
         }
     }
 
@@ -276,9 +278,9 @@ impl Life {
     fn restore(&mut self) {
         if self.computer().last_of(&[Event::Restore]).is_none() {
             self.note(Event::Restore);
-            self.deeds.push(Deed::Backup);
+            self.deeds.push(RequestedAction::Backup);
             self.after(&[1], Sequel::Event);
-            self.after(&[2, 4, 8], Sequel::Do(Deed::RestoreAndSalvage));
+            self.after(&[2, 4, 8], Sequel::Do(RequestedAction::RestoreAndSalvage));
         }
     }
 
@@ -300,7 +302,7 @@ impl Life {
                 self.world.computers[pc].events.push((day, Event::StaleImport));
             }
             let has_history = is_migration && self.dice.percent(20);
-            self.deeds.push(Deed::Export { pc, users, has_keys, has_history });
+            self.deeds.push(RequestedAction::Export { pc, users, has_keys, has_history });
         }
     }
 
@@ -339,7 +341,7 @@ impl Life {
                 self.world.drives[drive].people = to.clone();
             }
         }
-        self.deeds.push(Deed::Handed { pc: PC, from, to, is_told });
+        self.deeds.push(RequestedAction::Handed { pc: PC, from, to, is_told });
     }
 
     /// Somebody new, or somebody who has had the computer or the name of one who had it.
@@ -365,14 +367,14 @@ impl Life {
             let drive = &mut self.world.drives[*drive];
             drive.uses.extend(user.filter(|_| !drive.is_locked).map(|who| (self.world.day, who)));
         }
-        self.deeds.push(Deed::Round { pc, user });
+        self.deeds.push(RequestedAction::Round { pc, user });
     }
 
     /// Many people never open the portal until they need a key.
     fn hire(&mut self) -> Who {
         let who = self.add_person(format!("user{}", self.world.people.len()), None);
         if self.dice.percent(30) {
-            self.deeds.push(Deed::PortalSignIn(who));
+            self.deeds.push(RequestedAction::PortalSignIn(who));
         }
         who
     }

@@ -12,7 +12,7 @@ use super::node::{Caller, Node};
 use super::officer::{Officer, olga};
 use super::rows::Stored;
 use super::tally::{Measure, Tally};
-use super::world::{Day, Deed, STRANGER, System, Who, World};
+use super::world::{Day, RequestedAction, STRANGER, System, Who, World};
 use crate::access::changes::AccessAction;
 use crate::access::credentials::enrolment::{EnrolmentAction, EnrolmentScope};
 use crate::access::credentials::scope::Scope;
@@ -118,19 +118,19 @@ impl Company {
         }
     }
 
-    fn take(&mut self, world: &World, deed: &Deed) {
+    fn take(&mut self, world: &World, deed: &RequestedAction) {
         self.node.tell(format_args!("  {deed:?}"));
         let Self { node, secrets, importer, .. } = self;
         match *deed {
-            Deed::Round { pc, user } => return self.round(world, pc, user),
-            Deed::Wipe { pc } => {
+            RequestedAction::Round { pc, user } => return self.round(world, pc, user),
+            RequestedAction::Wipe { pc } => {
                 let (new, old) = (world.computers[pc].dns_name(), self.agents[&pc].name());
                 self.has_second_record |= old.is_some_and(|old| node.known(old.as_str()) != node.known(&new));
                 self.agents.insert(pc, Agent::default());
             }
-            Deed::PortalSignIn(who) => return self.sign_in(world, who),
-            Deed::Recover { pc, drive, who } => self.recover(world, pc, drive, who),
-            Deed::Export { pc, ref users, has_keys, has_history } => {
+            RequestedAction::PortalSignIn(who) => return self.sign_in(world, who),
+            RequestedAction::Recover { pc, drive, who } => self.recover(world, pc, drive, who),
+            RequestedAction::Export { pc, ref users, has_keys, has_history } => {
                 importer.export(node, world, pc, users);
                 if !has_keys {
                     return;
@@ -138,26 +138,28 @@ impl Company {
                 importer.note_keys(node, &world.computers[pc].drives, secrets, pc, has_history);
                 importer.export_keys(node, world, pc, users);
             }
-            Deed::WrongImport { pc, who } => {
+            RequestedAction::WrongImport { pc, who } => {
                 let users = vec![account(&world.people[who])];
                 self.wrong_import = Some(import_one(node, &world.computers[pc].dns_name(), users));
             }
-            Deed::UndoWrongImport => self.undo_wrong_import(world),
-            Deed::ImportTag { pc } => {
+            RequestedAction::UndoWrongImport => self.undo_wrong_import(world),
+            RequestedAction::ImportTag { pc } => {
                 let users = world.computers[pc].people().iter().map(|who| account(&world.people[*who]));
                 importer.note_named(pc, world.computers[pc].people(), world.day);
                 import_one(node, ASSET_TAG, users.collect());
             }
-            Deed::MergeTag { pc } => self.merge_tag(world, pc),
-            Deed::Handed { pc, ref from, ref to, is_told } => self.hand_on(world, pc, from, to, is_told),
-            Deed::Release { pc, who } => self.release_leaver(world, pc, who),
-            Deed::StrangerCalls { pc } => {
+            RequestedAction::MergeTag { pc } => self.merge_tag(world, pc),
+            RequestedAction::Handed { pc, ref from, ref to, is_told } => {
+                self.hand_on(world, pc, from, to, is_told)
+            }
+            RequestedAction::Release { pc, who } => self.release_leaver(world, pc, who),
+            RequestedAction::StrangerCalls { pc } => {
                 let (agent, own) = self.stranger.get_or_insert_with(|| (Agent::default(), node.new_number()));
                 let computer = &world.computers[pc];
                 agent.pose(Round { node, secrets, world, computer, user: Some(STRANGER) }, *own);
             }
-            Deed::Backup => self.backup = Some((world.day, node.state.clone())),
-            Deed::RestoreAndSalvage => {
+            RequestedAction::Backup => self.backup = Some((world.day, node.state.clone())),
+            RequestedAction::RestoreAndSalvage => {
                 let (day, backup) = self.backup.take().unwrap();
                 node.restore_and_salvage(backup, &olga());
                 self.lost_days = Some((day, world.day));

@@ -127,7 +127,7 @@ impl Event {
 
 /// What somebody does that may reach the cluster. `pc` is a place in [`World::computers`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Deed {
+pub enum RequestedAction {
     /// The agent makes a round, with this person at the screen.
     Round {
         pc: usize,

@@ -1,7 +1,7 @@
 //! Imports the accounts of a directory. A timer repeats all of them, so each message is tried on the replica first, and
 //! committed only if it changes something.
 
-use strongroom_domain::access::people::accounts::{self, AccountStatus, ImportedAccount, Stakes};
+use strongroom_domain::access::people::accounts::{self, AccessFinder, AccountStatus, ImportedAccount};
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{AddedAction, Answer, AnyAction, Command};
@@ -96,9 +96,9 @@ impl Service {
     ) -> Result<Trial, NodeError> {
         let node = self.node.clone();
         let trial = on_own_thread(move || {
-            let (view, mut stakes, mut ended) = (node.view()?, Stakes::default(), Vec::new());
+            let (view, mut stakes, mut ended) = (node.view()?, AccessFinder::default(), Vec::new());
             for (place, account) in (0_u32..).zip(&accounts) {
-                ended.extend(stakes.are_ended_by(&view, account)?.then_some(place));
+                ended.extend(stakes.would_lose_access(&view, account)?.then_some(place));
             }
             let (last, head) = (view.position().unwrap_or_default(), lookup::heads(&view)?.audit);
             let mut state = Transaction::over(view);

@@ -119,7 +119,7 @@ impl Service {
         let id = RequestId(request.id.parse().ok().filter(|_| request.kind == "set-policy")?);
         let open = self.read_state(|view| Ok(Request::queue(view, now())?)).await.ok()?;
         match open.into_iter().find(|own| own.has_had_id(id))?.deed {
-            approvals::Deed::SetPolicy { policy, .. } => Some(policy),
+            approvals::RequestedAction::SetPolicy { policy, .. } => Some(policy),
             _ => None,
         }
     }
@@ -185,7 +185,7 @@ impl Service {
             Ok((deed, is_invitation, queue::reply_to(view, request)?))
         });
         let (deed, is_invitation, earlier) = known.await?;
-        if deed.as_ref().is_some_and(approvals::Deed::is_many) {
+        if deed.as_ref().is_some_and(approvals::RequestedAction::is_many) {
             return Ok(false);
         }
         // These are retries. What they have decided may have left the queue.

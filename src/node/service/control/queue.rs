@@ -1,7 +1,7 @@
 //! The queue as a second person sees it: guarded commands, invitations and exemptions in one form.
 
 use strongroom_domain::access::approvals::request::key_fingerprint;
-use strongroom_domain::access::approvals::request::{Deed, Listed, Request};
+use strongroom_domain::access::approvals::request::{Listed, Request, RequestedAction};
 use strongroom_domain::access::approvals::second;
 use strongroom_domain::access::credentials::invitations::{INVITATIONS_MAX, InvitationRecord, Invitee, Seat};
 use strongroom_domain::command::Reply;
@@ -108,14 +108,14 @@ fn of_deed<R: Rows>(rows: &R, caller: &Caller, request: &Request) -> Result<Guar
 
 fn details<R: Rows>(rows: &R, request: &Request) -> Result<Vec<String>, StateError> {
     Ok(match &request.deed {
-        Deed::SetPolicy { policy, .. } => {
+        RequestedAction::SetPolicy { policy, .. } => {
             difference::between(&Policy::in_force(rows)?.to_json(), &Policy::stored(policy)?.to_json())
         }
-        Deed::Admit { invitation, public_key, .. } => vec![
+        RequestedAction::Admit { invitation, public_key, .. } => vec![
             format!("fingerprint: {} (have its holder read it out to you)", key_fingerprint(public_key)),
             format!("invited by: {}, with invitation {invitation}", request.asked_by),
         ],
-        Deed::UndoImport { import } => {
+        RequestedAction::UndoImport { import } => {
             let lines = |ImportLog { by, began_at, keys, machines, .. }| {
                 vec![
                     format!("imported by: {by}"),

@@ -92,7 +92,7 @@ fn two_person_control_keeps_its_bytes() {
     use strongroom_domain::access::approvals::UserChanges;
     use strongroom_domain::access::approvals::need::FormerLinks;
     use strongroom_domain::access::approvals::request::UserChange;
-    use strongroom_domain::access::approvals::request::{Deed, Listed, Request};
+    use strongroom_domain::access::approvals::request::{Listed, Request, RequestedAction};
     use strongroom_domain::access::approvals::reveal::Overruled;
     use strongroom_domain::access::credentials::invitations::{Invitee, Seat};
     use strongroom_domain::access::records::assignments::EndCause;
@@ -106,17 +106,17 @@ fn two_person_control_keeps_its_bytes() {
     let (text, name) = (|| "a".to_owned(), || r"CORP\ada".parse().unwrap());
     let invitee = Invitee::Nodes { count: 1, seat: Seat::Voter };
     let deeds = vec![
-        Deed::EndControl,
-        Deed::SetPolicy { policy: text(), replaces: 1 },
-        Deed::Admit { invitation: id, invitee, public_key: [1; 32], peer_address: text() },
-        Deed::AddMember { node: 2, peer_address: text(), recipient: text() },
-        Deed::AddRecipient { recipient: text() },
-        Deed::RemoveRecipients { recipients: vec![text()] },
-        Deed::Purge,
-        Deed::EndLoss,
-        Deed::ForgetLinks { names: [name()].into() },
-        Deed::ImportUsers,
-        Deed::UndoImport { import: id },
+        RequestedAction::EndControl,
+        RequestedAction::SetPolicy { policy: text(), replaces: 1 },
+        RequestedAction::Admit { invitation: id, invitee, public_key: [1; 32], peer_address: text() },
+        RequestedAction::AddMember { node: 2, peer_address: text(), recipient: text() },
+        RequestedAction::AddRecipient { recipient: text() },
+        RequestedAction::RemoveRecipients { recipients: vec![text()] },
+        RequestedAction::Purge,
+        RequestedAction::EndLoss,
+        RequestedAction::ForgetLinks { names: [name()].into() },
+        RequestedAction::ImportUsers,
+        RequestedAction::UndoImport { import: id },
     ];
     let listed = Listed {
         machine: machine(),
@@ -134,7 +134,7 @@ fn two_person_control_keeps_its_bytes() {
     let (asked_by, granted_by) = (by.clone(), Some(by.clone()));
     Request {
         id,
-        deed: Deed::Purge,
+        deed: RequestedAction::Purge,
         machines: 1,
         asked_by,
         needs_root: true,
@@ -310,7 +310,7 @@ fn the_usage_of_a_machine_and_the_namesakes_of_a_device_keep_their_bytes() {
         machine: machine(),
         installations: vec![installation],
         locked: vec![latest::LockedKey { key_id: key_id(), volume, since: at }],
-        orders: vec![latest::Order { user, devices: vec![device] }],
+        orders: vec![latest::OfficerAssignment { user, devices: vec![device] }],
         observed_since: at,
         former_users: Vec::new(),
         waiting_ends: [].into(),

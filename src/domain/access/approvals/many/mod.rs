@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::approvals::need::{Demands, opened_by};
-use crate::access::approvals::request::{Deed, Request};
+use crate::access::approvals::need::{ApprovalPatterns, opened_by};
+use crate::access::approvals::request::{Request, RequestedAction};
 use crate::access::approvals::second;
 use crate::access::credentials::latest::Source;
 use crate::access::credentials::scope::Members;
@@ -69,7 +69,7 @@ pub struct RevealMany {
 /// A request for many keys, with its list.
 #[derive(Debug, Clone)]
 pub struct ManyRequest {
-    /// The request. Its deed is [`Deed::RevealMany`].
+    /// The request. Its deed is [`RequestedAction::RevealMany`].
     pub request: Request,
     /// The list, if the request was made without a quorum. Otherwise the list is in the replicated state.
     pub held: Option<Arc<BTreeSet<MachineId>>>,
@@ -157,8 +157,8 @@ pub fn is_for_boot_media(kind: SecretKind, id: KeyId) -> bool {
 
 impl AskMany {
     /// The action to be approved.
-    pub fn deed(&self) -> Deed {
-        Deed::RevealMany { reason: self.reason.trim().to_owned(), selection: self.selection }
+    pub fn deed(&self) -> RequestedAction {
+        RequestedAction::RevealMany { reason: self.reason.trim().to_owned(), selection: self.selection }
     }
 
     /// Checks that `by` may ask for this.
@@ -225,7 +225,7 @@ impl ManyRequest {
 
     /// The reason that the requester gave.
     pub(crate) fn reason(&self) -> &str {
-        if let Deed::RevealMany { reason, .. } = &self.request.deed { reason } else { "" }
+        if let RequestedAction::RevealMany { reason, .. } = &self.request.deed { reason } else { "" }
     }
 
     /// The approver, if the policy still allows them to approve.
@@ -308,7 +308,8 @@ impl ManyRequest {
         at: Timestamp,
     ) -> Result<Page, StateError> {
         let policy = policy::in_force(rows)?;
-        let check = GrantCheck { many: self, policy: &policy, demands: Demands::of(&policy), members, at };
+        let check =
+            GrantCheck { many: self, policy: &policy, demands: ApprovalPatterns::of(&policy), members, at };
         let (mut page, mut last) = (Page::default(), None);
         // Each computer takes at least one line, so the extra computer only shows that more follow.
         for machine in self.machines(rows, after, PAGE_KEYS_MAX + 1)? {
@@ -337,7 +338,7 @@ impl ManyRequest {
         ids: &[KeyId],
         at: Timestamp,
     ) -> Result<Option<Vec<KeyRecord>>, StateError> {
-        let check = GrantCheck { many: self, policy, demands: Demands::of(policy), members, at };
+        let check = GrantCheck { many: self, policy, demands: ApprovalPatterns::of(policy), members, at };
         let mut covered = Vec::new();
         for id in ids {
             match keys::lookup::key(rows, *id)? {
@@ -364,7 +365,7 @@ type Line = Result<KeyId, (Option<KeyId>, Omission)>;
 struct GrantCheck<'a> {
     many: &'a ManyRequest,
     policy: &'a Policy,
-    demands: Demands<'a>,
+    demands: ApprovalPatterns<'a>,
     members: &'a Members,
     at: Timestamp,
 }

@@ -10,7 +10,7 @@ use crate::access::records::lookup;
 use crate::access::records::machine_access::{FORMER_IDS_MAX, MachineAccess};
 use crate::access::records::source_ids::SOURCE_IDS_MAX;
 use crate::access::records::usage::Usage;
-use crate::access::records::witnesses::witnesses_of_id;
+use crate::access::records::witnesses::imports_supporting_id;
 use crate::keys::rotation::first_keys_of;
 use crate::keys::sources::{CLAIMS_MAX, KeyClaim, KeySources, UNRECORDED};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord};
@@ -50,8 +50,9 @@ impl SourceLink {
         let witnesses = imports.zip(import).and_then(|((_, all), own)| (!all.contains(&own)).then_some(all));
         let is_unstated = witnesses.is_some_and(|all| all.len() < CLAIMS_MAX);
         let renames = renames_of(rows, &id)?;
-        let confirms =
-            |import| renames.guesses.iter().any(|own| self.says(own, &renames) && own.said_by.lack(import));
+        let confirms = |import| {
+            renames.guesses.iter().any(|own| self.says(own, &renames) && own.said_by.would_add(import))
+        };
         let restated =
             (is_unstated || (has_id && import.is_some_and(confirms))).then_some(LinkChange::Restated);
         if self.is_apart && !(has_id && ids.len() == 1) {
@@ -106,8 +107,8 @@ impl SourceLink {
         if !import.map_or(Ok(false), |import| self.is_new_use(rows, import, &key.machine))? {
             return Ok(None);
         }
-        let rights = Computer::read(rows, &rows.required(&key.machine.row_key())?, Timestamp(0))?;
-        Ok((!rights.witnesses_of(rows, &key)?.is_none()).then(|| LinkChange::Agrees(key.into())))
+        let computer = Computer::read(rows, &rows.required(&key.machine.row_key())?, Timestamp(0))?;
+        Ok((!computer.imports_supporting_key(rows, &key)?.is_none()).then(|| LinkChange::Agrees(key.into())))
     }
 
     /// The keys of `machine` that the row may mean. The id of a key that comes without one is derived from its secret.
@@ -176,7 +177,8 @@ impl SourceLink {
             && access.assignments.is_empty()
             && access.serial.is_none()
             && access.former_ids.iter().all(MachineId::is_source_id);
-        let witnesses = Usage::read(rows, &meant.row_key())?.map(|own| witnesses_of_id(&own, &self.source));
+        let witnesses =
+            Usage::read(rows, &meant.row_key())?.map(|own| imports_supporting_id(&own, &self.source));
         // A former name comes from an officer, or from a file that is older.
         let is_renamed = (has_id || (!is_known && self.source.has_host_of(&meant)))
             && (is_only_id || self.is_newest_device_of(rows, &meant)?)

@@ -6,7 +6,7 @@ use crate::access::names::resolve;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::listings::{DeviceFact, Listing, Stated, Tie};
 use crate::access::records::usage::Usage;
-use crate::access::records::witnesses::witnesses_of_id;
+use crate::access::records::witnesses::imports_supporting_id;
 use crate::keys::sources::ImportLog;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
@@ -22,8 +22,8 @@ impl DeviceFact {
         Ok(match self {
             Self::Listed(machine, listing) => {
                 let Some(machine) = machines::lookup::machine(rows, machine)? else { return Ok(false) };
-                let rights = Computer::read(rows, &machine, Timestamp(0))?;
-                rights.listings_with(rows, Stated::by(import, listing.clone()))? != rights.usage.listings
+                let computer = Computer::read(rows, &machine, Timestamp(0))?;
+                computer.listings_with(rows, Stated::by(import, listing.clone()))? != computer.usage.listings
             }
             Self::Key(id, device) => {
                 let past = KeyPast::of(rows, *id)?;
@@ -100,7 +100,9 @@ impl SourceLink {
         let Some(usage) = Usage::read(rows, &machine.row_key())? else { return Ok(false) };
         Ok(match usage.renames.guess_of_label(&self.source) {
             Some(guess) => guess.said_by.may_lack(import) && guess.used_by.may_lack(import),
-            None => witnesses_of_id(&usage, &self.source).may_lack(import) && self.meant(rows)?.is_some(),
+            None => {
+                imports_supporting_id(&usage, &self.source).may_lack(import) && self.meant(rows)?.is_some()
+            }
         })
     }
 }

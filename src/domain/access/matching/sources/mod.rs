@@ -103,7 +103,7 @@ impl SourceLink {
         let has_sure_names =
             renames.guesses.iter().all(|own| own.evidence == Evidence::Row || !own.is_open());
         !self.is_apart
-            && (guess.is_said_by_row(&self.label.machine, &self.source)
+            && (guess.is_supported_by_row(&self.label.machine, &self.source)
                 || (has_sure_names && !self.lacks_machine() && guess.is_of_label(&self.source)))
     }
 

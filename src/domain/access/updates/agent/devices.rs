@@ -51,7 +51,7 @@ impl Computer {
         now: Timestamp,
     ) -> Result<(), StateError> {
         if self.is_level_12 {
-            return self.released.add_device_by_name(rows, (id, identity), keys, now);
+            return self.released.add_device_at_level_12(rows, (id, identity), keys, now);
         }
         let (mut new, is_first) = self.first_call(rows, (id, identity), keys, now)?;
         let is_fleet = identity.role == Role::Importer;
@@ -87,7 +87,7 @@ impl Computer {
     fn retention_rank(&self, device: &KnownDevice, now: Timestamp) -> (u8, u64) {
         let (id, heard_at) = (Some(device.id), self.heard_at(Some(device.id)));
         match () {
-            () if self.gone_since(id).is_some() => (0, heard_at.0),
+            () if self.replaced_since(id).is_some() => (0, heard_at.0),
             () if self.is_authoritative(id) => (3, heard_at.0),
             () if heard_at.0.saturating_add(FORGOTTEN_DAYS * DAY_MS) < now.0 => (1, heard_at.0),
             () => (2, u64::MAX - device.first_seen.0),
@@ -95,7 +95,7 @@ impl Computer {
     }
 
     /// Records the host name that `device` has reported.
-    pub(crate) fn note_own_name(&mut self, device: Option<DeviceId>, name: &str) {
+    pub(crate) fn note_reported_name(&mut self, device: Option<DeviceId>, name: &str) {
         if !self.is_level_12 && device.is_some() && !name.is_empty() {
             self.usage.entry(device).name = host_of(name);
         }

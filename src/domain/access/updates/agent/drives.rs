@@ -21,7 +21,7 @@ use crate::values::secrets::SecretKind;
 
 /// Keys that the real computer no longer has. The caller retires them, so that they need no rotation.
 #[derive(Debug)]
-pub(crate) struct History {
+pub(crate) struct ObsoleteKeys {
     pub keys: Vec<KeyId>,
     /// The newest key of the computer's system drive, which is recorded as their replacement.
     pub successor: KeyId,
@@ -56,7 +56,7 @@ impl Computer {
         (machine, device): (&MachineRecord, Option<DeviceId>),
         (report, at): (&MachineReport, Timestamp),
         now: Timestamp,
-    ) -> Result<Option<History>, StateError> {
+    ) -> Result<Option<ObsoleteKeys>, StateError> {
         let needs_keys =
             device.is_some() || !self.usage.locked.is_empty() || report.volumes.iter().any(is_locked);
         let keys = if needs_keys { keys_of(rows, machine)? } else { Vec::new() };
@@ -96,7 +96,7 @@ impl Computer {
                 // The key must be older than the report, or the device may have escrowed it after making the report.
                 None if made_at(rows, key)? < at && self.has_left(device, report, key, &salvaged) => {
                     // If this device has not sent the key, none of its users ever had it.
-                    let closed_at = if is_proved { now } else { self.came_at(device) };
+                    let closed_at = if is_proved { now } else { self.first_check_in_at(device) };
                     self.close(key.id, closed_at);
                     to_retire.extend((!is_proved || self.has_learnt(device, key.id)).then_some(key.id));
                 }
@@ -118,7 +118,7 @@ impl Computer {
             doubted_since: None,
         });
         let successor = successor.filter(|_| !to_retire.is_empty() && !Mutation::KeepHistoryDue.is_active());
-        Ok(successor.map(|successor| History { keys: to_retire, successor }))
+        Ok(successor.map(|successor| ObsoleteKeys { keys: to_retire, successor }))
     }
 
     /// Credits a trusted device with the keys that it lists for its unlocked drives, as if it had sent their secrets.

@@ -23,7 +23,7 @@ impl Computer {
         key: &KeyRecord,
     ) -> Result<(), StateError> {
         if self.is_level_12 {
-            self.released.note_new_key_by_name(device, key);
+            self.released.note_new_key_at_level_12(device, key);
             return Ok(());
         }
         self.request_volume_check();
@@ -63,7 +63,7 @@ impl Computer {
         volume: &VolumeId,
     ) -> Result<Vec<DeviceId>, StateError> {
         let mut holders = Vec::new();
-        for earlier in self.usage.installations.iter().filter(|other| self.leads_to(other, Some(id))) {
+        for earlier in self.usage.installations.iter().filter(|other| self.has_successor(other, Some(id))) {
             let Some(holder) = earlier.device.and_then(|id| self.device(id)) else { continue };
             // Skip a different installation: its system drive may have become a data drive beside the new system drive.
             if !is_data_drive(volume)
@@ -97,7 +97,7 @@ impl Computer {
         keys: &[MachineKeyState],
     ) -> Result<(), StateError> {
         if self.is_level_12 {
-            return self.released.note_resent_key_by_name(rows, device, key, keys);
+            return self.released.note_resent_key_at_level_12(rows, device, key, keys);
         }
         let copies = Vec::from_iter(keys.iter().filter(|stored| stored.key.fingerprint == key.fingerprint));
         let others = Vec::from_iter(
@@ -188,7 +188,7 @@ impl Computer {
         for other in others {
             let Some(earlier) = self.usage.of(Some(*other)) else { continue };
             began_at = began_at.min(earlier.began_at);
-            if self.is_silent_since(earlier, &installation) && !self.leads_to(earlier, Some(id)) {
+            if self.is_silent_since(earlier, &installation) && !self.has_successor(earlier, Some(id)) {
                 self.usage.entry(Some(*other)).successor = Some(id);
             }
         }

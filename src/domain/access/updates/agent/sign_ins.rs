@@ -19,7 +19,7 @@ const ABSENCE_DAYS: u64 = 7;
 
 /// The users that a device names in one call.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sighting<'a> {
+pub(crate) struct ReportedSignIn<'a> {
     pub device: Option<DeviceId>,
     pub users: &'a [UserName],
     /// When the device saw the users.
@@ -52,37 +52,36 @@ pub(crate) fn accounts_in(users: &[UserName]) -> Vec<&[UserName]> {
 
 impl Computer {
     /// Records the users that a call names. The cluster learns of them at the time `now`.
-    pub(crate) fn note_users(&mut self, sighting: Sighting<'_>, now: Timestamp) {
+    pub(crate) fn note_users(&mut self, sign_in: ReportedSignIn<'_>, now: Timestamp) {
         if self.is_level_12 {
-            return self.released.note_users_by_name(sighting, now);
+            return self.released.note_users_at_level_12(sign_in, now);
         }
-        if self.is_rejected(sighting.device) {
+        if self.is_rejected(sign_in.device) {
             return;
         }
-        let mut accounts = accounts_in(sighting.users);
+        let mut accounts = accounts_in(sign_in.users);
         accounts.retain(|names| !self.names_never_user(names));
         if !accounts.is_empty() {
-            let installation = self.usage.entry(sighting.device);
-            installation.counts_days |= matches!(sighting.call, Call::StoredKey | Call::Report(_));
+            let installation = self.usage.entry(sign_in.device);
+            installation.counts_days |= matches!(sign_in.call, Call::StoredKey | Call::Report(_));
             // This device names a user only with each new key. Those can be months apart, so only the last user counts.
-            if !installation.counts_days && matches!(sighting.call, Call::NewKey) {
+            if !installation.counts_days && matches!(sign_in.call, Call::NewKey) {
                 installation.accounts.iter_mut().for_each(|account| account.days.clear());
             }
         }
         for names in accounts {
-            let is_blocked = self.is_still_removed(sighting, names);
-            self.note_account(sighting, names, now);
-            for (user, seen) in in_order(sighting.users, sighting.at).filter(|(user, _)| names.contains(user))
-            {
-                self.assign(sighting, (user, seen), is_blocked, now);
+            let is_blocked = self.is_still_removed(sign_in, names);
+            self.note_account(sign_in, names, now);
+            for (user, seen) in in_order(sign_in.users, sign_in.at).filter(|(user, _)| names.contains(user)) {
+                self.assign(sign_in, (user, seen), is_blocked, now);
             }
         }
     }
 
     /// Whether an officer has ended an assignment of the account with these `names`, and nothing shows that the user
     /// has got the computer back.
-    fn is_still_removed(&self, sighting: Sighting<'_>, names: &[UserName]) -> bool {
-        let source = AssignedBy::Device(sighting.device);
+    fn is_still_removed(&self, sign_in: ReportedSignIn<'_>, names: &[UserName]) -> bool {
+        let source = AssignedBy::Device(sign_in.device);
         let sid = names.iter().find(|name| name.is_sid());
         let has_other_sid = |old: &Assignment| {
             let mut installations =
@@ -99,7 +98,7 @@ impl Computer {
         else {
             return false;
         };
-        let accounts = self.usage.of(sighting.device).map_or(&[][..], |installation| &installation.accounts);
+        let accounts = self.usage.of(sign_in.device).map_or(&[][..], |installation| &installation.accounts);
         let last = accounts.iter().find(|account| account.is_called(names)).map(|account| account.last);
         let away_since = last.unwrap_or_default().max(removed_at).max(self.usage.observed_since);
         // A leaver who has kept the laptop may still sign in on it, so an absence does not lift a release.
@@ -109,11 +108,11 @@ impl Computer {
             .filter(blocks)
             .any(|old| matches!(old.end, Some((_, EndCause::Released))));
         let was_away = !is_released
-            && sighting.is_of_agent
-            && sighting.at.0 >= away_since.0.saturating_add(ABSENCE_DAYS * DAY_MS);
+            && sign_in.is_of_agent
+            && sign_in.at.0 >= away_since.0.saturating_add(ABSENCE_DAYS * DAY_MS);
         let mut others =
-            accounts.iter().map(|other| other.last).chain(self.last_use_by_next_user(sighting.device, names));
-        let was_with_others = others.any(|last| away_since < last && last < sighting.at);
+            accounts.iter().map(|other| other.last).chain(self.last_use_by_next_user(sign_in.device, names));
+        let was_with_others = others.any(|last| away_since < last && last < sign_in.at);
         !(was_away || was_with_others) || Mutation::KeepRemovedUsersOut.is_active()
     }
 
@@ -127,8 +126,11 @@ impl Computer {
             .filter(|account| !account.is_from_importer);
         let (same_user, others): (Vec<_>, Vec<_>) =
             accounts.partition(|account| account.names.iter().any(|name| names.contains(name)));
-        let last =
-            others.iter().map(|other| other.last).filter(|last| *last <= self.came_at(device)).max()?;
+        let last = others
+            .iter()
+            .map(|other| other.last)
+            .filter(|last| *last <= self.first_check_in_at(device))
+            .max()?;
         let has_returned = self.current().any(|assignment| {
             matches!(assignment.source, AssignedBy::Device(other) if self.is_authoritative(other))
                 && names.contains(&assignment.user)
@@ -138,8 +140,8 @@ impl Computer {
 
     /// Records a sign-in on the account with these `names`, and ends the assignments under names that have changed
     /// hands or are no longer used.
-    fn note_account(&mut self, sighting: Sighting<'_>, names: &[UserName], now: Timestamp) {
-        let Sighting { device, at, call, is_of_agent, .. } = sighting;
+    fn note_account(&mut self, sign_in: ReportedSignIn<'_>, names: &[UserName], now: Timestamp) {
+        let ReportedSignIn { device, at, call, is_of_agent, .. } = sign_in;
         let installation = self.usage.entry(device);
         let place = installation.accounts.iter().position(|account| account.is_called(names));
         let mut account = place.map(|place| installation.accounts.remove(place)).unwrap_or_default();
@@ -193,15 +195,15 @@ impl Computer {
     /// Extends the device's assignment of `user`, or makes a new one unless an officer's removal blocks it.
     fn assign(
         &mut self,
-        sighting: Sighting<'_>,
+        sign_in: ReportedSignIn<'_>,
         (user, seen): (&UserName, Timestamp),
         is_blocked: bool,
         now: Timestamp,
     ) {
-        let source = AssignedBy::Device(sighting.device);
+        let source = AssignedBy::Device(sign_in.device);
         let latest = self.assignments.iter().rfind(|old| old.user == *user && !old.is_undone());
         let has_ended = seen < self.new_volume_at || latest.is_some_and(|old| old.end.is_some());
-        if has_ended && matches!(sighting.call, Call::LateReport) {
+        if has_ended && matches!(sign_in.call, Call::LateReport) {
             return;
         }
         match self.released.assignments.iter_mut().rfind(|old| old.user == *user && old.source == source) {

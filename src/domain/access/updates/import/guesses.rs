@@ -3,7 +3,7 @@
 use crate::access::computer::Computer;
 use crate::access::records::guesses::Guess;
 use crate::access::records::labels::MachineLabel;
-use crate::access::records::witnesses::Witnesses;
+use crate::access::records::witnesses::SupportingImports;
 use crate::keys::KeyRecord;
 use crate::keys::sources::KeySources;
 use crate::state::{Rows, StateError};
@@ -11,12 +11,15 @@ use crate::values::ids::{MachineId, RequestId};
 
 impl Computer {
     /// Whether a row of `import` with this `label` would change a guess, by using it, repeating it or restoring it.
-    pub fn is_news_for_guess(&self, import: RequestId, label: &MachineLabel) -> bool {
+    pub fn is_new_to_guess(&self, import: RequestId, label: &MachineLabel) -> bool {
         let renames = &self.usage.renames;
         (renames.guess_of_label(&label.machine).is_some_and(|guess| guess.used_by.may_lack(import))
             && !self.machine.has_host_of(&label.machine))
             || label.serial.iter().any(|serial| self.has_undone_serial(serial))
-            || renames.guesses.iter().any(|guess| guess.is_said_by_label(label) && guess.said_by.lack(import))
+            || renames
+                .guesses
+                .iter()
+                .any(|guess| guess.is_supported_by_label(label) && guess.said_by.would_add(import))
     }
 
     /// Whether the computer has `serial`, but an undo has stopped that number from leading to the computer.
@@ -28,7 +31,7 @@ impl Computer {
 
     /// Whether an authoritative device of the computer `guess.from` reports `guess.to` as its name or serial number.
     /// Such a report outweighs any import.
-    pub(crate) fn is_reported(&self, guess: &Guess) -> bool {
+    pub(crate) fn is_confirmed_by_device(&self, guess: &Guess) -> bool {
         let is_called = |name: &str, id| MachineId::called(name).is_ok_and(|name| name.has_host_of(id));
         self.devices.iter().any(|device| {
             let has_old_name =
@@ -53,8 +56,8 @@ impl Computer {
         key: &KeyRecord,
     ) -> Result<Option<&'static str>, StateError> {
         let guesses = self.usage.renames.guesses.iter().filter(|_| !self.life.is_retired_in_source);
-        for guess in guesses.filter(|guess| guess.is_said_by_key(key)) {
-            if guess.said_by.are_gone() || guess.said_by.await_undo(rows)? {
+        for guess in guesses.filter(|guess| guess.is_supported_by_key(key)) {
+            if guess.said_by.are_all_undone() || guess.said_by.await_undo(rows)? {
                 return Ok(Some("the import that renamed its computer is undone"));
             }
         }
@@ -63,12 +66,18 @@ impl Computer {
     }
 
     /// The imports that support storing `key` under its computer. There is no list if anything but imports supports it.
-    pub(crate) fn witnesses_of<R: Rows>(&self, rows: &R, key: &KeyRecord) -> Result<Witnesses, StateError> {
+    pub(crate) fn imports_supporting_key<R: Rows>(
+        &self,
+        rows: &R,
+        key: &KeyRecord,
+    ) -> Result<SupportingImports, StateError> {
         if !self.rests_on_imports(key) {
-            return Ok(Witnesses::default());
+            return Ok(SupportingImports::default());
         }
         let sources = KeySources::read(rows, key.id)?;
         let claims = sources.recorded().filter(|claim| claim.machine == key.machine);
-        Ok(Witnesses::of(claims.map(|claim| claim.import).collect::<Option<Vec<_>>>().unwrap_or_default()))
+        Ok(SupportingImports::of(
+            claims.map(|claim| claim.import).collect::<Option<Vec<_>>>().unwrap_or_default(),
+        ))
     }
 }

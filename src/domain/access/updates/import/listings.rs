@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::access::computer::Computer;
 use crate::access::records::key_past::KeyPast;
-use crate::access::records::listings::{DEVICES_OF_KEY_MAX, LISTINGS_MAX, Listing, Stated, Tie, hash};
+use crate::access::records::listings::{DEVICES_OF_KEY_MAX, LISTINGS_MAX, Listing, Stated, Tie, user_hash};
 use crate::access::records::undos::undone_among;
 use crate::keys::sources::CLAIMS_MAX;
 use crate::state::{Rows, StateError};
@@ -19,14 +19,14 @@ impl Computer {
         rows: &R,
         new: Stated<Listing>,
     ) -> Result<Vec<Stated<Listing>>, StateError> {
-        Ok(self.bounded(new.added_to(rows, &self.usage.listings)?))
+        Ok(self.bounded_listings(new.added_to(rows, &self.usage.listings)?))
     }
 
     /// Drops the oldest listings that exceed the limit. The newest listing, and those that restrict a current user, are
     /// dropped last.
-    pub(crate) fn bounded(&self, mut listings: Vec<Stated<Listing>>) -> Vec<Stated<Listing>> {
+    pub(crate) fn bounded_listings(&self, mut listings: Vec<Stated<Listing>>) -> Vec<Stated<Listing>> {
         while listings.len() > LISTINGS_MAX {
-            let users = BTreeSet::from_iter(self.current().map(|assignment| hash(&assignment.user)));
+            let users = BTreeSet::from_iter(self.current().map(|assignment| user_hash(&assignment.user)));
             let newest = listings.iter().map(|stated| stated.fact.seen_at).max().flatten();
             let importance = |place: &usize| {
                 let listing = &listings[*place].fact;

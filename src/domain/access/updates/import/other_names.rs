@@ -41,14 +41,14 @@ impl Computer {
         rows: &R,
         users: &[UserName],
     ) -> Result<Vec<UserName>, StateError> {
-        if self.is_level_12 || !self.believed().any(is_bar) {
+        if self.is_level_12 || !self.credible_assignments().any(is_bar) {
             return Ok(users.to_vec());
         }
         let name_to_use = |user: &UserName| {
-            if self.believed().any(|old| old.user == *user && old.end.is_none()) {
+            if self.credible_assignments().any(|old| old.user == *user && old.end.is_none()) {
                 return Ok(user.clone());
             }
-            let bar = self.bar_under_other_name(&UserNames::in_force(rows, user)?, user);
+            let bar = self.block_under_other_name(&UserNames::in_force(rows, user)?, user);
             Ok(bar.map_or(user, |bar| &bar.user).clone())
         };
         users.iter().map(name_to_use).collect()

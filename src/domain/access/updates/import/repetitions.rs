@@ -6,7 +6,7 @@
 
 use crate::access::computer::Computer;
 use crate::access::records::imports::{ImportStatement, Repetitions, dated_users};
-use crate::access::records::undos::stands;
+use crate::access::records::undos::is_in_effect;
 use crate::keys::sources::UNRECORDED;
 use crate::order::Order as _;
 use crate::state::{Rows, StateError};
@@ -39,7 +39,7 @@ impl Repetitions {
         let mut remaining = statements.iter().filter(|row| row.import != undone);
         let kept_at = remaining.clone().rfind(|row| row.is_copy_of(&self.statement)).map(|row| row.at);
         while let Some((at, import)) = self.copies.pop_if(|(at, _)| Some(*at) > kept_at) {
-            if stands(rows, import)? {
+            if is_in_effect(rows, import)? {
                 return Ok(Some(ImportStatement { at, import, ..self.statement.clone() }));
             }
         }

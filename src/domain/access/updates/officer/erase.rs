@@ -9,7 +9,7 @@ use crate::values::ids::{Timestamp, UserName};
 impl Computer {
     /// Removes every trace of the person with these `names`, also under the other names of their accounts.
     pub(crate) fn forget(&mut self, names: &[UserName]) {
-        let others = self.other_names_where(|old| names.contains(&old.user));
+        let others = self.assignments_of_same_accounts(|old| names.contains(&old.user));
         self.released.assignments.retain(|old| !others.contains(old) || names.contains(&old.user));
         self.released.forget(names, self.is_level_12);
         self.usage.forget(names);

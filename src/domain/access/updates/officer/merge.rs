@@ -135,7 +135,7 @@ impl Usage {
             }
         }
         for order in other.orders {
-            if self.order_for(&order.user).is_none() {
+            if self.officer_assignment_of(&order.user).is_none() {
                 self.orders.push(order);
             }
         }

@@ -196,7 +196,7 @@ impl Computer {
     ) -> Result<bool, StateError> {
         let names = UserNames::in_force(rows, &assignment.user)?;
         let end = Some((assignment.rights_from, EndCause::NewerImport));
-        let Some(old) = self.believed().find(|old| old.end == end && names.have(old)) else {
+        let Some(old) = self.credible_assignments().find(|old| old.end == end && names.have(old)) else {
             return Ok(false);
         };
         Ok(released_at(rows, &old.user)? != Some(at))
@@ -210,7 +210,7 @@ impl Computer {
         assignment: &Assignment,
         now: Timestamp,
     ) -> Result<(), StateError> {
-        let others = self.other_names_where(|other| other == assignment);
+        let others = self.assignments_of_same_accounts(|other| other == assignment);
         let mut keeps_name = false;
         for Assignment { user, rights_from, .. } in &others {
             keeps_name |=

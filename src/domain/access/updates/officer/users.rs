@@ -2,7 +2,7 @@
 //! the devices are unverified.
 
 use crate::access::computer::Computer;
-use crate::access::records::usage::Order;
+use crate::access::records::usage::OfficerAssignment;
 use crate::values::ids::{MachineId, UserName};
 
 impl Computer {
@@ -22,7 +22,7 @@ impl Computer {
     /// Records the devices for which an officer assigns `user`: all that have called and are not rejected. If two
     /// computers share the record, only the one with the `typed` name or serial number is covered. Returns whether
     /// anything changed.
-    pub(crate) fn note_order(&mut self, user: &UserName, typed: &MachineId) -> bool {
+    pub(crate) fn note_officer_assignment(&mut self, user: &UserName, typed: &MachineId) -> bool {
         let candidates =
             || self.usage.installations.iter().filter(|installation| !self.is_rejected(installation.device));
         let matching =
@@ -30,8 +30,9 @@ impl Computer {
         let is_ambiguous = self.second_computers().next().is_some() && !matching.is_empty();
         let covered = if is_ambiguous { matching } else { candidates().collect() };
         let devices = Vec::from_iter(covered.into_iter().filter_map(|installation| installation.device));
-        let order = Some(Order { user: user.clone(), devices }).filter(|order| !order.devices.is_empty());
-        if order.as_ref() == self.usage.order_for(user) {
+        let order =
+            Some(OfficerAssignment { user: user.clone(), devices }).filter(|order| !order.devices.is_empty());
+        if order.as_ref() == self.usage.officer_assignment_of(user) {
             return false;
         }
         self.usage.orders.retain(|old| old.user != *user);

@@ -32,7 +32,7 @@ impl Computer {
             let (name, since) = (NameDigest::of(&assignment.user), assignment.rights_from);
             // If the name was released after it first came to this computer, a current assignment is the next holder's.
             let is_before = |at| {
-                at < self.known_since(&assignment.user)
+                at < self.first_assigned_at(&assignment.user)
                     && self.lost_user(&assignment.user).is_none_or(|lost| at < lost.since)
             };
             let is_current = assignment.end.is_none() && name.released_at(rows)?.is_none_or(is_before);
@@ -84,7 +84,8 @@ impl Computer {
                 && (old.source.is_officer() || old.rights_from < at)
                 && !is_outlasted(old)
         };
-        if !matches!(assignment.source, AssignedBy::Device(_)) || self.believed().any(is_decided) {
+        if !matches!(assignment.source, AssignedBy::Device(_)) || self.credible_assignments().any(is_decided)
+        {
             return Ok(false);
         }
         let Some(sid) = self.sid_of(assignment).filter(|_| leaver.iter().any(|lost| lost.has_sid)) else {

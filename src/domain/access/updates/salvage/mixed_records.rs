@@ -3,8 +3,8 @@
 
 use crate::access::computer::Computer;
 use crate::access::names::is_same_id;
-use crate::access::records::renames::FREED_NAMES_MAX;
-use crate::access::records::renames::{FreedName, Renames};
+use crate::access::records::renames::LOST_RENAMES_MAX;
+use crate::access::records::renames::{LostRename, Renames};
 use crate::keys::rotation::recent_keys_of;
 use crate::policy;
 use crate::state::{Rows, StateError};
@@ -21,7 +21,7 @@ impl Computer {
 
     /// Whether the record has received a key, user or label since the doubt began. The stored time of the last arrival
     /// counts too, because a merge in several steps may already have moved that key away.
-    pub(crate) fn may_hold_two<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
+    pub(crate) fn may_hold_two_computers<R: Rows>(&self, rows: &R) -> Result<bool, StateError> {
         let renames = &self.usage.renames;
         let Some(since) = renames.in_doubt_since() else { return Ok(false) };
         let earlier = renames.uses.get(&self.machine).map(|name_use| name_use.last_arrival);
@@ -29,30 +29,35 @@ impl Computer {
     }
 
     /// The lost change, if any, because of which a purge could delete the keys of a computer that is still in use.
-    pub(crate) fn doubt_about_purge<R: Rows>(&self, rows: &R) -> Result<Option<FreedName>, StateError> {
-        let may_hold_two = self.may_hold_two(rows)?;
-        let stored = self.usage.renames.open().find(|lost| may_hold_two || !lost.is_purge());
-        Ok(stored.cloned().or(self.coming_doubt(rows)?))
+    pub(crate) fn doubt_about_purge<R: Rows>(&self, rows: &R) -> Result<Option<LostRename>, StateError> {
+        let may_hold_two_computers = self.may_hold_two_computers(rows)?;
+        let stored =
+            self.usage.renames.unreviewed_renames().find(|lost| may_hold_two_computers || !lost.is_purge());
+        Ok(stored.cloned().or(self.doubt_from_lost_undo(rows)?))
     }
 
     /// Whether the record is in doubt, and renaming it to `to` would still end the doubt: that repeats all its lost
     /// renames, and nothing new has arrived since.
-    pub(crate) fn is_in_time_for<R: Rows>(&self, rows: &R, to: &MachineId) -> Result<bool, StateError> {
+    pub(crate) fn rename_would_end_doubt<R: Rows>(
+        &self,
+        rows: &R,
+        to: &MachineId,
+    ) -> Result<bool, StateError> {
         let renames = &self.usage.renames;
-        if !(1..FREED_NAMES_MAX).contains(&renames.open().count()) {
+        if !(1..LOST_RENAMES_MAX).contains(&renames.unreviewed_renames().count()) {
             return Ok(false);
         }
         let domains = policy::in_force(rows)?.domains.clone();
-        Ok(renames.open().all(|lost| !lost.is_purge() && is_same_id(&domains, &lost.to, to))
-            && !self.may_hold_two(rows)?)
+        Ok(renames.unreviewed_renames().all(|lost| !lost.is_purge() && is_same_id(&domains, &lost.to, to))
+            && !self.may_hold_two_computers(rows)?)
     }
 
     /// The doubt that will be stored once an officer repeats a lost undo. It is computed here because no index tells a
     /// salvage which records the undo affects.
-    pub(crate) fn coming_doubt<R: Rows>(&self, rows: &R) -> Result<Option<FreedName>, StateError> {
+    pub(crate) fn doubt_from_lost_undo<R: Rows>(&self, rows: &R) -> Result<Option<LostRename>, StateError> {
         for guess in self.usage.renames.guesses.iter().filter(|guess| guess.is_used()) {
             if (guess.said_by.await_undo(rows)? || guess.placed_by.await_undo(rows)?)
-                && !self.is_reported(guess)
+                && !self.is_confirmed_by_device(guess)
             {
                 return Ok(Some(guess.doubt()));
             }

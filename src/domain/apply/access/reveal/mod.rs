@@ -52,7 +52,7 @@ pub(crate) fn apply<S: State>(
     if allows(context.by().role, Operation::Recover) {
         policy.reasons.admit_at(level, reason)?;
     }
-    denials::admit(context)?;
+    denials::check_not_blocked(context)?;
     let grounds = RevealGrounds {
         policy: &policy,
         members: context.command.source.members(context.state)?,
@@ -77,7 +77,7 @@ pub(crate) fn apply<S: State>(
         Disclosure::Denied { refusal, machine, is_no_fault } => (refusal, machine, is_no_fault),
     };
     // A denial that the caller could not avoid has a separate limit. Beyond that limit it is not audited.
-    if is_no_fault && (is_denial_audited || !denials::count_no_fault(context)?) {
+    if is_no_fault && (is_denial_audited || !denials::count_unavoidable(context)?) {
         return Err(denial.map_or(refusal.into(), ApplyError::Denied));
     }
     if !is_denial_audited {

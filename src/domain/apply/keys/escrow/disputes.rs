@@ -21,7 +21,7 @@ use super::classify::{has_package, is_same, sealed_with_old_key};
 use crate::access::matching::mixed_records::may_mix_two;
 use crate::access::{MachineAccess, approvals};
 use crate::apply::access::access_of;
-use crate::apply::control::leave::Leave;
+use crate::apply::control::import_limit::ChangePermit;
 use crate::apply::keys::copies;
 use crate::apply::machines::{holds, imports};
 use crate::apply::{ApplyContext, ApplyError};
@@ -163,7 +163,7 @@ pub(super) fn classify_copy<S: State>(
         && !other.is_named_by(import)
         && !other.is_only_salvaged(copy.id)
         && !may_mix_two(context.state, &copy.machine, &escrow.machine)?
-        && (imports::is_new_machine(context, &escrow.machine)? || Leave::is_granted(context, &copy.machine, describe_rename(&escrow.machine))?)
+        && (imports::is_new_machine(context, &escrow.machine)? || ChangePermit::is_granted(context, &copy.machine, describe_rename(&escrow.machine))?)
         // One misfiled key must not merge a computer that is in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()
             || first_keys_of(context.state, &escrow.machine, 1)?.is_empty());

@@ -60,7 +60,7 @@ pub(super) fn apply<S: State>(
         }
         return conflict(context, &stored, escrow, level);
     }
-    if !capacity::free_slot(context, &mut keys)? {
+    if !capacity::archive_if_due(context, &mut keys)? {
         return Err(machine_is_full(&escrow.machine).into());
     }
     if !legacy::ANY_DATA_KEY.holds_at(level)

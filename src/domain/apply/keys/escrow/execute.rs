@@ -5,7 +5,7 @@ use super::disputes::{self, CopyCase, OwnCase, Repeat, Revival, TakeOver};
 use super::{DISPUTED_MAX, Offer, store};
 use crate::access::records::guesses::Evidence;
 use crate::apply::access::{AccessEdit, access_of, denials};
-use crate::apply::control::leave::Leave;
+use crate::apply::control::import_limit::ChangePermit;
 use crate::apply::keys::refile::{self, Verdict};
 use crate::apply::keys::{capacity, copies, rotation};
 use crate::apply::machines::{guesses, holds, imports, machine, merge};
@@ -126,7 +126,9 @@ pub(super) fn sealed_for_another_name<S: State>(
     is_known: bool,
 ) -> Result<Option<Reply>, StateError> {
     let name = &offer.escrow.machine;
-    if (is_known && offer.domain.is_empty()) || machine::addressed(context, name, offer.domain)? == *name {
+    if (is_known && offer.domain.is_empty())
+        || machine::resolve_and_note(context, name, offer.domain)? == *name
+    {
         return Ok(None);
     }
     let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
@@ -174,7 +176,7 @@ fn resolve_copy<S: State>(
         }
         CopyCase::Deferred => return Ok(Some(Reply::Unfinished)),
         CopyCase::Moves if offer.import.is_some() => imports::claim_move(context, offer, copy, new_place())?,
-        CopyCase::Moves => drop(refile::to_place(context, copy, new_place())?),
+        CopyCase::Moves => drop(refile::move_to_place(context, copy, new_place())?),
         CopyCase::JoinsMachines => {
             guesses::make(context, (&copy.machine, machine), Evidence::Key(copy.id), merge::join)?;
         }
@@ -182,7 +184,7 @@ fn resolve_copy<S: State>(
             // A rename may require approval, because the computer gets the users, the OU and the groups of the new
             // name.
             let Some(allowance) =
-                Leave::for_other(context, &copy.machine, disputes::describe_rename(machine))?
+                ChangePermit::for_other(context, &copy.machine, disputes::describe_rename(machine))?
             else {
                 // Store no disputed copy: a key under the new name would later count as evidence against the rename.
                 let why = format!(
@@ -230,7 +232,7 @@ fn resolve_own<S: State>(
             Ok(Some(Reply::Escrowed(Escrowed { key_id: escrow.key_id, ..escrowed })))
         }
         OwnCase::Wins { holder, rival, overrules } => {
-            let loser = refile::displace(context, &holder, rival.as_ref())?;
+            let loser = refile::free_id(context, &holder, rival.as_ref())?;
             let is_undone = KeySources::read(context.state, loser.id)?.is_undone();
             let is_refiled = is_undone
                 && loser.fingerprint == escrow.fingerprint
@@ -277,8 +279,11 @@ fn take_over<S: State>(
 ) -> Result<KeyRecord, ApplyError> {
     if renames_volume {
         imports::keep_first_place(context, &key)?;
-        key =
-            refile::to_place(context, &key, KeyPlace { volume: offer.escrow.volume.clone(), ..key.place() })?;
+        key = refile::move_to_place(
+            context,
+            &key,
+            KeyPlace { volume: offer.escrow.volume.clone(), ..key.place() },
+        )?;
     }
     let verdict = match revival {
         _ if !key.state.is_disputed_or_withdrawn() => None,

@@ -23,7 +23,7 @@ pub(crate) use self::classify::covers;
 use self::execute::execute;
 pub(crate) use self::execute::machine_is_full;
 use crate::access::names::{domain_by, speaks_for};
-use crate::apply::control::leave::Leave;
+use crate::apply::control::import_limit::ChangePermit;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::command::filing::RowNotes;
 use crate::command::{Escrow, Reply};
@@ -80,7 +80,7 @@ pub(crate) struct Offer<'a> {
 impl<'a> Offer<'a> {
     /// Whether the imported row names no computer, while `key` is stored under a real one. Such a row is no evidence
     /// that the key belongs to that computer.
-    pub fn only_follows(&self, key: &KeyRecord) -> bool {
+    pub fn lacks_machine_for(&self, key: &KeyRecord) -> bool {
         self.escrow.machine.is_stand_in() && !key.machine.is_stand_in()
     }
 
@@ -109,7 +109,7 @@ pub(crate) fn apply<S: State>(
     let mut allowances = Vec::new();
     for key in disputes::overruled_by(context, &offer)? {
         let description = format!("key {} gives way to one of {}", key.id, offer.escrow.machine);
-        allowances.push((Leave::for_other(context, &key.machine, description)?, key));
+        allowances.push((ChangePermit::for_other(context, &key.machine, description)?, key));
     }
     // If a change must wait for approval, the row overrules nothing, and is stored as disputed like any other conflict.
     offer.notes.overrules &= allowances.iter().all(|(allowance, _)| allowance.is_some());

@@ -81,8 +81,9 @@ pub(super) fn already_escrowed<S: State>(
     note_origin(context, stored.id, offer)?;
     let machine = context.state.required(&stored.machine.row_key())?;
     let mut edit = AccessEdit::begin(context, &stored.machine, Some(&machine))?;
-    if let Some(edit) =
-        edit.as_mut().filter(|edit| !(offer.only_follows(stored) && edit.access.is_only_salvaged(stored.id)))
+    if let Some(edit) = edit
+        .as_mut()
+        .filter(|edit| !(offer.lacks_machine_for(stored) && edit.access.is_only_salvaged(stored.id)))
     {
         edit.note_resent_key(context, &machine, (stored, &offer.escrow.volume))?;
     }
@@ -172,22 +173,22 @@ fn note_machine<S: State>(
     }
     let Some(mut edit) = edit else { return Ok(()) };
     // A restore has lost a rename, purge or move that affects this key, so the row may be about another computer.
-    if offer.import.is_some() && edit.access.usage.renames.unsorted.contains(&key.id) {
+    if offer.import.is_some() && edit.access.usage.renames.unreviewed.contains(&key.id) {
         return edit.finish(context);
     }
     let is_change_applied = if offer.import.is_some() {
         let made_at = offer.made_at.map(|made_at| made_at.min(now));
-        imports::state_users(context, &mut edit, (users, offer.notes), (made_at, has_new_key))?
+        imports::apply_row_users(context, &mut edit, (users, offer.notes), (made_at, has_new_key))?
     } else {
         if offer.is_of_device(context) {
-            life::bring_back(context, &mut edit, false);
+            life::end_retirement(context, &mut edit, false);
             edit.access.confirm(edit.device, key);
         }
         edit.note_users(context, users, now, if has_new_key { Call::NewKey } else { Call::StoredKey });
         if edit.access.is_authoritative(edit.device) {
             edit.access.reopen(key.id);
         }
-        edit.settle_users(context)?
+        edit.audit_or_revert_user_changes(context)?
     };
     if let Some(user) = users.first() {
         control::users::note_user_of_key(context, (key, has_new_key), user, is_change_applied)?;

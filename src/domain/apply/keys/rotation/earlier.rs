@@ -52,7 +52,7 @@ pub(super) fn displace<S: State>(
     retire_oldest_pending(context, keys, |key| is_of_volume(&key.volume) && key.kind == escrow.kind)
 }
 
-pub(crate) fn settle_by_report<S: State>(
+pub(crate) fn retire_by_report<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: MachineRecord,
 ) -> Result<MachineRecord, StateError> {

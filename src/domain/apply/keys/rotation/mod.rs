@@ -4,7 +4,7 @@
 pub(in crate::apply) mod earlier;
 
 use crate::access::names::speaks_for;
-use crate::access::updates::agent::drives::History;
+use crate::access::updates::agent::drives::ObsoleteKeys;
 use crate::apply::access::AccessEdit;
 use crate::apply::machines::machine;
 use crate::apply::{ApplyContext, ApplyError, requests};
@@ -260,12 +260,12 @@ fn reported_volumes<S: State>(
 /// - If a rotation is due, the last report counts as a confirmation, and retires the keys that it no longer lists.
 ///   Pending keys stay, because the device may be about to use them. With an `edit`, this step happens only if the
 ///   caller sent that report.
-pub(crate) fn settle_by_report<S: State>(
+pub(crate) fn retire_by_report<S: State>(
     context: &mut ApplyContext<'_, S>,
     mut machine: MachineRecord,
     edit: Option<&AccessEdit>,
 ) -> Result<MachineRecord, StateError> {
-    if let Some(History { keys: gone, successor }) = edit.and_then(|edit| edit.history.as_ref()) {
+    if let Some(ObsoleteKeys { keys: gone, successor }) = edit.and_then(|edit| edit.history.as_ref()) {
         let mut keys = keys_of(context.state, &machine)?;
         retire(context, &mut keys, gone, *successor);
         audit_confirmation(context, (&mut machine, &keys), *successor, gone.clone());

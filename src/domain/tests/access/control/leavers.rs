@@ -3,8 +3,10 @@
 use super::*;
 use crate::access::credentials::invitations::ProfileRecord;
 use crate::access::disclosure::cause_for;
-use crate::access::people::accounts::{AccountStatus, DirectoryRun, ImportedAccount, Stakes, enabled_in};
-use crate::access::people::leavers::{Disabled, FormerHolder, stops_caller, stops_sign_in, stops_staff};
+use crate::access::people::accounts::{
+    AccessFinder, AccountStatus, DirectoryRun, ImportedAccount, enabled_in,
+};
+use crate::access::people::leavers::{Disabled, FormerHolder, blocks_caller, blocks_sign_in, blocks_staff};
 use crate::latest::Reason;
 use crate::state::growth::AddedRow as _;
 
@@ -224,7 +226,9 @@ fn a_further_holder_of_a_name_counts_as_ended() {
     let mut fleet = with_ada();
     fleet.import_account(&[UPN, ADA, SID], false);
     assert!(fleet.signs_in("a", &["lovelace@corp.example"]));
-    let ends = |names| Stakes::default().are_ended_by(&fleet.replica.state, &account(names, false)).unwrap();
+    let ends = |names| {
+        AccessFinder::default().would_lose_access(&fleet.replica.state, &account(names, false)).unwrap()
+    };
     assert_eq!([&[ADA, SID][..], &[ADA, "lovelace@corp.example", SID]].map(ends), [false, true]);
 }
 
@@ -232,16 +236,16 @@ fn a_further_holder_of_a_name_counts_as_ended() {
 fn a_disabled_account_admin_stops_only_a_person_of_that_name() {
     let mut fleet = Fleet::staffed();
     let admin = account(&[r"CORP\admin", SID], false);
-    assert!(!Stakes::default().are_ended_by(&fleet.replica.state, &admin).unwrap());
+    assert!(!AccessFinder::default().would_lose_access(&fleet.replica.state, &admin).unwrap());
     fleet.does(&directory(), import_of(vec![admin]));
-    assert!(!stops_staff(&fleet.replica.state, "admin").unwrap());
+    assert!(!blocks_staff(&fleet.replica.state, "admin").unwrap());
     assert!(
-        stops_caller(&fleet.replica.state, &identity(Role::Officer, "admin"), &Credential::IssuedByHand)
+        blocks_caller(&fleet.replica.state, &identity(Role::Officer, "admin"), &Credential::IssuedByHand)
             .unwrap()
     );
     fleet.invite(&ann(), 1, person("admin", &[Role::Helpdesk]));
     fleet.does(&holder(), redeem(1, 1, ""));
-    assert!(stops_staff(&fleet.replica.state, "admin").unwrap());
+    assert!(blocks_staff(&fleet.replica.state, "admin").unwrap());
 }
 
 #[test]
@@ -298,11 +302,11 @@ fn the_profiles_certificates_and_sign_ins_of_a_disabled_account_stop() {
     for is_enabled in [false, true] {
         fleet.import_account(&[r"CORP\ann"], is_enabled);
         let state = &fleet.replica.state;
-        assert_eq!(stops_sign_in(state, &subject, &names).unwrap(), !is_enabled);
+        assert_eq!(blocks_sign_in(state, &subject, &names).unwrap(), !is_enabled);
         for Staff(by, credential) in [profile.clone(), ann()] {
-            assert_eq!(stops_caller(state, &by, &credential).unwrap(), !is_enabled);
+            assert_eq!(blocks_caller(state, &by, &credential).unwrap(), !is_enabled);
         }
-        assert!(!stops_caller(state, &identity(Role::Agent, "ann"), &Credential::IssuedByHand).unwrap());
+        assert!(!blocks_caller(state, &identity(Role::Agent, "ann"), &Credential::IssuedByHand).unwrap());
     }
     assert!(fleet.signs_in("a", &[r"CORP\ann"]));
     fleet.import_account(&[r"CORP\ann"], false);
@@ -322,7 +326,7 @@ fn the_directory_takes_no_name_that_a_table_has_linked_and_a_renamed_user_keeps_
     assert_eq!(fleet.gets(r"CORP\lovelace"), [1, 2], "the third is of a successor");
     fleet.import_account(&[r"CORP\lovelace", UPN, SID], false);
     assert!(fleet.is_disabled(of_entra));
-    assert!(stops_staff(&fleet.replica.state, "ada").unwrap(), "her profile has her former name");
+    assert!(blocks_staff(&fleet.replica.state, "ada").unwrap(), "her profile has her former name");
 }
 
 #[test]
@@ -342,7 +346,7 @@ fn every_holder_of_a_name_of_a_leaver_ends_and_no_colleague_keeps_her_profile_al
     fleet.import_account(&[r"CORP\adm-bob", "bob@corp.example", "S-1-5-21-1-2-3-2002"], true);
     assert!(fleet.signs_in("a", &["robert@corp.example"]));
     fleet.import_account(&[r"CORP\bob", "robert@corp.example", SID], false);
-    assert!(fleet.is_disabled("robert@corp.example") && stops_staff(&fleet.replica.state, "bob").unwrap());
+    assert!(fleet.is_disabled("robert@corp.example") && blocks_staff(&fleet.replica.state, "bob").unwrap());
 }
 
 #[test]
@@ -359,7 +363,7 @@ fn no_profile_stops_for_a_built_in_account_for_a_namesake_or_by_its_own_import()
     fleet.import_account(&[r"CORP\Administrator", "S-1-5-21-1-2-3-500"], false);
     fleet.import_account(&[r"OLD\bob", "S-1-5-21-7-7-7-1001"], false);
     let stopped = |fleet: &Fleet| {
-        ["administrator", "bob", "ann"].map(|name| stops_staff(&fleet.replica.state, name).unwrap())
+        ["administrator", "bob", "ann"].map(|name| blocks_staff(&fleet.replica.state, name).unwrap())
     };
     assert_eq!(stopped(&fleet), [false, true, false]);
     fleet.import_account(&[r"CORP\bob", SID], true);
@@ -399,7 +403,9 @@ fn a_token_that_a_leaver_has_kept_admits_nobody_while_she_is_disabled() {
 #[test]
 fn only_people_who_lose_something_count_as_ended() {
     let fleet = with_ada();
-    let ends = |name| Stakes::default().are_ended_by(&fleet.replica.state, &account(&[name], false)).unwrap();
+    let ends = |name| {
+        AccessFinder::default().would_lose_access(&fleet.replica.state, &account(&[name], false)).unwrap()
+    };
     assert_eq!([UPN, r"CORP\bob", r"CORP\guest"].map(ends), [true, true, false]);
 }
 

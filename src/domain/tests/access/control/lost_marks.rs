@@ -3,7 +3,7 @@
 use super::leavers::{SID, UPN, directory, import_of, row, with_ada};
 use super::*;
 use crate::access::people::accounts::AccountStatus;
-use crate::access::people::leavers::{FormerHolder, stops_sign_in, stops_staff};
+use crate::access::people::leavers::{FormerHolder, blocks_sign_in, blocks_staff};
 
 #[test]
 fn a_lost_mark_comes_back_unless_the_account_was_enabled_since() {
@@ -25,7 +25,7 @@ fn a_lost_mark_holds_without_its_person_until_an_import_or_a_release_decides() {
         assert_eq!(fleet.merge(&lost), ["account-disabled"]);
         assert_eq!(fleet.gets(ADA), NOTHING);
         let subject = Subject::new("https://login.corp.example", "ada").unwrap();
-        assert!(stops_sign_in(&fleet.replica.state, &subject, &[user(UPN)]).unwrap());
+        assert!(blocks_sign_in(&fleet.replica.state, &subject, &[user(UPN)]).unwrap());
         if is_released {
             assert_eq!(fleet.release(UPN, false), Reply::AccessChanged);
             assert!(!fleet.is_disabled(UPN));
@@ -50,10 +50,10 @@ fn a_lost_mark_stops_the_staff_whom_it_had_stopped() {
     });
     let again = fleet.losing(|fleet| drop(fleet.merge(&lost)));
     fleet.merge(&again);
-    let stopped = ["ada", "ben", "guest"].map(|name| stops_staff(&fleet.replica.state, name).unwrap());
+    let stopped = ["ada", "ben", "guest"].map(|name| blocks_staff(&fleet.replica.state, name).unwrap());
     assert_eq!(stopped, [true, false, false]);
     fleet.import_account(&[ADA, SID], true);
-    assert!(!stops_staff(&fleet.replica.state, "ada").unwrap());
+    assert!(!blocks_staff(&fleet.replica.state, "ada").unwrap());
 }
 
 #[test]
@@ -117,9 +117,9 @@ fn neither_a_forged_mark_nor_many_strangers_keep_a_real_leaver_at_work() {
         fleet.import_account(&[BEN], false);
     });
     fleet.offer_changes(&lost, true);
-    assert!(fleet.is_disabled(BEN) && !stops_staff(&fleet.replica.state, "ada").unwrap());
+    assert!(fleet.is_disabled(BEN) && !blocks_staff(&fleet.replica.state, "ada").unwrap());
     fleet.import_account(&[ADA, SID], false);
-    assert!(stops_staff(&fleet.replica.state, "ada").unwrap());
+    assert!(blocks_staff(&fleet.replica.state, "ada").unwrap());
     [SID, "S-1-5-21-7-8-9-1001"].into_iter().for_each(|sid| fleet.import_account(&[ADA, sid], true));
     assert!(!fleet.is_disabled(ADA));
 }
@@ -176,7 +176,7 @@ fn a_disabled_colleague_whose_name_is_freed_keeps_no_profile_or_certificate_what
             assert_eq!(bobs(fleet), [[Role::Auditor]], "{way} {is_freeing_lost}");
             let kinds = fleet.merge(lost);
             assert!(kinds.iter().all(|kind| kind.ends_with('?') || kind == "signed-out"), "{kinds:?}");
-            assert!(!stops_staff(&fleet.replica.state, "bob").unwrap());
+            assert!(!blocks_staff(&fleet.replica.state, "bob").unwrap());
             let has_ended = |(role, name)| {
                 FormerHolder::of(&fleet.replica.state, &identity(role, name)).unwrap().is_some()
             };

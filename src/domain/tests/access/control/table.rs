@@ -1,7 +1,7 @@
 //! Every guarded kind against every ending of a consent.
 
 use super::*;
-use crate::access::approvals::request::Deed;
+use crate::access::approvals::request::RequestedAction;
 use crate::access::credentials::invitations::Seat;
 use crate::access::credentials::revocation::{ListHeading, ListPart, ListVersion};
 use crate::cluster::backup::{BackupPoint, RestoreCluster};
@@ -9,7 +9,7 @@ use crate::command::{AdmitNode, BackupAction};
 use crate::testing::{node, variants_of};
 use crate::values::ids::ClusterId;
 
-/// The names of the variants of [`Deed`], then the kinds of reveals.
+/// The names of the variants of [`RequestedAction`], then the kinds of reveals.
 const KINDS: [&str; 16] = [
     "EndControl",
     "SetPolicy",
@@ -162,7 +162,7 @@ fn end(fleet: &mut Fleet, ending: Ending, request: RequestId) {
 #[test]
 fn each_ending_ends_the_consent_to_each_deed() {
     use Ending::*;
-    assert!(KINDS.starts_with(variants_of::<Deed>()), "a new deed needs a row");
+    assert!(KINDS.starts_with(variants_of::<RequestedAction>()), "a new deed needs a row");
     let (start, import) = prepared();
     for kind in KINDS {
         for ending in [

@@ -1,7 +1,7 @@
 //! Single stories, with the keys that each user gets.
 
 use super::*;
-use crate::access::records::renames::FREED_NAMES_MAX;
+use crate::access::records::renames::LOST_RENAMES_MAX;
 use crate::command::filing::REFILED_PER_ENTRY_MAX;
 use crate::salvage::Change;
 use crate::state::LogPosition;
@@ -191,7 +191,7 @@ fn a_merge_that_stops_halfway_keeps_the_doubt() {
 fn more_forged_renames_than_a_record_keeps_hide_no_real_one() {
     let mut story = Story::new(&[], &[Rename("OLD")]);
     let real = story.lost.iter().find(|own| own.change.kind() == "machine-renamed").unwrap().clone();
-    for number in 0..=FREED_NAMES_MAX {
+    for number in 0..=LOST_RENAMES_MAX {
         let change = Change::MachineRenamed {
             from: id("PC-1"),
             to: id(&format!("next.d{number}.example")),

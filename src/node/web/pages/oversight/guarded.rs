@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use askama::Template;
 use strongroom_domain::access::approvals as rules;
-use strongroom_domain::access::approvals::request::{Deed, Request};
+use strongroom_domain::access::approvals::request::{Request, RequestedAction};
 use strongroom_domain::values::ids::{Identity, Timestamp};
 use strongroom_protocol::proto::latest::{GuardedRequest, RequestedMachine};
 use tokio::time::timeout;
@@ -87,7 +87,7 @@ pub(in crate::web::pages) async fn save_policy(v: &PageRequest) -> PageResult {
             && request.granted_by.is_some()
             && request.asked_by.person() == person
     });
-    let Some(Deed::SetPolicy { policy, replaces }) = own.map(|request| request.deed) else {
+    let Some(RequestedAction::SetPolicy { policy, replaces }) = own.map(|request| request.deed) else {
         return closed(v);
     };
     PolicyKind::Reveals.set(by, v.request_id(&[&policy]), policy, replaces).await?;

@@ -5,8 +5,8 @@
 //! A change over the limit is skipped and listed in a request for approval. The rest of its row still takes effect, so
 //! escrowing a key never waits for an approver.
 
-use super::consent::Wish;
-use crate::access::approvals::request::Deed;
+use super::consent::ControlledAction;
+use crate::access::approvals::request::RequestedAction;
 use crate::access::approvals::request::UserChange;
 use crate::access::approvals::{self, USER_CHANGES_PER_DAY, UserChanges};
 use crate::access::records::usage::WaitingTime;
@@ -22,14 +22,14 @@ use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Role, Timestamp};
 use crate::values::tally::{DAY_MS, REQUEST_DAYS};
 
-/// A permit to make one change. Consume it with [`Leave::use_up`] when the change is made.
+/// A permit to make one change. Consume it with [`ChangePermit::use_up`] when the change is made.
 #[must_use]
-pub(crate) struct Leave {
+pub(crate) struct ChangePermit {
     /// The row key of the daily counter. `None` if the change is not counted.
     counter: Option<Vec<u8>>,
 }
 
-impl Leave {
+impl ChangePermit {
     /// Requests a permit to change the keys, groups or name links of `machine`. `what` describes the change to the
     /// approver.
     pub fn for_other<S: State>(
@@ -48,7 +48,9 @@ impl Leave {
     ) -> Result<bool, StateError> {
         let change = other_change(what);
         Ok(approvals::is_on(context.state)?
-            && Wish::of(context, Deed::ImportUsers, Some(machine))?.with_users(&change).granted(context)?)
+            && ControlledAction::of(context, RequestedAction::ImportUsers, Some(machine))?
+                .with_users(&change)
+                .granted(context)?)
     }
 
     /// Requests a permit for `change`. If it is not approved and fewer than `needed` changes are left for today, lists
@@ -64,18 +66,18 @@ impl Leave {
             return Ok(uncounted);
         }
         // An undo is approved as a whole, so its request lists no computers.
-        let listed = (deed == Deed::ImportUsers).then_some(machine);
-        let wish = Wish::of(context, deed, listed)?.with_users(change);
+        let listed = (deed == RequestedAction::ImportUsers).then_some(machine);
+        let action = ControlledAction::of(context, deed, listed)?.with_users(change);
         // The approval is not consumed but lasts until its request expires, because several rows may affect one
         // computer.
-        if wish.granted(context)? {
+        if action.granted(context)? {
             return Ok(uncounted);
         }
         let counter = counter_key(context, change.other.is_empty() || !change.ended.is_empty());
         if remaining_today(context, &counter)? >= needed {
             return Ok(Some(Self { counter: Some(counter) }));
         }
-        context.imported.waits = Some(match wish.ask(context) {
+        context.imported.waits = Some(match action.ask(context) {
             Ok(denial) | Err(ApplyError::Denied(denial)) => denial,
             Err(other) => other.into_refusal().map(|_| Denial::QueueFull)?,
         });
@@ -94,14 +96,14 @@ impl Leave {
     }
 }
 
-/// Requests a permit as [`Leave::for_other`] does, and consumes it at once. Returns whether the change is allowed.
+/// Requests a permit as [`ChangePermit::for_other`] does, and consumes it at once. Returns whether the change is allowed.
 pub(crate) fn may_change<S: State>(
     context: &mut ApplyContext<'_, S>,
     machine: &MachineId,
     what: String,
 ) -> Result<bool, StateError> {
-    let Some(leave) = Leave::for_other(context, machine, what)? else { return Ok(false) };
-    leave.use_up(context).map(|()| true)
+    let Some(permit) = ChangePermit::for_other(context, machine, what)? else { return Ok(false) };
+    permit.use_up(context).map(|()| true)
 }
 
 /// While two-person control is on, an undo that would exceed the daily limit requires approval before it withdraws its
@@ -120,8 +122,8 @@ pub(crate) fn guard_undo<S: State>(
     if fits || !approvals::is_on(context.state)? {
         return Ok(());
     }
-    let wish = Wish::of(context, Deed::UndoImport { import: log.id }, None)?;
-    if wish.granted(context)? { Ok(()) } else { Err(wish.ask(context)?.into()) }
+    let action = ControlledAction::of(context, RequestedAction::UndoImport { import: log.id }, None)?;
+    if action.granted(context)? { Ok(()) } else { Err(action.ask(context)?.into()) }
 }
 
 /// Whether the caller has the importer role and is not an enrolled device.
@@ -148,12 +150,12 @@ pub(super) fn other_change(what: String) -> UserChange {
     UserChange { other: [what].into(), ..UserChange::default() }
 }
 
-pub(super) fn deed_of<S: State>(context: &ApplyContext<'_, S>) -> Deed {
+pub(super) fn deed_of<S: State>(context: &ApplyContext<'_, S>) -> RequestedAction {
     match context.command.action.released() {
         Some(Action::Filing(Filing::Correct(Correction::UndoImport { import, .. }), _)) => {
-            Deed::UndoImport { import: *import }
+            RequestedAction::UndoImport { import: *import }
         }
-        _ => Deed::ImportUsers,
+        _ => RequestedAction::ImportUsers,
     }
 }
 
