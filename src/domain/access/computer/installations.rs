@@ -1,10 +1,11 @@
-//! Several devices under one name: a reinstallation, another computer, or a stranger.
+//! How several devices with one name are related: a new one may be a reinstallation, another computer, or a stranger.
 //!
-//! A name ends no device. Each keeps its own keys and users, and the cluster only notes how they are related:
+//! Taking a device's name does not revoke that device. Each keeps its own keys and users, and the cluster only notes
+//! how they are related. A device is *silent* if it has not called since a later one first did.
 //!
-//! - A device that sends a key of a silent one is its *successor*: it has that drive now.
-//! - A silent device is *replaced* by a later one that is vouched for, or by a believed successor.
-//! - A computer that has been renamed is not replaced by one that takes its old name. That is a *second computer*.
+//! - A device that sends a key of a silent device is its *successor*: it has that drive now.
+//! - A silent device is *replaced* by a later one that is verified or accepted, or by an authoritative successor.
+//! - A renamed computer is not replaced by one that takes its old name. The newcomer is a *second computer*.
 
 use super::Computer;
 use crate::access::records::devices::{DEVICES_MAX, KnownDevice, TrustLevel};
@@ -14,7 +15,7 @@ use crate::values::ids::{DeviceId, MachineId, Timestamp};
 use crate::values::typed::lower;
 
 impl Computer {
-    /// Whether another agent than `id` may still be the machine.
+    /// Whether an agent other than `id` may still be this computer.
     pub(crate) fn has_other_device(&self, id: DeviceId) -> bool {
         let mut others = self.devices.iter().filter(|other| other.id != id && !other.is_fleet());
         others.any(|other| self.is_in_use(Some(other.id)))
@@ -22,12 +23,12 @@ impl Computer {
 
     /// Whether `device` is neither rejected, revoked nor replaced.
     pub(crate) fn is_in_use(&self, device: Option<DeviceId>) -> bool {
-        self.usage.of(device).is_some_and(|own| !own.is_revoked)
+        self.usage.of(device).is_some_and(|installation| !installation.is_revoked)
             && !self.is_rejected(device)
             && self.replacement_of(device).is_none()
     }
 
-    /// Whether more than its own word says that `device` is this machine.
+    /// Whether `device` is verified or accepted, so that more than its own claim shows that it is this computer.
     pub(crate) fn is_vouched_for(&self, device: Option<DeviceId>) -> bool {
         matches!(self.trust_level(device), TrustLevel::Proved | TrustLevel::Accepted)
     }
@@ -36,17 +37,17 @@ impl Computer {
         self.device(id).is_some_and(KnownDevice::is_fleet)
     }
 
-    /// The first call of `device`.
+    /// When `device` first called under this name; 0 for `None` or an unknown device.
     pub(crate) fn first_check_in_at(&self, device: Option<DeviceId>) -> Timestamp {
-        device.and_then(|id| self.device(id)).map(|known| known.first_seen).unwrap_or_default()
+        device.and_then(|id| self.device(id)).map(|listed| listed.first_seen).unwrap_or_default()
     }
 
     pub(crate) fn heard_at(&self, device: Option<DeviceId>) -> Timestamp {
-        self.usage.of(device).map(|own| own.heard_at).unwrap_or_default()
+        self.usage.of(device).map(|installation| installation.heard_at).unwrap_or_default()
     }
 
-    /// Whether `earlier` has not called since `later` came, and may have been the same computer.
-    fn has_given_way(&self, earlier: &Installation, later: &Installation) -> bool {
+    /// Whether `earlier` has not called since `later` first did, and may have been the same computer.
+    fn may_be_replaced_by(&self, earlier: &Installation, later: &Installation) -> bool {
         self.is_silent_since(earlier, later) && !self.is_second_computer(later, earlier)
     }
 
@@ -56,16 +57,19 @@ impl Computer {
 
     /// The first installation that has replaced `device`.
     pub(crate) fn replacement_of(&self, device: Option<DeviceId>) -> Option<&Installation> {
-        let own = self.usage.of(device)?;
-        let is_believed = |later: &Installation| {
+        let earlier = self.usage.of(device)?;
+        let may_replace = |later: &Installation| {
             self.is_vouched_for(later.device)
-                || (own.successor == later.device && self.is_authoritative(later.device))
+                || (earlier.successor == later.device && self.is_authoritative(later.device))
                 || Mutation::LetStrangersReplace.is_active()
         };
-        self.usage.installations.iter().find(|later| self.has_given_way(own, later) && is_believed(later))
+        self.usage
+            .installations
+            .iter()
+            .find(|later| self.may_be_replaced_by(earlier, later) && may_replace(later))
     }
 
-    /// Since when `device` is replaced, if none of its drives is known to be still there.
+    /// When `device` was replaced; `None` if it was not, or if one of its drives is known to be still in the computer.
     pub(crate) fn replaced_since(&self, device: Option<DeviceId>) -> Option<Timestamp> {
         let later = self.replacement_of(device)?;
         let has_drive = self.usage.of(device)?.successor.is_some()
@@ -73,50 +77,62 @@ impl Computer {
         (!has_drive).then(|| self.first_check_in_at(later.device))
     }
 
-    /// Whether `later` has the name of its certificate, which `earlier` has given up, and other hardware.
+    /// Whether `later` is another computer that has taken the old name of `earlier`: it still has the name in its
+    /// certificate, `earlier` reports a different name, and no serial number or key shows that they share hardware.
     pub(crate) fn is_second_computer(&self, later: &Installation, earlier: &Installation) -> bool {
-        let Some(known) = later.device.and_then(|id| self.device(id)).filter(|known| !known.is_fleet())
+        let Some(later_device) =
+            later.device.and_then(|id| self.device(id)).filter(|later_device| !later_device.is_fleet())
         else {
             return false;
         };
-        let name = host_of(&known.identity.name);
+        let name = host_of(&later_device.identity.name);
         (later.name.is_empty() || later.name == name)
             && !(earlier.name.is_empty() || earlier.name == name)
             && (later.serial.is_none() || later.serial != earlier.serial)
-            && self.first_check_in_at(earlier.device) < known.first_seen
+            && self.first_check_in_at(earlier.device) < later_device.first_seen
             && !self.has_successor(earlier, later.device)
     }
 
     /// The installations that have taken the old name of a renamed computer.
     pub(crate) fn second_computers(&self) -> impl Iterator<Item = &Installation> {
-        let all =
-            || self.usage.installations.iter().filter(|own| !own.is_revoked && !self.is_rejected(own.device));
-        all().filter(move |later| {
-            all().any(|earlier| {
+        let candidates = || {
+            self.usage
+                .installations
+                .iter()
+                .filter(|installation| !installation.is_revoked && !self.is_rejected(installation.device))
+        };
+        candidates().filter(move |later| {
+            candidates().any(|earlier| {
                 self.is_second_computer(later, earlier) && self.replaced_since(earlier.device).is_none()
             })
         })
     }
 
-    /// Whether `name` is the present name or the serial number of the computer with this installation.
+    /// Whether `name` is the present host name or the serial number of the computer with this `installation`.
     pub(crate) fn is_known_as(&self, installation: &Installation, name: &MachineId) -> bool {
-        let enrolled_as =
-            || installation.device.and_then(|id| self.device(id)).map(|own| host_of(&own.identity.name));
-        let own = Some(installation.name.clone()).filter(|own| !own.is_empty()).or_else(enrolled_as);
-        own == Some(host_of(name.as_str()))
+        let enrolled_as = || {
+            installation.device.and_then(|id| self.device(id)).map(|device| host_of(&device.identity.name))
+        };
+        let host =
+            Some(installation.name.clone()).filter(|reported| !reported.is_empty()).or_else(enrolled_as);
+        host == Some(host_of(name.as_str()))
             || installation
                 .serial
                 .as_ref()
                 .is_some_and(|serial| lower(serial.as_str()) == lower(name.as_str()))
     }
 
-    /// Whether a believed device calls its computer `name`.
+    /// Whether an authoritative device that is in use reports the host name `name`.
     pub(crate) fn is_called(&self, name: &str) -> bool {
-        let (name, mut all) = (host_of(name), self.usage.installations.iter());
-        all.any(|own| own.name == name && self.is_authoritative(own.device) && self.is_in_use(own.device))
+        let (name, mut installations) = (host_of(name), self.usage.installations.iter());
+        installations.any(|installation| {
+            installation.name == name
+                && self.is_authoritative(installation.device)
+                && self.is_in_use(installation.device)
+        })
     }
 
-    /// `installation`, and those whose sign-ins were on one of its drives.
+    /// `installation`, and the other installations whose sign-ins were on one of its drives.
     pub(super) fn sharing_drives_of<'a>(&'a self, installation: &'a Installation) -> Vec<&'a Installation> {
         let is_sharing = |other: &&Installation| {
             other.device == installation.device
@@ -127,7 +143,7 @@ impl Computer {
         self.usage.installations.iter().filter(is_sharing).collect()
     }
 
-    /// Whether `device` is the successor of `earlier`, or one of its successor's.
+    /// Whether `device` is the successor of `earlier`, directly or through a chain of successors.
     pub(crate) fn has_successor(&self, earlier: &Installation, device: Option<DeviceId>) -> bool {
         let next = |id: &DeviceId| self.usage.of(Some(*id))?.successor;
         std::iter::successors(earlier.successor, next).take(DEVICES_MAX).any(|id| Some(id) == device)
@@ -136,6 +152,8 @@ impl Computer {
     /// Whether the device that sent the stored report has been revoked since.
     #[doc(hidden)]
     pub fn is_reporter_revoked(&self) -> bool {
-        self.reporter.and_then(|(device, _)| self.usage.of(device)).is_some_and(|own| own.is_revoked)
+        self.reporter
+            .and_then(|(device, _)| self.usage.of(device))
+            .is_some_and(|installation| installation.is_revoked)
     }
 }

@@ -1,4 +1,4 @@
-//! TODO
+//! Which keys of a computer are current, which devices have sent them, and who may confirm, retire or overrule one.
 
 use std::collections::BTreeSet;
 
@@ -13,50 +13,63 @@ use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
 use crate::values::tally::DAY_MS;
 
-/// Two replaced keys that are in use within this time are on clones of one disk. A single one may be on a restored image.
+/// If two replaced keys are both in use within this many days, they are on clones of one disk. A single one may be on a
+/// restored image.
 const CLONE_DAYS: u64 = 30;
 
 impl Computer {
     /// The installations that have sent the secret of `key`, and are not rejected.
     pub(crate) fn senders(&self, key: KeyId) -> impl Iterator<Item = &Installation> {
-        let all = self.usage.installations.iter();
-        all.filter(move |own| self.has_proved(own.device, key) && !self.is_rejected(own.device))
+        let installations = self.usage.installations.iter();
+        installations.filter(move |installation| {
+            self.has_proved(installation.device, key) && !self.is_rejected(installation.device)
+        })
     }
 
-    /// Since when the machine has the disk that `key` opens; 0 unless a later installation has sent it. An importer's report can
-    /// claim a new disk, and an officer can reject a device, so neither counts.
+    /// Since when the computer has had the disk that `key` opens; 0 unless only later installations have sent the key.
+    /// Approval rules depend on this time, so it ignores what one person can cause: an importer's report of a new disk,
+    /// and an officer's rejection of a device.
     pub(crate) fn disk_since(&self, key: &KeyRecord) -> Timestamp {
-        let senders = self.usage.installations.iter().filter(|own| self.has_proved(own.device, key.id));
+        let senders = self
+            .usage
+            .installations
+            .iter()
+            .filter(|installation| self.has_proved(installation.device, key.id));
         senders.map(|sender| sender.began_at.unwrap_or_default()).min().unwrap_or_default()
     }
 
     /// Whether a person had seen the secret of `key` before `device` sent it.
     pub(crate) fn has_learnt(&self, device: Option<DeviceId>, key: KeyId) -> bool {
-        self.usage.of(device).is_some_and(|own| own.learnt.contains(&key))
+        self.usage.of(device).is_some_and(|installation| installation.learnt.contains(&key))
     }
 
-    /// Whether `device` may confirm or retire `key`. Not even a trusted one ends the key of another computer of its name.
+    /// Whether `device` may confirm or retire `key`. Not even a trusted device may retire the key of another computer
+    /// with the same name.
     pub fn may_confirm_or_retire(&self, device: Option<DeviceId>, key: KeyId) -> bool {
         let is_another = |other: &Installation| other.device != device && self.is_in_use(other.device);
-        let is_anothers = || self.senders(key).any(is_another);
+        let is_sent_by_another = || self.senders(key).any(is_another);
         if self.has_proved(device, key) {
+            // An unverified device may have got a revealed secret from a person. Then it must not retire the key of
+            // another device that is still in use, unless it is that device's successor.
             return self.is_authoritative(device)
                 || !self.has_learnt(device, key)
                 || self.senders(key).all(|other| !is_another(other) || self.has_successor(other, device));
         }
-        self.is_trusted(device) && (device.is_none() || !is_anothers())
+        self.is_trusted(device) && (device.is_none() || !is_sent_by_another())
     }
 
-    /// Whether a secret from `device` wins against an imported secret with the same id. A computer certificate is not enough.
+    /// Whether a secret from `device` wins against an imported secret with the same key ID. A computer certificate
+    /// alone is not enough.
     pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
-        let has_certificate = self.usage.of(device).is_some_and(|own| own.has_certificate);
+        let has_certificate = self.usage.of(device).is_some_and(|installation| installation.has_certificate);
         if has_certificate && !self.is_trusted(device) {
             return self.has_proved_import(device, keys);
         }
         self.released.outranks_imports(device, keys)
     }
 
-    /// Whether only a salvage has said that `key` is of this machine. It does not know which import had guessed so.
+    /// Whether only a salvage has said that `key` belongs to this computer. A salvage does not know which import's
+    /// guess had put the key here.
     pub(crate) fn is_only_salvaged(&self, key: KeyId) -> bool {
         !self.is_level_12
             && self.is_withheld_without_sender(key)
@@ -65,18 +78,18 @@ impl Computer {
 }
 
 impl MachineAccess {
-    /// Those of `keys` that should open a volume of the machine now.
+    /// Those of `keys` that should open a volume of the computer now.
     pub fn current_keys<'k>(&self, keys: &'k [MachineKeyState]) -> impl Iterator<Item = &'k MachineKeyState> {
         let closed =
             if Mutation::GiveKeysOfOldDisks.is_active() { BTreeSet::new() } else { self.closed_ids() };
-        keys.iter().filter(move |known| is_in_use(&known.key) && !closed.contains(&known.key.id))
+        keys.iter().filter(move |state| is_in_use(&state.key) && !closed.contains(&state.key.id))
     }
 
     pub(crate) fn closed_ids(&self) -> BTreeSet<KeyId> {
         self.closed_keys.iter().map(|closed| closed.key_id).collect()
     }
 
-    /// When `key` was closed, if only imports show that it has left.
+    /// When `key` was closed, if only imports show that it has left the computer.
     pub(crate) fn closed_by_import_at(&self, key: KeyId) -> Option<Timestamp> {
         self.closed_keys
             .iter()
@@ -84,6 +97,7 @@ impl MachineAccess {
             .map(|closed| closed.at)
     }
 
+    /// When `key` was *closed*: it left the computer without a rotation, for example with a replaced disk.
     pub(crate) fn closed_at(&self, key: KeyId) -> Option<Timestamp> {
         let closed = self.closed_keys.iter().find(|closed| closed.key_id == key);
         closed.map(|closed| closed.at).filter(|_| !Mutation::GiveKeysOfOldDisks.is_active())
@@ -94,18 +108,18 @@ impl MachineAccess {
         key.escrowed_by.role == Role::Importer && !self.confirmed.contains(&key.id)
     }
 
-    /// Whether an import may move or withdraw `key`: it was imported, and no device has sent its secret. Unproved
+    /// Whether an import may move or withdraw `key`: it was imported, and no device has sent its secret. Unverified
     /// devices count here; rejected ones do not.
     pub fn rests_on_imports(&self, key: &KeyRecord) -> bool {
         let mut devices = self.devices.iter().filter(|device| device.standing != TrustLevel::Rejected);
         self.is_only_imported(key) && !devices.any(|device| device.proved.contains(&key.id))
     }
 
-    /// Whether a secret from `device` wins against an imported secret with the same id.
+    /// Whether a secret from `device` wins against an imported secret with the same key ID.
     ///
-    /// An accepted or proved device wins. But if the newest of the machine's `keys` is the wrong one, no device can
-    /// reach that level. So it is enough to have proved any imported key that is active, and therefore was never
-    /// revealed.
+    /// An accepted or verified device wins. But if the newest of the computer's `keys` was imported with a wrong
+    /// secret, no device can become verified. So it is enough to have proved any imported key that is active, and
+    /// therefore was never revealed.
     pub(crate) fn outranks_imports(&self, device: Option<DeviceId>, keys: &[MachineKeyState]) -> bool {
         matches!(self.trust_level(device), TrustLevel::Accepted | TrustLevel::Proved)
             || self.has_proved_import(device, keys)
@@ -118,17 +132,17 @@ impl MachineAccess {
                 && key.state == KeyState::Active
                 && self.has_proved(device, key.id)
         };
-        !self.is_rejected(device) && keys.iter().any(|known| is_proof(&known.key))
+        !self.is_rejected(device) && keys.iter().any(|state| is_proof(&state.key))
     }
 
     /// The replaced keys that a device has used again recently.
     pub fn used_again(&self, at: Timestamp) -> impl Iterator<Item = KeyId> {
-        let is_recent = move |heard: Timestamp| at < counts_as_clone_until(heard);
-        self.used_again.iter().filter(move |(_, heard)| is_recent(*heard)).map(|(key, _)| *key)
+        let is_recent = move |used_at: Timestamp| at < counts_as_clone_until(used_at);
+        self.used_again.iter().filter(move |(_, used_at)| is_recent(*used_at)).map(|(key, _)| *key)
     }
 }
 
-/// When the clone finding ends for a replaced key that a device last used at the time `heard`.
-pub(crate) fn counts_as_clone_until(heard: Timestamp) -> Timestamp {
-    Timestamp(heard.0.saturating_add(CLONE_DAYS * DAY_MS))
+/// When the clone finding expires for a replaced key that a device last used at `used_at`.
+pub(crate) fn counts_as_clone_until(used_at: Timestamp) -> Timestamp {
+    Timestamp(used_at.0.saturating_add(CLONE_DAYS * DAY_MS))
 }
