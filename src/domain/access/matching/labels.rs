@@ -1,4 +1,6 @@
-//! TODO
+//! Finds the computer that an imported row means by its name and serial number. A serial number tells two computers
+//! with the same name apart. It alone never joins two names, because cloned virtual machines and cheap mainboards share
+//! serial numbers.
 
 use crate::access::computer::Computer;
 use crate::access::credentials::enrolment::devices_of;
@@ -14,21 +16,22 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;
 
 impl MachineLabel {
-    /// This label, with the leading zeros that a spreadsheet has dropped from its serial number. It would make a second machine.
+    /// This label, with the leading zeros that a spreadsheet has dropped from its serial number. Otherwise `12345`
+    /// would create a second computer beside the one with `0012345`.
     #[doc(hidden)]
     pub fn with_lost_zeros<R: Rows>(self, rows: &R) -> Result<Self, StateError> {
         let is_number = |serial: &&MachineId| serial.as_str().bytes().all(|byte| byte.is_ascii_digit());
         let Some(stated) = self.serial.as_ref().filter(is_number) else { return Ok(self) };
         let id = resolve(rows, &self.machine, &self.domain)?.id();
-        let known = lookup::access(rows, &id)?.and_then(|access| access.serial);
-        let known = known.filter(|known| {
-            known.as_str().trim_start_matches('0') == stated.as_str().trim_start_matches('0')
+        let stored = lookup::access(rows, &id)?.and_then(|access| access.serial);
+        let stored = stored.filter(|stored| {
+            stored.as_str().trim_start_matches('0') == stated.as_str().trim_start_matches('0')
         });
-        Ok(Self { serial: known.or(self.serial), ..self })
+        Ok(Self { serial: stored.or(self.serial), ..self })
     }
 
-    /// The machine that an importer means by this label. If the name is that of a machine with another serial number,
-    /// it is a second machine, whose id is its serial number.
+    /// The computer that an importer means by this label. If the name belongs to a computer with another serial number,
+    /// the label means a second computer, whose id is its serial number.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails.
@@ -43,11 +46,11 @@ impl MachineLabel {
         }
         if !is_new {
             let id = named.clone().id();
-            let known = lookup::access(rows, &id)?.and_then(|access| access.serial);
+            let stored = lookup::access(rows, &id)?.and_then(|access| access.serial);
             let listed = || {
                 Ok::<_, StateError>(Usage::read(rows, &id.row_key())?.and_then(|usage| usage.listed_serial))
             };
-            if known.is_none_or(|known| is_same(&known, serial))
+            if stored.is_none_or(|stored| is_same(&stored, serial))
                 || listed()?.is_some_and(|old| is_same(&old, serial))
             {
                 return Ok(named);
@@ -57,20 +60,22 @@ impl MachineLabel {
             NamedMachine::Known(id) if is_same(&id, serial) => Ok(NamedMachine::Known(id)),
             _ if is_new => Ok(named),
             free @ NamedMachine::New(_) => Ok(free),
-            // A machine of another name has this serial number too.
+            // A computer with another name has this serial number too.
             _ => resolve(rows, &serial.joined_to(self.machine.parts().0), ""),
         }
     }
 
-    /// The machine whose believed device has taken this label's name, if it has this serial number too. A serial number that the
-    /// device has changed does not count: with both, any device could draw the keys of a computer that is not imported yet.
+    /// The computer whose authoritative device now reports this label's name, if it has the label's serial number too.
+    /// A serial number that the device has changed does not count: a device that could choose both could attract the
+    /// keys of any computer that is not imported yet.
     ///
-    /// The name must mean no other machine, or one that an import has made before the device told of its new name.
+    /// The name must mean no other computer, except an empty record that an import created before the device reported
+    /// its new name.
     pub(crate) fn renamed_machine<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
         let (host, domain) = self.machine.parts();
         let domain = if domain.is_empty() { &self.domain } else { domain };
-        let told: Vec<MachineName> = rows.rows(&MachineName::prefix(host, true), None, CALLED_MAX)?;
-        for id in told.into_iter().map(|row| row.machine) {
+        let reported: Vec<MachineName> = rows.rows(&MachineName::prefix(host, true), None, CALLED_MAX)?;
+        for id in reported.into_iter().map(|row| row.machine) {
             let Some((access, usage)) = lookup::access(rows, &id)?.zip(Usage::read(rows, &id.row_key())?)
             else {
                 continue;
@@ -78,14 +83,14 @@ impl MachineLabel {
             let computer = Computer::of(rows, access, Some(usage))?;
             let serials =
                 computer.usage.listed_serial.as_ref().or(computer.serial.as_ref()).zip(self.serial.as_ref());
-            let own = domain_of(rows, &id)?;
-            if serials.is_some_and(|(known, stated)| is_same(known, stated))
+            let stored_domain = domain_of(rows, &id)?;
+            if serials.is_some_and(|(stored, stated)| is_same(stored, stated))
                 && computer.is_called(host)
-                && (own.is_empty()
+                && (stored_domain.is_empty()
                     || domain.is_empty()
-                    || is_same_domain(&crate::policy::in_force(rows)?.domains, &own, domain))
+                    || is_same_domain(&crate::policy::in_force(rows)?.domains, &stored_domain, domain))
                 && !Mutation::SplitRenamedMachines.is_active()
-                && self.is_unused(rows, &id)?
+                && self.is_name_free(rows, &id)?
             {
                 return Ok(Some(id));
             }
@@ -93,12 +98,12 @@ impl MachineLabel {
         Ok(None)
     }
 
-    /// Whether the name means no machine, or an empty record of this computer beside `renamed`.
-    fn is_unused<R: Rows>(&self, rows: &R, renamed: &MachineId) -> Result<bool, StateError> {
+    /// Whether the label's name means no computer, or only an empty second record of the computer `renamed`.
+    fn is_name_free<R: Rows>(&self, rows: &R, renamed: &MachineId) -> Result<bool, StateError> {
         let id = resolve(rows, &self.machine, &self.domain)?.id();
         let serial = lookup::access(rows, &id)?.and_then(|access| access.serial);
         Ok(id != *renamed
-            && serial.zip(self.serial.as_ref()).is_none_or(|(known, stated)| is_same(&known, stated))
+            && serial.zip(self.serial.as_ref()).is_none_or(|(stored, stated)| is_same(&stored, stated))
             && machines::lookup::last_contact(rows, &id)?.is_none()
             && first_keys_of(rows, &id, 1)?.is_empty()
             && devices_of(rows, &id)?.is_empty())

@@ -1,4 +1,5 @@
-//! TODO
+//! Whether a record may hold two computers, after a restore has lost a rename or an undo has refuted a guess.
+//! [`crate::access::records::renames`] explains how such a record comes to be *in doubt*.
 
 use crate::access::computer::Computer;
 use crate::access::records::usage::Usage;
@@ -7,19 +8,20 @@ use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;
 
-/// Whether `machine` waits for a lost rename to be repeated, or to be sorted.
+/// Whether `machine` waits for a lost rename to be repeated, or for an officer's review.
 pub(crate) fn is_in_doubt<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, StateError> {
-    Ok(Usage::read(rows, &machine.row_key())?.is_some_and(|own| own.renames.in_doubt_since().is_some()))
+    Ok(Usage::read(rows, &machine.row_key())?.is_some_and(|usage| usage.renames.in_doubt_since().is_some()))
 }
 
-/// Whether a rename of `machine` could take what belongs to another computer along. Then only an officer gives it the id `to`.
+/// Whether renaming `machine` could take another computer's keys or users along. If so, only an officer may rename it
+/// to `to`.
 pub(crate) fn may_mix_two<R: Rows>(
     rows: &R,
     machine: &MachineId,
     to: &MachineId,
 ) -> Result<bool, StateError> {
     let has_doubt =
-        |own: &Usage| own.renames.in_doubt_since().is_some() || !own.renames.unreviewed.is_empty();
+        |usage: &Usage| usage.renames.in_doubt_since().is_some() || !usage.renames.unreviewed.is_empty();
     let Some(usage) = Usage::read(rows, &machine.row_key())?.filter(has_doubt) else { return Ok(false) };
     let computer = Computer::of(rows, rows.required(&machine.row_key())?, Some(usage))?;
     for id in &computer.usage.renames.unreviewed {

@@ -37,6 +37,7 @@ impl SplitRecord {
         }
     }
 
+    /// The pair in which `new` is the record with the new name.
     pub(crate) fn with_new<R: Rows>(rows: &R, new: &MachineId) -> Result<Option<Self>, StateError> {
         for reported in
             rows.rows::<MachineName>(&MachineName::prefix(new.parts().0, true), None, CALLED_MAX)?
@@ -61,7 +62,7 @@ impl SplitRecord {
         // Imported keys that the agent does not have may be those of the computer that had the name before.
         let keys = first_keys_of(rows, &new, COMPARED_KEYS_MAX)?;
         let is_on_a_drive = |key: KeyId| report.volumes.iter().any(|volume| volume.lists(key));
-        let serials = both.each_ref().map(|own| Some(lower(own.as_ref()?.serial.as_ref()?.as_str())));
+        let serials = both.each_ref().map(|access| Some(lower(access.as_ref()?.serial.as_ref()?.as_str())));
         let is_another_computer = matches!(serials, [Some(one), Some(other)] if one != other)
             || !(keys.is_empty() || keys.iter().any(|key| is_on_a_drive(key.id)))
             || compliance(rows, &new)?.is_some()

@@ -1,6 +1,7 @@
-//! The users in an imported row that would only take the computer from its real user.
+//! Finds the users in an imported row that would only take the computer away from its real user, such as a technician.
 //!
-//! A row with users ends the users of earlier imports. So the service leaves these users out before it commits the row.
+//! A row with users ends the assignments of earlier imports. So the service leaves such users out before it commits the
+//! row.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ pub struct StatedUsers {
 }
 
 impl StatedUsers {
-    /// By the policy in force.
+    /// Reads the rules from the policy in force.
     ///
     /// # Errors
     /// [`StateError`] if the storage fails; the same holds below.
@@ -26,9 +27,9 @@ impl StatedUsers {
         Ok(Self { rules: PreparedUserRules::in_force(rows)? })
     }
 
-    /// Whether the `users` in the row with this `label` count. They do not if the policy's `users.never` lists all of them, or if
-    /// local accounts would replace a domain user: those are usually names without their domain. A row that `overrules` earlier
-    /// imports may do the latter.
+    /// Whether the `users` in the row with this `label` count. They do not if the policy's `users.never` lists all of
+    /// them. Nor do they if local accounts would replace an imported domain user, because such accounts are usually
+    /// names that have lost their domain. A row that `overrules` earlier imports may make that replacement.
     pub fn count<R: Rows>(
         &self,
         rows: &R,
@@ -36,19 +37,19 @@ impl StatedUsers {
         users: &[UserName],
         overrules: bool,
     ) -> Result<bool, StateError> {
-        let mut possible = Vec::new();
+        let mut eligible = Vec::new();
         for user in users {
-            possible.extend((!self.is_never_user(rows, user)?).then_some(user));
+            eligible.extend((!self.is_never_user(rows, user)?).then_some(user));
         }
         let is_local = |user: &UserName| user.domain() == LOCAL_DOMAIN;
-        if possible.is_empty() || overrules || !possible.iter().copied().all(is_local) {
-            return Ok(!possible.is_empty());
+        if eligible.is_empty() || overrules || !eligible.iter().copied().all(is_local) {
+            return Ok(!eligible.is_empty());
         }
         let access = lookup::access(rows, &label.place(rows)?.id())?;
         Ok(!access
             .iter()
-            .flat_map(|own| own.current())
-            .any(|own| own.source.is_import() && !is_local(&own.user)))
+            .flat_map(|access| access.current())
+            .any(|assignment| assignment.source.is_import() && !is_local(&assignment.user)))
     }
 
     fn is_never_user<R: Rows>(&self, rows: &R, user: &UserName) -> Result<bool, StateError> {
@@ -56,7 +57,7 @@ impl StatedUsers {
             return Ok(false);
         }
         let linked = Person::named(rows, user)?.map(|person| person.names).unwrap_or_default();
-        let present = linked.iter().filter(|own| own.until.is_none()).map(|own| &own.name);
+        let present = linked.iter().filter(|link| link.until.is_none()).map(|link| &link.name);
         Ok(present.chain([user]).any(|name| self.rules.never.matches_user(name)))
     }
 }

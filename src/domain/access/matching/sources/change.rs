@@ -1,4 +1,4 @@
-//! Decides what a row with a source's id changes. Nothing here writes.
+//! Decides what a row with a source ID changes. `apply::machines::sources` carries the change out.
 
 use super::plan::Candidate;
 use super::{SourceLink, has_no_device, is_withheld, renames_of, source_ids_of, stated_ids_of};
@@ -21,23 +21,25 @@ use crate::values::ids::{MachineId, RequestId, Timestamp};
 
 /// What a [`SourceLink`] changes.
 pub(crate) enum LinkChange {
-    /// The id comes to mean the row's machine, and no longer this one.
+    /// The row's computer gets the source ID. If another computer is given, that one loses the ID.
     Id(Option<MachineId>),
-    /// This machine, which has only keys, joins the row's.
+    /// This record, which has only keys, is merged into the row's computer.
     Join(MachineId),
-    /// This machine has got the row's name in its source.
+    /// This computer was renamed in the source, and gets the row's name.
     Rename(MachineId),
-    /// One more import states the id that the row's machine has.
+    /// One more import states an ID that the row's computer already has.
     Restated,
-    /// The row has only that id, and this key, which other imports have filed there.
+    /// The row has only the ID and this key, which other imports have stored under the same computer. That confirms the
+    /// ID.
     Agrees(Box<KeyRecord>),
-    /// These new keys have come to the row's machine by the id alone.
+    /// These keys were matched to the row's computer by the ID alone.
     Followed(Vec<KeyRecord>),
-    /// These keys are under the row's name, but are of another device.
+    /// These keys are stored under the row's name, but belong to another device with that name.
     OfNamesake(Vec<KeyRecord>),
 }
 
 impl SourceLink {
+    /// What this row changes as a part of `import`; `None` if it changes nothing.
     pub(crate) fn change<R: Rows>(
         &self,
         rows: &R,
@@ -45,13 +47,16 @@ impl SourceLink {
     ) -> Result<Option<LinkChange>, StateError> {
         let id = self.label.place(rows)?.id();
         let (ids, stated) = (source_ids_of(rows, &id)?, stated_ids_of(rows, &id)?);
-        let has_id = ids.iter().any(|own| own.has_host_of(&self.source));
-        let imports = stated.iter().find(|(own, _)| has_id && own.has_host_of(&self.source));
-        let witnesses = imports.zip(import).and_then(|((_, all), own)| (!all.contains(&own)).then_some(all));
-        let is_unstated = witnesses.is_some_and(|all| all.len() < CLAIMS_MAX);
+        let has_id = ids.iter().any(|source_id| source_id.has_host_of(&self.source));
+        let imports = stated.iter().find(|(source_id, _)| has_id && source_id.has_host_of(&self.source));
+        // The imports that support the ID, unless the current import is already one of them.
+        let other_imports = imports
+            .zip(import)
+            .and_then(|((_, listed), current)| (!listed.contains(&current)).then_some(listed));
+        let is_unstated = other_imports.is_some_and(|listed| listed.len() < CLAIMS_MAX);
         let renames = renames_of(rows, &id)?;
         let confirms = |import| {
-            renames.guesses.iter().any(|own| self.says(own, &renames) && own.said_by.would_add(import))
+            renames.guesses.iter().any(|guess| self.says(guess, &renames) && guess.said_by.would_add(import))
         };
         let restated =
             (is_unstated || (has_id && import.is_some_and(confirms))).then_some(LinkChange::Restated);
@@ -63,41 +68,44 @@ impl SourceLink {
             return Ok(self.change_of_machine(rows)?.or(restated));
         }
         let came_with_id = |claims: &[KeyClaim], past: &KeyPast| {
-            let stated = past.devices.iter().filter(|own| Some(own.fact) == self.source.guid());
-            let mut of_id =
-                Vec::from_iter(stated.map(|own| &own.imports).chain(witnesses).flatten().copied());
-            of_id.extend(import.into_iter().chain([UNRECORDED]));
-            // The id does not remember the newest of many imports.
-            let known = if claims.iter().all(KeyClaim::is_recorded) { claims } else { &claims[..1] };
-            witnesses.is_some()
-                && known.iter().all(|claim| claim.import.is_some_and(|own| of_id.contains(&own)))
+            let stated = past.devices.iter().filter(|device| Some(device.fact) == self.source.guid());
+            let mut imports_of_id =
+                Vec::from_iter(stated.map(|device| &device.imports).chain(other_imports).flatten().copied());
+            imports_of_id.extend(import.into_iter().chain([UNRECORDED]));
+            // The ID lists only the first of many imports. So if some claims are unrecorded, only the first claim is
+            // compared.
+            let compared = if claims.iter().all(KeyClaim::is_recorded) { claims } else { &claims[..1] };
+            other_imports.is_some()
+                && compared
+                    .iter()
+                    .all(|claim| claim.import.is_some_and(|claimant| imports_of_id.contains(&claimant)))
         };
-        let mut new = Vec::new();
+        let mut followed = Vec::new();
         for key in if has_id { self.keys_on(rows, &id)? } else { Vec::new() } {
             let past = KeyPast::of(rows, key.id)?;
-            if past.joined.as_ref().is_some_and(|own| !own.has_left) {
+            if past.joined.as_ref().is_some_and(|joined| !joined.has_left) {
                 continue;
             }
             let sources = KeySources::read(rows, key.id)?;
             match &sources.claims[..] {
-                [only] if only.import == import => new.push(key),
-                // It may be another key than the row's.
+                [only] if only.import == import => followed.push(key),
+                // The row has no key ID, so this may not be the row's key.
                 _ if self.key.is_none() => {}
-                _ if sources.is_undone() => new.push(key),
-                // Only a salvage has put it there.
+                _ if sources.is_undone() => followed.push(key),
+                // Only a salvage has put the key there.
                 claims if !claims.iter().any(KeyClaim::is_recorded) && is_withheld(rows, &key)? => {
-                    new.push(key)
+                    followed.push(key)
                 }
-                // It has come together with the id, and may be as wrong.
-                claims if !claims.is_empty() && came_with_id(claims, &past) => new.push(key),
-                // The key was there before, so this row shows that the id is right.
+                // The key came from the same imports as the ID, so it cannot confirm the ID.
+                claims if !claims.is_empty() && came_with_id(claims, &past) => followed.push(key),
+                // The key was there before, so this row shows that the ID is right.
                 _ => return Ok(self.agreement(rows, import, key)?.or(restated)),
             }
         }
-        Ok((!new.is_empty()).then_some(LinkChange::Followed(new)))
+        Ok((!followed.is_empty()).then_some(LinkChange::Followed(followed)))
     }
 
-    /// [`LinkChange::Agrees`], if a guess must learn of it.
+    /// [`LinkChange::Agrees`], if the agreement must be recorded for a later undo.
     fn agreement<R: Rows>(
         &self,
         rows: &R,
@@ -111,7 +119,8 @@ impl SourceLink {
         Ok((!computer.imports_supporting_key(rows, &key)?.is_none()).then(|| LinkChange::Agrees(key.into())))
     }
 
-    /// The keys of `machine` that the row may mean. The id of a key that comes without one is derived from its secret.
+    /// The keys of `machine` that the row may mean. If the row has no key ID, these are all keys whose ID was derived
+    /// from their secret.
     fn keys_on<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<Vec<KeyRecord>, StateError> {
         let mut keys = match self.key {
             Some(_) => Vec::from_iter(self.stored_key(rows)?),
@@ -121,7 +130,8 @@ impl SourceLink {
         Ok(keys)
     }
 
-    /// The copies of the row's key that earlier imports have stored under `machine`, which may have the row's id.
+    /// The copies of the row's key that earlier imports have stored under `machine`. `has_id` says whether that
+    /// computer has the row's source ID.
     fn keys_of_namesake<R: Rows>(
         &self,
         rows: &R,
@@ -133,13 +143,13 @@ impl SourceLink {
         if self.key.is_none() && !has_id {
             keys.clear();
         }
-        let is_copy = |key: &KeyRecord| apart.iter().any(|own| own.fingerprint == key.fingerprint);
+        let is_copy = |key: &KeyRecord| apart.iter().any(|original| original.fingerprint == key.fingerprint);
         keys.extend(first_keys_of(rows, machine, KEYS_PER_MACHINE_MAX)?.into_iter().filter(is_copy));
         let access = lookup::access(rows, machine)?;
         for key in keys {
             if access.as_ref().is_none_or(|access| access.rests_on_imports(&key))
                 && !KeySources::read(rows, key.id)?.is_vouched()
-                && KeyPast::of(rows, key.id)?.namesake.is_none_or(|known| known.since.0 > 0)
+                && KeyPast::of(rows, key.id)?.namesake.is_none_or(|namesake| namesake.since.0 > 0)
             {
                 found.push(key);
             }
@@ -147,59 +157,59 @@ impl SourceLink {
         Ok(found)
     }
 
-    /// Whether `machine` has other devices in Entra, and all are older than that of this row. Always false below level 14.
+    /// Whether `machine` has other Entra devices, and all are older than the row's device. Always false below level 14.
     fn is_newest_device_of<R: Rows>(&self, rows: &R, machine: &MachineId) -> Result<bool, StateError> {
         let Some(device) = self.source.guid() else { return Ok(false) };
         Ok(!legacy::OLD_DEVICES_STOP_RENAMES.holds(rows)?
             && Candidate::read(rows, machine.clone())?.listings().is_newest(device))
     }
 
-    /// What a row changes that has both the id and the machine.
+    /// The change for a row that has both the source ID and the computer.
     fn change_of_machine<R: Rows>(&self, rows: &R) -> Result<Option<LinkChange>, StateError> {
-        let (meant, placed) = (self.meant(rows)?, self.label.place(rows)?);
+        let (holder, placed) = (self.holder_of_id(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
         let former = lookup::access(rows, &id)?.map_or(0, |access| access.former_ids.len());
         let takes_id =
             is_known && former < FORMER_IDS_MAX && source_ids_of(rows, &id)?.len() < SOURCE_IDS_MAX;
-        let Some(meant) = meant else { return Ok(takes_id.then_some(LinkChange::Id(None))) };
-        let access = lookup::access(rows, &meant)?.unwrap_or_else(|| MachineAccess::none(meant.clone()));
+        let Some(holder) = holder else { return Ok(takes_id.then_some(LinkChange::Id(None))) };
+        let access = lookup::access(rows, &holder)?.unwrap_or_else(|| MachineAccess::none(holder.clone()));
         let has_id = access.former_ids.iter().any(|former| former.has_host_of(&self.source));
-        let is_only_imported = meant != id && access.life.loss.is_none() && has_no_device(rows, &meant)?;
+        let is_only_imported = holder != id && access.life.loss.is_none() && has_no_device(rows, &holder)?;
         let is_only_id =
             access.former_ids.iter().all(|former| !former.is_source_id() || former.has_host_of(&self.source));
         let holders = self.holders_of_number(rows)?;
-        // Fleet and Jamf have one key for a machine, so two may come from two servers.
+        // Fleet and Jamf store one key for each computer, so two keys under one number may come from two servers.
         let may_be_of_several =
-            holders.len() > 1 || (holders.len() == 1 && first_keys_of(rows, &meant, 2)?.len() > 1);
-        let has_only_keys = self.source.has_host_of(&meant)
+            holders.len() > 1 || (holders.len() == 1 && first_keys_of(rows, &holder, 2)?.len() > 1);
+        let has_only_keys = self.source.has_host_of(&holder)
             && is_only_id
             && !may_be_of_several
             && access.assignments.is_empty()
             && access.serial.is_none()
             && access.former_ids.iter().all(MachineId::is_source_id);
-        let witnesses =
-            Usage::read(rows, &meant.row_key())?.map(|own| imports_supporting_id(&own, &self.source));
-        // A former name comes from an officer, or from a file that is older.
-        let is_renamed = (has_id || (!is_known && self.source.has_host_of(&meant)))
-            && (is_only_id || self.is_newest_device_of(rows, &meant)?)
-            // The row may have made its machine while the rename waited for a second person.
+        let supporting =
+            Usage::read(rows, &holder.row_key())?.map(|usage| imports_supporting_id(&usage, &self.source));
+        let is_renamed = (has_id || (!is_known && self.source.has_host_of(&holder)))
+            && (is_only_id || self.is_newest_device_of(rows, &holder)?)
+            // The row may have created an empty record with the new name while the rename awaited approval.
             && first_keys_of(rows, &id, 1)?.is_empty()
             && source_ids_of(rows, &id)?.is_empty()
             && has_no_device(rows, &id)?
             && !self.source.is_source_number()
-            && !witnesses.unwrap_or_default().await_undo(rows)?
-            && access.serial.iter().zip(&self.label.serial).all(|(known, stated)| known.has_host_of(stated))
+            && !supporting.unwrap_or_default().await_undo(rows)?
+            && access.serial.iter().zip(&self.label.serial).all(|(stored, stated)| stored.has_host_of(stated))
+            // Do not go back to a former name: either an officer has renamed the computer, or this file is older.
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {
-            () if is_only_imported && has_only_keys => Some(LinkChange::Join(meant)),
-            () if is_only_imported && is_renamed && !may_mix_two(rows, &meant, &id)? => {
-                Some(LinkChange::Rename(meant))
+            () if is_only_imported && has_only_keys => Some(LinkChange::Join(holder)),
+            () if is_only_imported && is_renamed && !may_mix_two(rows, &holder, &id)? => {
+                Some(LinkChange::Rename(holder))
             }
             () if self.source.is_source_number() => {
-                (takes_id && !holders.contains(&id) && !self.source.has_host_of(&meant))
+                (takes_id && !holders.contains(&id) && !self.source.has_host_of(&holder))
                     .then_some(LinkChange::Id(None))
             }
-            () => (has_id && takes_id && meant != id).then_some(LinkChange::Id(Some(meant))),
+            () => (has_id && takes_id && holder != id).then_some(LinkChange::Id(Some(holder))),
         })
     }
 }

@@ -1,4 +1,5 @@
-//! TODO
+//! Turns an imported row into [facts about its Entra device](crate::access::records::listings). Facts that would change
+//! nothing are left out, so that a repeated import does not keep writing them.
 
 use super::{RowDetails, SourceLink};
 use crate::access::computer::Computer;
@@ -13,11 +14,12 @@ use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
 use crate::{keys, machines};
 
-/// Most facts of one row: about its key or its owner, its machine, and the machine that has its name.
+/// Most facts of one row: one about its key or its owner, one about its computer, and one about another computer that
+/// has its name.
 pub(crate) const FACTS_PER_ROW_MAX: usize = 3;
 
 impl DeviceFact {
-    /// Whether the cluster has its machine or key, and would store more if `import` stated it.
+    /// Whether the fact's computer or key exists, and the stored facts would change if `import` stated this one.
     pub(crate) fn is_news<R: Rows>(&self, rows: &R, import: RequestId) -> Result<bool, StateError> {
         Ok(match self {
             Self::Listed(machine, listing) => {
@@ -35,8 +37,8 @@ impl DeviceFact {
 }
 
 impl Stated<Listing> {
-    /// Whether it names Entra's owner of the device in `row`, by an import that has run since that device was enrolled.
-    /// The row is part of the import `current`, and its own listing does not count.
+    /// Whether this listing names Entra's owner of the device in `row`, and comes from an import that ran after that
+    /// device was enrolled. The row is part of the import `current`, and its own listing does not count.
     pub(crate) fn names_owner_of<R: Rows>(
         &self,
         rows: &R,
@@ -58,7 +60,7 @@ impl Stated<Listing> {
 }
 
 impl SourceLink {
-    /// What the cluster learns from the row. `target` is the machine whose users it names.
+    /// The facts in the row that must be committed. `target` is the computer whose users the row names.
     pub(super) fn new_facts<R: Rows>(
         &self,
         rows: &R,
@@ -73,24 +75,26 @@ impl SourceLink {
         if !self.lacks_machine() || !row.users.is_empty() {
             let tie = if self.label.serial.is_some() { Tie::Serial } else { Tie::Own };
             facts.extend(target.map(|target| listed(target.clone(), tie)));
-            // This is how Entra's own list states an owner, so a later file of Intune alone does not bring the enroller back.
+            // Record the owner as Entra's own device list would, so that a later file from Intune alone does not bring
+            // back the user who enrolled the device.
             let is_owner = row.overrules_enroller && tie == Tie::Serial && self.key.is_none();
             facts.extend(target.filter(|_| is_owner).map(|target| listed(target.clone(), Tie::Own)));
             let named = resolve(rows, &self.label.machine, &self.label.domain)?.id();
             facts.extend((Some(&named) != target).then(|| listed(named, Tie::Namesake)));
         }
-        // Last, because the key of a device that is not listed yet would count as taken from its user.
+        // The key comes last. If its device were not listed yet, the fact would count as taking the key from its user.
         facts.extend(self.key.map(|key| DeviceFact::Key(key, device)));
         let by_id = target.filter(|_| self.lacks_machine() && !row.users.is_empty());
         let is_new_use = by_id.map_or(Ok(false), |target| self.is_new_use(rows, import, target))?;
-        let mut news = Vec::new();
+        let mut to_commit = Vec::new();
         for fact in facts {
-            news.extend((is_new_use || fact.is_news(rows, import)?).then_some(fact));
+            to_commit.extend((is_new_use || fact.is_news(rows, import)?).then_some(fact));
         }
-        Ok(news)
+        Ok(to_commit)
     }
 
-    /// Whether a guess must learn that this row has come to `machine` by the id alone.
+    /// Whether it must be recorded that `import` has matched a row to `machine` by the source ID alone. If the imports
+    /// that gave the computer this ID are undone later, such a use puts the record in doubt.
     pub(super) fn is_new_use<R: Rows>(
         &self,
         rows: &R,
@@ -101,7 +105,8 @@ impl SourceLink {
         Ok(match usage.renames.guess_of_label(&self.source) {
             Some(guess) => guess.said_by.may_lack(import) && guess.used_by.may_lack(import),
             None => {
-                imports_supporting_id(&usage, &self.source).may_lack(import) && self.meant(rows)?.is_some()
+                imports_supporting_id(&usage, &self.source).may_lack(import)
+                    && self.holder_of_id(rows)?.is_some()
             }
         })
     }

@@ -1,23 +1,33 @@
-//! The id that another system has for a machine. It joins that system's keys to their machine, whichever file comes first.
+//! Matches imported rows by their *source ID*: the ID that another system has for a computer. It brings that system's
+//! keys to their computer, whichever file is imported first.
 //!
-//! | source | id |
+//! | source | ID |
 //! |---|---|
-//! | Microsoft Graph | the GUID of the device |
+//! | Microsoft Graph | the GUID of the Entra device |
 //! | Fleet | `SERVER-host-fleet-701`. Its replies have only the number, so the export must add the server |
 //! | Jamf | `SERVER-computer-jamf-716`, likewise |
 //!
-//! A key without its machine is stored under that id.
-//! A row that has both the id and the machine makes the id one of that machine's former ids. If keys have come first, their
-//! machine joins it. A machine that only imports know follows its GUID to a new name. Otherwise the id moves no key.
-//! If it has had several GUIDs, it follows the newest. The stale devices keep the old name in Entra, and change nothing here.
-//! A device whose name another device has brought in an earlier file is that machine if it is newer, or shares its serial number
-//! or a key. Otherwise it is a machine of its own, under its GUID.
-//! Wherever its keys are, the [listings](super::listings) keep them from the other's users.
+//! - A key whose row has no computer is stored under the source ID.
+//! - A row that has both the ID and the computer adds the ID to that computer's former ids. If keys have arrived first,
+//!   their record is merged into the computer's.
+//! - A computer that only imports know is renamed when its GUID appears with a new name. If it has had several GUIDs,
+//!   it follows the newest: the stale devices keep the old name in Entra, and change nothing here. In no other case
+//!   does an ID move a key.
+//! - If an earlier file had another device with the same name, the row's device is that computer if it is newer, or
+//!   shares its serial number or a key. Otherwise it is a separate computer, stored under its GUID. Wherever its keys
+//!   are stored, the [listings](crate::access::records::listings) deny them to the other device's users.
 //!
-//! An id rests on the first imports that have stated it. When those are undone, the keys that came by it go back to it.
+//! The first imports that state an ID support it. When they are undone, the keys that were matched by the ID move back
+//! under it.
 //!
-//! Each server of Fleet or Jamf counts from 1, and so does one that is installed again. So every machine that has come with a
-//! number keeps it, and a number that several have joins no key.
+//! Each Fleet or Jamf server numbers its computers from 1, and so does a reinstalled server. So every computer keeps
+//! the number that it was imported with, and a number that several computers have matches no key.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `plan` | what an import does with a row, worked out before anything is committed |
+//! | `change` | what a row changes about IDs, names and keys |
+//! | `facts` | what a row says about an Entra device |
 
 mod change;
 pub(crate) mod facts;
@@ -42,18 +52,19 @@ use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Invalid, KeyId, MachineId, RequestId, Timestamp, UserName};
 
-/// A row of an import that has its source's id of the machine.
+/// An imported row that has its source's ID for the computer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SourceLink {
-    /// That id.
+    /// The source ID.
     pub source: MachineId,
-    /// What else the row calls the machine.
+    /// The computer's name and serial number in the row.
     pub label: MachineLabel,
     /// The id of the row's key, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<KeyId>,
-    /// The file has another device of this name with other users, so it has stored the key under `source`.
+    /// The file has another device with this name and other users, so the importer has stored the key under `source`,
+    /// apart from that device's keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_apart: bool,
 }
@@ -63,7 +74,7 @@ pub struct SourceLink {
 pub struct RowDetails {
     /// The file has other devices of that name, with the same users.
     pub shares_name: bool,
-    /// The file gives the name to another device, so the id joins nothing.
+    /// The file gives the name to another device, so this ID must not bring keys to the computer with that name.
     pub is_replaced: bool,
     /// When the device was enrolled, or made its newest key.
     pub seen_at: Option<Timestamp>,
@@ -89,7 +100,7 @@ impl SourceLink {
         self.label.machine.check_is_one().and(self.label.check())
     }
 
-    /// The machines that have the number of this row; none if its id is a GUID.
+    /// The computers that have this row's Fleet or Jamf number; none if its source ID is a GUID.
     fn holders_of_number<R: Rows>(&self, rows: &R) -> Result<Vec<MachineId>, StateError> {
         if self.source.is_source_number() {
             machines_of_host(rows, self.source.as_str())
@@ -98,15 +109,17 @@ impl SourceLink {
         }
     }
 
-    /// Whether the row says what `guess` does, which is one of `renames`. Any name of the record will do, unless an import has guessed one.
+    /// Whether the row supports `guess`, which is one of the guesses in `renames`. The row may use any name of the
+    /// record, unless one of those names is itself a guess that an undo can refute.
     pub(crate) fn says(&self, guess: &Guess, renames: &Renames) -> bool {
         let has_sure_names =
-            renames.guesses.iter().all(|own| own.evidence == Evidence::Row || !own.is_open());
+            renames.guesses.iter().all(|other| other.evidence == Evidence::Row || !other.is_open());
         !self.is_apart
             && (guess.is_supported_by_row(&self.label.machine, &self.source)
                 || (has_sure_names && !self.lacks_machine() && guess.is_of_label(&self.source)))
     }
 
+    /// Whether the row has only the source ID, and neither a name nor a serial number.
     pub(crate) fn lacks_machine(&self) -> bool {
         self.label.serial.is_none() && self.source.has_host_of(&self.label.machine)
     }
@@ -115,14 +128,16 @@ impl SourceLink {
         Ok(self.key.map(|id| keys::lookup::key(rows, id)).transpose()?.flatten())
     }
 
-    fn meant<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
-        let meant = resolve(rows, &self.source, "")?;
-        Ok((!matches!(meant, NamedMachine::New(_))).then(|| meant.id()))
+    /// The known computer that the source ID means now. This may be a record stored under the ID itself.
+    fn holder_of_id<R: Rows>(&self, rows: &R) -> Result<Option<MachineId>, StateError> {
+        let holder = resolve(rows, &self.source, "")?;
+        Ok((!matches!(holder, NamedMachine::New(_))).then(|| holder.id()))
     }
 }
 
+/// Whether `key` is withheld and no device has sent it, as after a salvage.
 fn is_withheld<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
-    Ok(lookup::access(rows, &key.machine)?.is_some_and(|own| own.is_withheld_without_sender(key.id)))
+    Ok(lookup::access(rows, &key.machine)?.is_some_and(|access| access.is_withheld_without_sender(key.id)))
 }
 
 /// Whether no device has enrolled or called as `machine`.
@@ -130,20 +145,20 @@ pub(crate) fn has_no_device<R: Rows>(rows: &R, machine: &MachineId) -> Result<bo
     Ok(machines::lookup::last_contact(rows, machine)?.is_none() && devices_of(rows, machine)?.is_empty())
 }
 
-/// [`Usage::source_imports`] of `machine`.
+/// The source IDs of `machine` with the imports that support each: its [`Usage::source_imports`].
 pub(crate) fn stated_ids_of<R: Rows>(
     rows: &R,
     machine: &MachineId,
 ) -> Result<BTreeMap<MachineId, Vec<RequestId>>, StateError> {
-    Ok(Usage::read(rows, &machine.row_key())?.map(|own| own.source_imports).unwrap_or_default())
+    Ok(Usage::read(rows, &machine.row_key())?.map(|usage| usage.source_imports).unwrap_or_default())
 }
 
 /// [`Usage::renames`] of `machine`.
 pub(crate) fn renames_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Renames, StateError> {
-    Ok(Usage::read(rows, &machine.row_key())?.map(|own| own.renames).unwrap_or_default())
+    Ok(Usage::read(rows, &machine.row_key())?.map(|usage| usage.renames).unwrap_or_default())
 }
 
-/// The ids that sources have for `machine`, the oldest first.
+/// The source IDs among the former ids of `machine`, the oldest first.
 pub(crate) fn source_ids_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<MachineId>, StateError> {
     let former = lookup::access(rows, machine)?.map(|access| access.former_ids).unwrap_or_default();
     Ok(former.into_iter().filter(MachineId::is_source_id).collect())

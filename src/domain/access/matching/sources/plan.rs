@@ -1,4 +1,5 @@
-//! Works out, before anything is committed, which computer a row with a source's ID belongs to and what the cluster learns from it.
+//! Works out, before anything is committed, which computer a row with a source ID belongs to, and what the cluster
+//! learns from the row.
 
 use std::collections::BTreeSet;
 
@@ -18,20 +19,23 @@ use crate::values::ids::{MachineId, RequestId};
 /// What an import does with the row of a [`SourceLink`].
 #[derive(Default)]
 pub struct LinkPlan {
-    /// The machine of the row, if it is not the one that the row names.
+    /// The computer that the row belongs to, if it is not the one that the row names.
     pub machine: Option<MachineId>,
-    /// What must be committed first.
+    /// The link, if it changes anything. It must be committed before the row.
     pub news: Option<SourceLink>,
     /// The new facts of the row, which must be committed too.
     pub facts: Vec<DeviceFact>,
-    /// A newer device has named the users of the row's machine or renamed it, only a key that is out of use leads there, or the
-    /// record of a device that is kept apart has got users. So the row assigns nobody, and retires nothing.
+    /// The row assigns nobody and retires nothing, for one of these reasons:
+    /// - A newer device has named other users for the computer, or has renamed it.
+    /// - Only a disputed or withdrawn key leads to the computer.
+    /// - The row's device is stored apart, and the record that the row names has users.
     pub is_stale: bool,
-    /// The row names who enrolled the device, and an earlier import has named its owner. So the row assigns nobody.
+    /// The row names the user who enrolled the device, but an earlier import has named its owner. So the row assigns
+    /// nobody.
     pub has_owner: bool,
-    /// [`LinkPlan::news`] renames a machine.
+    /// [`LinkPlan::news`] renames a computer.
     pub is_rename: bool,
-    /// Another machine has this number too.
+    /// Another computer has the same Fleet or Jamf number.
     pub is_shared: bool,
 }
 
@@ -39,7 +43,7 @@ pub struct LinkPlan {
 pub(super) struct Candidate {
     access: MachineAccess,
     usage: Usage,
-    /// The undone ones among the imports that have listed Entra devices for it.
+    /// Of the imports that have listed Entra devices for the computer, those that were undone.
     undone: BTreeSet<RequestId>,
 }
 
@@ -56,9 +60,9 @@ impl SourceLink {
     ) -> Result<LinkPlan, StateError> {
         let placed = self.label.place(rows)?;
         let is_name_known = !matches!(placed, NamedMachine::New(_));
-        // The computer with the row's name, and the one with its source's ID.
+        // The computer with the row's name, and the one with its source ID.
         let by_name = Candidate::read(rows, placed.id())?;
-        let by_id = self.meant(rows)?.map(|id| Candidate::read(rows, id)).transpose()?;
+        let by_id = self.holder_of_id(rows)?.map(|id| Candidate::read(rows, id)).transpose()?;
         let (named_id, source_holder) = (by_name.id(), by_id.as_ref().map(Candidate::id));
         let listing = self.listing(row);
 
@@ -78,7 +82,8 @@ impl SourceLink {
         }
 
         let has_other_device = self.has_other_device(&by_name) && source_holder != Some(named_id);
-        // Such an ID proves no second device, and must not keep a key from the user whom a better source names.
+        // An uncertain ID does not prove that there is a second device, and must not deny a key to the user whom a
+        // better source names.
         if row.has_uncertain_id
             && by_id.is_none()
             && !(self.lacks_machine() || self.is_apart)
@@ -86,7 +91,7 @@ impl SourceLink {
         {
             return Ok(LinkPlan::default());
         }
-        let (key_holder, number_holders) = (self.place_of_key(rows, row)?, self.holders_of_number(rows)?);
+        let (key_holder, number_holders) = (self.computer_of_key(rows, row)?, self.holders_of_number(rows)?);
         let is_shared = if self.lacks_machine() {
             number_holders.len() > 1
         } else {
@@ -149,8 +154,9 @@ impl SourceLink {
         })
     }
 
-    /// Whether the row's device is the computer `by_name`, although that has another device in Entra. Without a serial number or a key
-    /// in common, it may be another computer, or a stale record with a former owner.
+    /// Whether the row's device is the computer `by_name`, although that computer already has another Entra device.
+    /// Without a serial number or a key in common, the row may be another computer, or a stale entry with a former
+    /// owner.
     fn is_same_computer(
         &self,
         row: &RowDetails,
@@ -174,20 +180,21 @@ impl SourceLink {
             || (separate.is_none() && (row.shares_name || is_newest))
     }
 
-    /// Only Entra's devices have listings.
+    /// The row as a listing; `None` unless it is about an Entra device.
     fn listing(&self, row: &RowDetails) -> Option<Listing> {
         self.source.guid().map(|device| Listing::new(device, &row.users, row.seen_at, Tie::Own))
     }
 
-    /// The machine of the row's key. The place that an undone import has given it says nothing.
-    fn place_of_key<R: Rows>(&self, rows: &R, row: &RowDetails) -> Result<Option<MachineId>, StateError> {
+    /// The computer under which the row's key is stored; `None` if only undone imports have put the key there.
+    fn computer_of_key<R: Rows>(&self, rows: &R, row: &RowDetails) -> Result<Option<MachineId>, StateError> {
         let Some(key) = self.stored_key(rows)?.filter(|key| !key.machine.is_stand_in()) else {
             return Ok(None);
         };
         if KeySources::read(rows, key.id)?.is_undone() {
             return Ok(None);
         }
-        // Such a row goes as one without a machine, which does not speak for the place of its key.
+        // Such a row is imported as a row without a computer, so that it does not count as support for where its key is
+        // stored.
         let only_repeats = self.lacks_machine()
             && !key.state.is_disputed_or_withdrawn()
             && (row.users.is_empty() || is_withheld(rows, &key)?);
