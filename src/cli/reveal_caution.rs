@@ -4,7 +4,7 @@ use strongroom_client::ClientError;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::latest::Reason;
 use strongroom_domain::values::ids::Timestamp;
-use strongroom_protocol::metadata::DENIAL_KEY;
+use strongroom_protocol::metadata::{DENIAL_KEY, EXPLANATION_KEY};
 use strongroom_protocol::proto::latest::RevealWarning;
 
 use super::Failure;
@@ -25,26 +25,33 @@ pub(super) fn caution_text(stranger: &str, caution: &RevealWarning) -> Option<St
         None | Some(Reason::NoUser) => Some(format!("{stranger} is not recorded as a user of this key")),
         Some(reason) => {
             let order = if reason.is_decided() { ";\ndo not give this person the key" } else { "" };
-            Some(format!("{stranger} {}{order}", reason.to_string().replacen(", ", ",\n", 1)))
+            // A node of an earlier release sends only the reason.
+            let why = if caution.text.is_empty() { reason.to_string() } else { caution.text.clone() };
+            Some(format!("{stranger} {}{order}", why.replacen(", ", ",\n", 1)))
         }
     }
 }
 
 /// The failure of a reveal, with the next step.
 pub(super) fn refusal(error: ClientError, names_user: bool, is_escalated: bool) -> Failure {
-    let (cause, failure) = (cause_of(&error), Failure::from(error));
+    let (cause, explanation) = (cause_of(&error), detail(&error, EXPLANATION_KEY).map(str::to_owned));
+    let failure = Failure::from(error);
     if failure.approval.is_some() {
         return failure;
     }
     let failure = if names_user { explained(cause, failure) } else { failure };
-    match next_step(cause, &failure.message, is_escalated) {
+    let mut failure = match next_step(cause, &failure.message, is_escalated) {
         Some(step) => {
-            let hint =
-                failure.hint.as_ref().map_or_else(|| step.to_owned(), |hint| format!("{hint}; {step}"));
-            failure.with_hint(hint)
+            let hint = failure.hint.as_ref().map(|hint| format!("{}; {step}", hint.trim_end_matches('.')));
+            failure.with_hint(hint.unwrap_or_else(|| step.to_owned()))
         }
         None => failure,
+    };
+    // The message has the stored reason, which several causes share.
+    if let Some((reason, explanation)) = Reason::in_refusal(&failure.message).zip(explanation) {
+        failure.message = failure.message.replace(&reason.to_string(), &explanation);
     }
+    failure
 }
 
 /// Whether a reveal was denied because of the user. Its hint then advises adding that user, or escalating.
@@ -60,8 +67,12 @@ pub(super) fn with_lost_warning(failure: Failure) -> Failure {
 
 fn cause_of(error: &ClientError) -> Option<DenialCause> {
     let ClientError::Denied(answer) = error else { return None };
-    let code = answer.status.metadata().get(DENIAL_KEY).and_then(|code| code.to_str().ok());
-    DenialCause::received(code, &answer.message)
+    DenialCause::received(detail(error, DENIAL_KEY), &answer.message)
+}
+
+fn detail<'a>(error: &'a ClientError, key: &str) -> Option<&'a str> {
+    let ClientError::Denied(answer) = error else { return None };
+    answer.status.metadata().get(key)?.to_str().ok()
 }
 
 /// Adds the remedy to a denial for the wrong user. The text of a denial is part of the audit trail, and cannot change.
@@ -73,6 +84,8 @@ fn explained(cause: Option<DenialCause>, failure: Failure) -> Failure {
         (_, Some(reason)) if reason.is_decided() => {
             failure.with_hint("do not give this person the key; only an officer can change this decision")
         }
+        // The node has found the exact cause, and its next step.
+        (_, Some(_)) if failure.hint.is_some() => failure,
         (_, Some(_)) => failure.with_hint(
             "the name is known; check the key id with the caller, or ask an officer to run `strongroom machine show`",
         ),

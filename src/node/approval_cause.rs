@@ -9,12 +9,13 @@ use std::fmt;
 use strongroom_domain::access::approvals::need::{self, Need};
 use strongroom_domain::access::approvals::reveal::Approval;
 use strongroom_domain::access::{self};
-use strongroom_domain::latest::Denial;
+use strongroom_domain::latest::{Cause, Denial};
 use strongroom_domain::policy::document::{Policy, WithoutQuorum};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{KeyId, MachineId};
 
+use crate::key_cause;
 use crate::raft::now;
 
 /// One reason why a request needs approval.
@@ -24,6 +25,8 @@ pub(crate) enum ApprovalCause {
     Key(Need),
     /// The request was refused, and an approval overrules that refusal.
     Refused(Denial),
+    /// As [`Self::Refused`], for a named user whose exact cause is known.
+    NotTheirs(Cause),
     /// The policy requires approval for all keys while there is no quorum.
     NoQuorum,
     /// A node without a quorum found that a limit was reached. Its journal does not record which one.
@@ -43,7 +46,15 @@ impl ApprovalCause {
             if let Some(stored) =
                 stored.filter(|own| own.user == request.user && own.expires_at > request.asked_at)
             {
-                causes.extend(stored.overrules(rows)?.map(Self::Refused));
+                causes.extend(stored.overrules(rows)?.map(|denial| {
+                    match (denial, &request.user) {
+                        (Denial::NotTheirs(_, reason), Some(user)) => {
+                            key_cause::behind(rows, reason, request.key_id, user)
+                                .map_or(Self::Refused(denial), Self::NotTheirs)
+                        }
+                        _ => Self::Refused(denial),
+                    }
+                }));
             }
             if is_degraded && policy.without_quorum == WithoutQuorum::Approve {
                 causes.push(Self::NoQuorum);
@@ -63,7 +74,7 @@ impl ApprovalCause {
             Self::Key(Need::WasLost) => "was-lost",
             Self::Key(Need::Policy) => "policy",
             Self::Refused(Denial::Limit { .. }) | Self::LimitWithoutQuorum => "limit",
-            Self::Refused(_) => "user",
+            Self::Refused(_) | Self::NotTheirs(_) => "user",
             Self::NoQuorum => "no-quorum",
             Self::Obsolete => "obsolete",
         }
@@ -85,6 +96,7 @@ impl fmt::Display for ApprovalCause {
                 return write!(f, "the limit of {limit} keys is reached");
             }
             Self::Refused(Denial::NotTheirs(_, reason)) => return write!(f, "the named user {reason}"),
+            Self::NotTheirs(cause) => return write!(f, "the named user {}", key_cause::explanation(*cause)),
             Self::Refused(Denial::NoUsers) => "no user is recorded for this computer",
             Self::Refused(_) => "the named user is not recorded as a user of this computer",
             Self::NoQuorum => "the policy requires approval for all keys while there is no quorum",

@@ -10,6 +10,7 @@
 //! | [`service`] | the operations, with their checks of roles and input, and their one error |
 //! | [`notify`] | follows the audit trail, and sends webhooks, syslog and mail |
 //! | `approval_cause` | why a request needs approval, and whether its computer is lost |
+//! | `key_cause` | why somebody does not get a key, and the next step, in words |
 //! | [`https`] | a small client for calls to other services |
 //! | [`backup`] | backup files: write, verify, restore, drill, schedule |
 //! | [`raft`] | consensus, membership and background tasks; no other module names openraft |
@@ -23,6 +24,7 @@ pub mod backup;
 mod duties;
 pub mod grpc;
 pub mod https;
+mod key_cause;
 pub mod metrics;
 pub mod notify;
 pub mod raft;

@@ -44,6 +44,7 @@ const SECRET_MESSAGES: [&str; 8] = [
 /// times are known by their names, see [`time_field`].
 const PRINTED_MESSAGES: &[(&str, &[(&str, &str)])] = &[
     ("AccessList", &[]),
+    ("AccessProblem", &[]),
     (
         "AgentFacts",
         &[("hardware_test", TEXT_OR_NULL), ("secure_boot_binding", TEXT_OR_NULL), ("tpm", TEXT_OR_NULL)],
@@ -155,6 +156,7 @@ const PRINTED_MESSAGES: &[(&str, &[(&str, &str)])] = &[
 /// Printed messages that the JSON API answers with too, and that its OpenAPI document describes.
 const API_MESSAGES: &[&str] = &[
     "AccessList",
+    "AccessProblem",
     "AgentFacts",
     "AgentFault",
     "AskManyResponse",

@@ -270,13 +270,18 @@ async fn unassigned(client: &Client, printer: Printer) -> Result<(), Failure> {
     let row = |own: &UnassignedMachine| {
         let [name, serial, user] = [&own.name, &own.serial, &own.last_user]
             .map(|text| cell(Some(text).filter(|text| !text.is_empty())));
-        vec![own.machine.clone(), name, serial, user, own.reason.clone()]
+        vec![own.machine.clone(), name, serial, user, own.problem.clone(), own.cause.clone()]
     };
     printer.result(&json!({ "machines": machines }), || match machines.as_slice() {
         [] => "every current key of a computer in use goes to a user".to_owned(),
         all => format!(
-            "{}\n\nAssign each computer with `strongroom machine user add MACHINE USER`, or many with --from FILE.",
-            table(&["MACHINE", "NAME", "SERIAL", "LAST USER", "WHY"], &[], all.iter().map(row).collect())
+            "{}\n\nAssign a user with `strongroom machine user add MACHINE USER`, or many with --from FILE.\n\
+             For any other problem, `strongroom machine show MACHINE` gives the next step.",
+            table(
+                &["MACHINE", "NAME", "SERIAL", "LAST USER", "PROBLEM", "CAUSE"],
+                &[],
+                all.iter().map(row).collect()
+            )
         ),
     })
 }

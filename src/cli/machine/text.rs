@@ -1,5 +1,6 @@
 //! A machine, in words and tables.
 
+use strongroom_domain::latest::Problem;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::latest::{
     AssignmentFacts, Departure, DeviceFacts, KeyFacts, MachineFacts, UserFacts,
@@ -35,6 +36,23 @@ fn text(machine: &MachineFacts) -> String {
     if !machine.people.is_empty() {
         parts.push(machine.people.iter().flat_map(sentences).collect::<Vec<_>>().join("\n"));
     }
+    let device_advice = device_advice(machine);
+    // The advice about a device has its ID, so it replaces the general step.
+    let problems = machine
+        .problems
+        .iter()
+        .filter(|problem| device_advice.is_none() || problem.kind != Problem::UnverifiedDevice.code());
+    parts.extend(problems.map(|problem| {
+        wrapped(
+            "problem: ",
+            &format!(
+                "{} for key {:.8}. {}",
+                problem.kind.replace('-', " "),
+                problem.key_id,
+                problem.next_step
+            ),
+        )
+    }));
     if !machine.devices.is_empty() {
         let header = ["DEVICE", "STANDING", "FIRST SEEN", "PROVED KEYS"];
         parts.push(table(&header, &[3], machine.devices.iter().map(device_row).collect()));
@@ -54,7 +72,7 @@ fn text(machine: &MachineFacts) -> String {
              the records:\n  strongroom machine merge {old} --into {new}"
         )
     }));
-    parts.extend(device_advice(machine));
+    parts.extend(device_advice);
     parts.extend(machine.keys.iter().filter_map(|key| advice(&machine.machine, key)));
     parts.join("\n\n")
 }
@@ -78,12 +96,12 @@ fn device_advice(machine: &MachineFacts) -> Option<String> {
     let unproved = Vec::from_iter(machine.devices.iter().filter(|device| device.standing == "unproved"));
     let (what, device) = match unproved.as_slice() {
         [] if machine.keys.iter().all(|key| !key.unproved) => return None,
-        [] => ("a device has not proved every key", "DEVICE".to_owned()),
-        [only] => ("a device is unproved", format!("{:.8}", only.id)),
-        _ => ("several devices are unproved", "DEVICE".to_owned()),
+        [] => ("A device has not sent every key", "DEVICE".to_owned()),
+        [only] => ("A device has not shown that it is this computer", format!("{:.8}", only.id)),
+        _ => ("Several devices use this name", "DEVICE".to_owned()),
     };
     Some(format!(
-        "{what}. Find out which is this computer, then run\n  strongroom machine device accept|reject {} {device}",
+        "problem: unverified device. {what}.\nFind out which device is this computer, then run\n  strongroom machine device accept|reject {} {device}",
         machine.machine
     ))
 }
@@ -127,10 +145,12 @@ fn advice(machine: &str, key: &KeyFacts) -> Option<String> {
     let id = format!("{:.8}", key.key_id);
     if key.state == "disputed" {
         let what = match key.stands_for.as_str() {
-            "" => "is invalid, says its source".to_owned(),
+            "" => "is marked as invalid by its source".to_owned(),
             other => format!("contradicts key {other:.8}"),
         };
-        Some(format!("key {id} {what}. If it is right or wrong, run\n  strongroom key accept|withdraw {id}"))
+        Some(format!(
+            "problem: conflicting key. Key {id} {what}.\nFind out whether it is right, then run\n  strongroom key accept|withdraw {id}"
+        ))
     } else if let Some(other) = key.shared_with.first() {
         Some(format!(
             "the secret of key {id} is also stored for {}. Run one of\n  \

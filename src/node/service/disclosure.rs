@@ -7,7 +7,7 @@ use strongroom_domain::access::records::assignments::{Assignment, EndCause};
 use strongroom_domain::command::Reveal;
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::rotation::MachineKeyState;
-use strongroom_domain::latest::{ComputerFacts, Reason};
+use strongroom_domain::latest::{Cause, ComputerFacts};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{LogPosition, Rows, StateError};
@@ -22,6 +22,7 @@ use super::authz::Caller;
 use super::recovery::SealedKey;
 use super::{Service, ServiceError, now};
 use crate::approval_cause::unlocks_lost_machine;
+use crate::key_cause;
 use crate::raft::{Consensus, NodeError};
 
 /// For so long after an officer has removed a user, the advanced help desk is warned if it names nobody.
@@ -215,14 +216,15 @@ impl Remarks {
             _ if !is_unchecked(by) => {}
             None => warning.removed_at_ms = rights.as_ref().and_then(last_removal).map(|at| at.0),
             Some(named) => {
-                let reason = lookup::policy(rows)
-                    .and_then(|policy| {
-                        rules::cause_for(rows, &policy, key, named, now()).map(|cause| cause.reason())
-                    })
+                let cause = lookup::policy(rows)
+                    .and_then(|policy| rules::cause_for(rows, &policy, key, named, now()))
                     .inspect_err(|error| tracing::error!(%error, "the right of a user cannot be read"))
                     .ok();
-                if !reason.map_or_else(|| users.contains(named), Reason::gives_key) {
-                    warning.reason = reason.map(Reason::code).unwrap_or_default().into();
+                if !cause.map_or_else(|| users.contains(named), Cause::gives_key) {
+                    if let Some(cause) = cause {
+                        (warning.reason, warning.cause) = (cause.reason().code().into(), cause.code().into());
+                        warning.text = key_cause::explanation(cause);
+                    }
                     stranger = Some(named.clone());
                 }
             }

@@ -13,7 +13,7 @@ use strongroom_domain::access::records::assignments::{AssignedBy, Assignment, En
 use strongroom_domain::keys::rotation::{MachineKeyState, keys_of, recent_keys_of};
 use strongroom_domain::keys::sources::{KeySources, SecretRecord};
 use strongroom_domain::keys::{KeyRecord, KeyState};
-use strongroom_domain::latest::{ComputerFacts, Reason, SplitRecord};
+use strongroom_domain::latest::{Cause, ComputerFacts, Reason, SplitRecord};
 use strongroom_domain::machines::{MachineRecord, UserMachine};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::document::Policy;
@@ -76,6 +76,7 @@ pub(in crate::service) fn machine<R: Rows>(
             on_clone: known.key.state != KeyState::Retired && access.used_again(at).any(|key| key == id),
         })
     };
+    let (people, problems) = reasons::facts(rows, (&access, &policy.domains), &people, &keys)?;
     let oldest_key = access.current_keys(&keys).map(|known| known.key.escrowed_at).min();
     let guarded = PatternSet::new(policy.approval_patterns());
     let split = SplitRecord::find(rows, id)?;
@@ -95,7 +96,8 @@ pub(in crate::service) fn machine<R: Rows>(
         keys: keys.iter().take(LISTED_MAX).map(key_facts).collect::<Result<_, _>>()?,
         departure: departure(rows, &access, &policy, at)?,
         is_gone: false,
-        people: reasons::facts(rows, (&access, &policy.domains), &people, &keys)?,
+        people,
+        problems,
         rotation_owed_since_ms: machine.rotation_owed_since.map(|since| since.0),
     }))
 }
@@ -169,9 +171,10 @@ pub(super) fn person<R: Rows>(rows: &R, name: &UserName, at: Timestamp) -> Resul
     }
     let mut assignments = Vec::new();
     for id in machines.iter().take(LISTED_MAX) {
-        let rights = ComputerFacts::read(rows, &rows.required(&id.row_key())?, at)?;
-        if rights.has_user(&names) {
-            assignments.extend(rights.current().filter(|own| names.have(own)).map(|own| assignment(id, own)));
+        let computer = ComputerFacts::read(rows, &rows.required(&id.row_key())?, at)?;
+        if computer.has_user(&names) {
+            assignments
+                .extend(computer.current().filter(|own| names.have(own)).map(|own| assignment(id, own)));
         }
     }
     let name_facts = |other: &UserName| {
@@ -205,15 +208,16 @@ pub(super) fn lapsed<R: Rows>(
     let page: Vec<MachineRecord> = rows.rows(&[], Some(after.as_bytes()), PAGE_MACHINES)?;
     let (mut assignments, domains) = (Vec::new(), lookup::policy(rows)?.domains);
     for machine in page.iter().filter(|machine| !machine.users.is_empty()) {
-        let (rights, keys) = (ComputerFacts::read(rows, machine, at)?, keys_of(rows, machine)?);
-        let keys = Vec::from_iter(rights.current_keys(&keys));
-        for person in Assignee::all(&rights) {
-            let mut own = Vec::from_iter(rights.assignments.iter().filter(|own| person.is_called(&own.user)));
-            let answers = || person.answers(rows, (&rights, &domains), &keys);
+        let (computer, keys) = (ComputerFacts::read(rows, machine, at)?, keys_of(rows, machine)?);
+        let keys = Vec::from_iter(computer.current_keys(&keys));
+        for person in Assignee::all(&computer) {
+            let mut own =
+                Vec::from_iter(computer.assignments.iter().filter(|own| person.is_called(&own.user)));
+            let answers = || person.answers(rows, (&computer, &domains), &keys);
             if own.iter().all(|own| own.end.is_some()) {
                 own.retain(|own| matches!(own.end, Some((_, EndCause::Lapsed))));
                 // Intune's UPN lapses if the agent reports the same person under her account name.
-                if !own.is_empty() && answers()?.iter().any(|(_, reason)| reason.gives_key()) {
+                if !own.is_empty() && answers()?.iter().any(|(_, cause)| cause.gives_key()) {
                     continue;
                 }
             } else {
@@ -232,9 +236,9 @@ pub(super) fn lapsed<R: Rows>(
 }
 
 /// Whether a current user lacks a key that they may need.
-fn lacks_key(answers: &[(&MachineKeyState, Reason)]) -> bool {
-    let has_own = answers.iter().any(|(_, reason)| reason.gives_key());
-    answers.iter().any(|(_, reason)| match reason {
+fn lacks_key(answers: &[(&MachineKeyState, Cause)]) -> bool {
+    let has_own = answers.iter().any(|(_, cause)| cause.gives_key());
+    answers.iter().any(|(_, cause)| match cause.reason() {
         Reason::OtherInstallation => !has_own,
         Reason::NeverUser | Reason::Disabled | Reason::Removable => false,
         other => !other.gives_key(),

@@ -16,7 +16,7 @@ use strongroom_domain::access::records::releases::may_return;
 use strongroom_domain::apply::PEOPLE_PER_ENTRY_MAX;
 use strongroom_domain::command::filing::{Correction, Filing};
 use strongroom_domain::command::{Action, Reply};
-use strongroom_domain::latest::{Command, Computer, Reason};
+use strongroom_domain::latest::{Cause, Command, Computer};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::features::FeatureLevel;
@@ -116,11 +116,11 @@ impl Service {
     }
 
     /// Why `user` does or does not get the current key of `machine`. The caller must have found the machine by that user.
-    pub(crate) async fn reason_on(
+    pub(crate) async fn cause_on(
         &self,
         machine: MachineId,
         user: UserName,
-    ) -> Result<Option<Reason>, ServiceError> {
+    ) -> Result<Option<Cause>, ServiceError> {
         Ok(self.read_state(move |view| Ok(reasons::of_user(view, &machine, &user, now())?)).await?)
     }
 

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 
 use strongroom_domain::access::people::UserNames;
 use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
-use strongroom_domain::latest::{ComputerFacts, Reason, is_data_drive};
+use strongroom_domain::latest::{Cause, ComputerFacts, Problem, is_data_drive};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
-use strongroom_protocol::proto::latest::{KeyAnswer, UserFacts};
+use strongroom_protocol::proto::latest::{AccessProblem, KeyAnswer, UserFacts};
+
+use crate::key_cause::{self, Step};
 
 /// Most people in the facts of a machine: the users of a shared computer, and some former ones.
 const PEOPLE_MAX: usize = 320;
@@ -25,17 +27,17 @@ pub(super) struct Assignee<'a> {
     pub other_names: Vec<&'a UserName>,
 }
 
-/// The reason for one key.
-type Answer<'k> = (&'k MachineKeyState, Reason);
+/// The cause for one key.
+type Answer<'k> = (&'k MachineKeyState, Cause);
 
 impl<'a> Assignee<'a> {
     /// Each person once: the current users first, and then those who were seen last.
-    pub fn all(rights: &'a ComputerFacts) -> Vec<Self> {
-        let mut assignments = Vec::from_iter(&rights.assignments);
+    pub fn all(computer: &'a ComputerFacts) -> Vec<Self> {
+        let mut assignments = Vec::from_iter(&computer.assignments);
         assignments.order_by_key(|own| (own.end.is_some(), Reverse(own.last)));
         let (mut people, mut places) = (Vec::<Self>::new(), BTreeMap::new());
         for own in assignments {
-            let name = rights.shown_name(&own.user);
+            let name = computer.shown_name(&own.user);
             let place = *places.entry(name.folded()).or_insert_with(|| {
                 people.push(Self { name, other_names: Vec::new() });
                 people.len() - 1
@@ -55,16 +57,16 @@ impl<'a> Assignee<'a> {
     pub fn answers<'k, R: Rows>(
         &self,
         rows: &R,
-        (rights, domains): (&ComputerFacts, &Domains),
+        (computer, domains): (&ComputerFacts, &Domains),
         keys: &[&'k MachineKeyState],
     ) -> Result<Vec<Answer<'k>>, StateError> {
-        let mut answers = Vec::from_iter(keys.iter().map(|key| (*key, Reason::NoUser)));
+        let mut answers = Vec::from_iter(keys.iter().map(|key| (*key, Cause::NoAssignment)));
         for name in [self.name].into_iter().chain(self.other_names.iter().copied()) {
             let names = UserNames::of(rows, domains, name)?;
             for (key, known) in answers.iter_mut().filter(|(_, known)| !known.gives_key()) {
-                let reason = rights.cause(rows, &names, key)?.reason();
-                if reason.gives_key() || *known == Reason::NoUser {
-                    *known = reason;
+                let cause = computer.cause(rows, &names, key)?;
+                if cause.gives_key() || *known == Cause::NoAssignment {
+                    *known = cause;
                 }
             }
         }
@@ -72,34 +74,80 @@ impl<'a> Assignee<'a> {
     }
 }
 
-/// The facts about `people`. `keys` are those of their machine.
+/// The facts about `people`, and the problems that keep keys from them. `keys` are those of their computer.
 pub(super) fn facts<R: Rows>(
     rows: &R,
-    (rights, domains): (&ComputerFacts, &Domains),
+    (computer, domains): (&ComputerFacts, &Domains),
     people: &[Assignee<'_>],
     keys: &[MachineKeyState],
-) -> Result<Vec<UserFacts>, StateError> {
-    let keys = keys_to_explain(rights, keys);
-    let message = |(known, reason): Answer<'_>| KeyAnswer {
+) -> Result<(Vec<UserFacts>, Vec<AccessProblem>), StateError> {
+    let keys = keys_to_explain(computer, keys);
+    let message = |(known, cause): Answer<'_>| KeyAnswer {
         key_id: known.key.id.to_string(),
         volume: known.key.volume.to_string(),
-        gets_key: reason.gives_key(),
-        reason: reason.code().to_owned(),
-        text: reason.to_string(),
+        gets_key: cause.gives_key(),
+        reason: cause.reason().code().to_owned(),
+        text: key_cause::explanation(cause),
+        cause: cause.code().to_owned(),
     };
-    let facts = |person: &Assignee<'_>| -> Result<UserFacts, StateError> {
-        let answers = person.answers(rows, (rights, domains), &keys)?;
+    let (mut facts, mut all_answers) = (Vec::new(), Vec::new());
+    for person in people.iter().take(PEOPLE_MAX) {
+        let answers = person.answers(rows, (computer, domains), &keys)?;
+        all_answers.extend(answers.iter().copied());
         let main = main_answer(&answers);
-        let gets_key = main.is_some_and(|(_, reason)| reason.gives_key());
-        let exceptions = answers.into_iter().filter(|(_, reason)| reason.gives_key() != gets_key);
-        Ok(UserFacts {
+        let gets_key = main.is_some_and(|(_, cause)| cause.gives_key());
+        let exceptions = answers.into_iter().filter(|(_, cause)| cause.gives_key() != gets_key);
+        facts.push(UserFacts {
             user: person.name.to_string(),
             other_names: person.other_names.iter().map(ToString::to_string).collect(),
             answer: main.map(message),
             exceptions: exceptions.take(EXCEPTIONS_MAX).map(message).collect(),
-        })
-    };
-    people.iter().take(PEOPLE_MAX).map(facts).collect()
+        });
+    }
+    Ok((facts, problems(computer, &keys, &all_answers)))
+}
+
+/// One problem for each step that an officer should take. `answers` are those of all people for `keys`.
+fn problems(
+    computer: &ComputerFacts,
+    keys: &[&MachineKeyState],
+    answers: &[Answer<'_>],
+) -> Vec<AccessProblem> {
+    let mut problems: Vec<AccessProblem> = Vec::new();
+    // A retired or lost computer is meant to have no user.
+    if computer.life.retirement().is_some() || computer.life.loss.is_some() {
+        return problems;
+    }
+    for key in keys {
+        let causes = Vec::from_iter(
+            answers.iter().filter(|(other, _)| other.key.id == key.key.id).map(|(_, cause)| *cause),
+        );
+        // A former user is no problem while somebody else gets the key. Neither is the key of an earlier installation or a locked drive.
+        let has_user = answers.iter().any(|(other, cause)| {
+            cause.gives_key()
+                && is_data_drive(&other.key.volume) == is_data_drive(&key.key.volume)
+                && other.key.position >= key.key.position
+        });
+        let is_open = |cause: &Cause| {
+            cause.problem().is_some_and(|problem| problem != Problem::NoConfirmedUser || !has_user)
+        };
+        let mut open = Vec::from_iter(causes.iter().copied().filter(is_open));
+        if open.is_empty() && !has_user && causes.iter().all(|cause| cause.reason().is_decided()) {
+            open.push(Cause::NoAssignment);
+        }
+        for cause in open {
+            let (Some(problem), Some(step)) = (cause.problem(), Step::after(cause).map(Step::sentence))
+            else {
+                continue;
+            };
+            if problems.iter().all(|known| known.next_step != step) {
+                let (kind, cause, key_id) =
+                    (problem.code().to_owned(), cause.code().to_owned(), key.key.id.to_string());
+                problems.push(AccessProblem { kind, cause, key_id, next_step: step });
+            }
+        }
+    }
+    problems
 }
 
 /// Why `user` does or does not get the current key of a machine; `None` if it has no key of a fixed drive.
@@ -108,19 +156,19 @@ pub(in crate::service) fn of_user<R: Rows>(
     machine: &MachineId,
     user: &UserName,
     at: Timestamp,
-) -> Result<Option<Reason>, StateError> {
+) -> Result<Option<Cause>, StateError> {
     let Some(machine) = lookup::machine(rows, machine)? else { return Ok(None) };
-    let (rights, keys) = (ComputerFacts::read(rows, &machine, at)?, recent_keys_of(rows, &machine.id)?);
+    let (computer, keys) = (ComputerFacts::read(rows, &machine, at)?, recent_keys_of(rows, &machine.id)?);
     let (person, domains) = (Assignee { name: user, other_names: Vec::new() }, lookup::policy(rows)?.domains);
-    let answers = person.answers(rows, (&rights, &domains), &keys_to_explain(&rights, &keys))?;
-    Ok(main_answer(&answers).map(|(_, reason)| reason))
+    let answers = person.answers(rows, (&computer, &domains), &keys_to_explain(&computer, &keys))?;
+    Ok(main_answer(&answers).map(|(_, cause)| cause))
 }
 
 /// The current keys of fixed drives. If there is none, the newest key of such a drive stands in.
-fn keys_to_explain<'k>(rights: &ComputerFacts, keys: &'k [MachineKeyState]) -> Vec<&'k MachineKeyState> {
+fn keys_to_explain<'k>(computer: &ComputerFacts, keys: &'k [MachineKeyState]) -> Vec<&'k MachineKeyState> {
     let is_fixed =
         |known: &&MachineKeyState| known.key.kind.opens_volume() && !known.key.volume.is_removable();
-    let current = Vec::from_iter(rights.current_keys(keys).filter(is_fixed));
+    let current = Vec::from_iter(computer.current_keys(keys).filter(is_fixed));
     if current.is_empty() {
         return Vec::from_iter(keys.iter().filter(is_fixed).max_by_key(|known| known.key.position));
     }
@@ -130,7 +178,7 @@ fn keys_to_explain<'k>(rights: &ComputerFacts, keys: &'k [MachineKeyState]) -> V
 /// The answer for the system drive. Of several installations, the person's own counts, and otherwise the newest.
 fn main_answer<'k>(answers: &[Answer<'k>]) -> Option<Answer<'k>> {
     let all = answers.iter().copied();
-    all.max_by_key(|(known, reason)| {
-        (!is_data_drive(&known.key.volume), reason.gives_key(), known.key.position)
+    all.max_by_key(|(known, cause)| {
+        (!is_data_drive(&known.key.volume), cause.gives_key(), known.key.position)
     })
 }

@@ -2,7 +2,7 @@
 
 use strongroom_domain::keys::lookup::origin;
 use strongroom_domain::keys::rotation::keys_of;
-use strongroom_domain::latest::{ComputerFacts, Reason, is_data_drive};
+use strongroom_domain::latest::{Cause, ComputerFacts, Problem, is_data_drive};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -44,12 +44,12 @@ fn unassigned<R: Rows>(
     machine: &MachineRecord,
     at: Timestamp,
 ) -> Result<Option<UnassignedMachine>, StateError> {
-    let rights = ComputerFacts::read(rows, machine, at)?;
-    if rights.life.retirement().is_some() || rights.life.loss.is_some() {
+    let computer = ComputerFacts::read(rows, machine, at)?;
+    if computer.life.retirement().is_some() || computer.life.loss.is_some() {
         return Ok(None);
     }
     let (keys, mut ranked) = (keys_of(rows, machine)?, Vec::new());
-    for known in rights
+    for known in computer
         .current_keys(&keys)
         .filter(|own| !own.key.volume.is_removable() && !own.key.volume.is_of_removable_type())
     {
@@ -57,23 +57,25 @@ fn unassigned<R: Rows>(
         let is_of_system = !is_data_drive(&key.volume) && !key.volume.is_of_data_type();
         let made_at = origin(rows, key.id)?.map_or(key.escrowed_at, |origin| origin.made_at);
         // The key of an unproved device may be a stranger's.
-        ranked.push(((is_of_system, !rights.withheld.contains(&key.id), made_at), known));
+        ranked.push(((is_of_system, !computer.withheld.contains(&key.id), made_at), known));
     }
     let Some((_, current)) = ranked.into_iter().max_by_key(|(rank, _)| *rank) else { return Ok(None) };
-    if !rights.holders(rows, current)?.is_empty() {
+    if !computer.holders(rows, current)?.is_empty() {
         return Ok(None);
     }
-    let (mut last_user, mut reason) = (String::new(), Reason::NoUser);
-    if let Some(person) = Assignee::all(&rights).first() {
+    let (mut last_user, mut cause) = (String::new(), Cause::NoAssignment);
+    if let Some(person) = Assignee::all(&computer).first() {
         last_user = person.name.to_string();
-        reason = person.answers(rows, (&rights, &lookup::policy(rows)?.domains), &[current])?[0].1;
+        cause = person.answers(rows, (&computer, &lookup::policy(rows)?.domains), &[current])?[0].1;
     }
     Ok(Some(UnassignedMachine {
         machine: machine.id.to_string(),
         name: lookup::inventory(rows, &machine.id)?.map(|own| own.description.name).unwrap_or_default(),
-        serial: rights.serial.clone().map(String::from).unwrap_or_default(),
+        serial: computer.serial.clone().map(String::from).unwrap_or_default(),
         key_id: current.key.id.to_string(),
         last_user,
-        reason: reason.code().to_owned(),
+        reason: cause.reason().code().to_owned(),
+        cause: cause.code().to_owned(),
+        problem: cause.problem().unwrap_or(Problem::NoConfirmedUser).code().to_owned(),
     }))
 }

@@ -11,11 +11,14 @@ pub(super) use convert::{degraded_reveal, key_changed, refused, unexpected};
 pub use kind::ErrorKind;
 pub(super) use remote::{interrupted, is_broken};
 use strongroom_domain::access::disclosure::DenialCause;
-use strongroom_domain::latest::Denial;
+use strongroom_domain::latest::{Cause, Denial};
 use strongroom_domain::values::ids::RequestId;
 use strongroom_protocol::metadata::{
-    APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY, RETRY_AFTER_KEY,
+    APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, EXPLANATION_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
+    RETRY_AFTER_KEY,
 };
+
+use crate::key_cause::{self, Step};
 
 /// Why an operation failed. Callers decide by its kind and details; the message is only for people.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,6 +32,8 @@ struct Parts {
     message: String,
     cause: Option<DenialCause>,
     denial: Option<Denial>,
+    /// The exact cause for which a named user was refused a key.
+    key_cause: Option<Cause>,
     field: Option<String>,
     hint: Option<String>,
     approval: Option<RequestId>,
@@ -56,6 +61,7 @@ impl ServiceError {
             message: message.into(),
             cause: None,
             denial: None,
+            key_cause: None,
             field: None,
             hint: None,
             approval: None,
@@ -97,6 +103,12 @@ impl ServiceError {
     /// Names the rule behind a denial.
     pub fn with_cause(mut self, cause: DenialCause) -> Self {
         self.0.cause = Some(cause);
+        self
+    }
+
+    /// Names the exact cause for which a named user was refused a key, and makes its next step the hint.
+    pub(crate) fn with_key_cause(mut self, cause: Cause) -> Self {
+        (self.0.key_cause, self.0.hint) = (Some(cause), Step::after(cause).map(Step::sentence));
         self
     }
 
@@ -156,6 +168,21 @@ impl ServiceError {
         self.0.denial
     }
 
+    /// The exact cause for which a named user was refused a key, if that is known.
+    pub(crate) fn key_cause(&self) -> Option<Cause> {
+        self.0.key_cause
+    }
+
+    /// The message with that cause in place of the stored reason. gRPC sends the two apart, because released clients match the message.
+    pub(crate) fn explained_message(&self) -> String {
+        match self.0.key_cause {
+            Some(cause) => {
+                self.0.message.replace(&cause.reason().to_string(), &key_cause::explanation(cause))
+            }
+            None => self.0.message.clone(),
+        }
+    }
+
     /// The invalid field.
     pub fn field(&self) -> Option<&str> {
         self.0.field.as_deref().filter(|field| is_printable(field))
@@ -186,6 +213,7 @@ impl ServiceError {
         let flag = |is_set: bool| is_set.then(|| "true".to_owned());
         let details = [
             (DENIAL_KEY, self.0.cause.map(DenialCause::code)),
+            (EXPLANATION_KEY, self.0.key_cause.map(key_cause::explanation)),
             (FIELD_KEY, self.0.field.clone()),
             (HINT_KEY, self.0.hint.clone()),
             (APPROVAL_KEY, self.0.approval.map(|approval| approval.to_string())),

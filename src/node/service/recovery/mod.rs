@@ -8,17 +8,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use strongroom_domain::access::approvals::reveal::Approval;
 use strongroom_domain::access::credentials::scope::Members;
+use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::journal::{DegradedAsk, JournalEntry, JournalEvent};
 use strongroom_domain::command::{Action, ApprovalAsked, Reply, Reveal};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
 use strongroom_domain::latest::{AddedAction, Command, Denial};
+use strongroom_domain::latest::{Cause, Reason};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::lookup::{self, FoundKeys, Query};
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::values::ids::KeyId;
+use strongroom_domain::values::ids::UserName;
 use strongroom_domain::values::refusal::Refusal;
 use strongroom_domain::values::secret::Secret;
 use strongroom_protocol::proto::latest::{
@@ -33,6 +36,7 @@ use super::disclosure::AllowedReveal;
 use super::error::{self, unexpected};
 use super::{ErrorKind, Service, ServiceError, now, wire};
 use crate::approval_cause::{ApprovalCause, is_lost};
+use crate::key_cause;
 use crate::metrics::RevealOutcome;
 use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
 use crate::raft::{Committed, Consensus, NodeError};
@@ -72,9 +76,22 @@ impl Service {
         request: RecoverRequest,
         hop: Hop,
     ) -> Result<RecoverResponse, ServiceError> {
+        let named = request.key_id.parse().ok().zip(request.user.parse().ok());
         let answer = self.unless_removed(self.reveal(caller, request, hop)).await;
         self.node.options().metrics.reveals.count(outcome(&answer));
-        answer
+        answer.map_err(|error| {
+            match named.and_then(|(key, user)| self.cause_of_refusal(&error, key, &user)) {
+                Some(cause) => error.with_key_cause(cause),
+                None => error,
+            }
+        })
+    }
+
+    /// The exact cause of a refusal that has told the help desk a reason. Other refusals must say no more than they do.
+    fn cause_of_refusal(&self, error: &ServiceError, key: KeyId, user: &UserName) -> Option<Cause> {
+        let reason = Reason::in_refusal(error.message())
+            .filter(|_| error.denial_cause() == Some(DenialCause::User))?;
+        key_cause::behind(&self.node.view().ok()?, reason, key, user)
     }
 
     /// Proves that every member holds a key.

@@ -284,7 +284,7 @@ impl IntoResponse for ApiError {
         };
         let error = ErrorObject {
             code: classify(&self.0).1,
-            message: self.0.message().to_owned(),
+            message: self.0.explained_message(),
             hint: hint.map(str::to_owned),
             request_id: TraceId::current().map(|id| id.to_string()),
             approval,

@@ -182,7 +182,8 @@ impl PageRequest {
             ApprovalCause::Refused(Denial::Limit { limit, .. }) => {
                 self.t("queue.over_limit").with("count", limit)
             }
-            ApprovalCause::Refused(Denial::NotTheirs(_, reason)) => self.why(&user, false, reason.code()),
+            ApprovalCause::NotTheirs(cause) => self.why_not(&user, cause),
+            ApprovalCause::Refused(Denial::NotTheirs(_, reason)) => self.why(&user, false, "", reason.code()),
             ApprovalCause::Refused(Denial::NoUsers) => self.t("denied.no_users"),
             ApprovalCause::Refused(_) => self.t("denied.user").code("user", &user),
             ApprovalCause::NoQuorum => self.t("need.no_quorum"),

@@ -9,7 +9,7 @@ use data_encoding::BASE64;
 use qrcodegen::{QrCode, QrCodeEcc};
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::command::Reveal;
-use strongroom_domain::latest::{AgentMode, Denial, Reason};
+use strongroom_domain::latest::{AgentMode, Cause, Denial, Reason};
 use strongroom_domain::reports::lookup;
 use strongroom_domain::values::ids::{Identity, KeyId, Role, Timestamp, VolumeId};
 use strongroom_domain::values::secret::Secret;
@@ -59,6 +59,8 @@ struct DeniedPage<'a> {
     v: &'a PageRequest,
     key_id: KeyId,
     why: Text,
+    /// What resolves the refusal.
+    next_step: Option<Text>,
     is_end_user: bool,
     /// Whether a second person can overrule the denial.
     may_escalate: bool,
@@ -139,6 +141,7 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
         Some(Denial::NotTheirs(_, reason)) if !is_end_user => Some(reason),
         _ => None,
     };
+    let cause = reason.and(error.key_cause());
     let is_decided = reason.is_some_and(Reason::is_decided);
     let is_blocked = matches!(denial, Some(Denial::TooManyDenials { .. }));
     let why = match (error.kind(), error.denial_cause()) {
@@ -153,7 +156,7 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
             again = (!is_decided).then(|| form_encoded(&fields));
             // As it was typed: the help desk is not told the domain of a name.
             match reason {
-                Some(reason) => v.why(v.echo("user"), false, reason.code()),
+                Some(reason) => v.why(v.echo("user"), false, cause.map_or("", Cause::code), reason.code()),
                 None => v.t("denied.user").code("user", v.echo("user")),
             }
         }
@@ -174,8 +177,20 @@ fn denied(v: &PageRequest, to: &Identity, asked: &Reveal, error: ServiceError) -
         v.http.caller(to).source.members(&view)?.may_decide(&view, key_id)?
             && unlocks_lost_machine(&view, key_id)
     };
-    let page =
-        DeniedPage { v, key_id, is_lost, why, is_end_user, may_escalate, is_name_known, is_decided, again };
+    let without_user = (denial == Some(Denial::NoUsers)).then_some(Cause::NoAssignment);
+    let next_step = cause.or(without_user).and_then(|cause| v.next_step(cause));
+    let page = DeniedPage {
+        v,
+        key_id,
+        is_lost,
+        why,
+        next_step,
+        is_end_user,
+        may_escalate,
+        is_name_known,
+        is_decided,
+        again,
+    };
     Ok(failed(render(&page)?, &error))
 }
 
@@ -211,7 +226,7 @@ impl KeyPage<'_> {
             None | Some(Reason::NoUser) => vec![v.t("key.stranger").code("user", stranger)],
             Some(reason) => {
                 let advice = if reason.is_decided() { "denied.do_not_give" } else { "key.check_first" };
-                vec![v.why(stranger, false, reason.code()), v.t(advice)]
+                vec![v.why(stranger, false, &self.warning.cause, reason.code()), v.t(advice)]
             }
         }
     }

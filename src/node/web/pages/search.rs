@@ -1,7 +1,7 @@
 //! The search: one field that takes whatever the caller says. [`strongroom_domain::reports::search`] has the rules.
 
 use askama::Template;
-use strongroom_domain::latest::{Reason, SplitRecord};
+use strongroom_domain::latest::{Cause, SplitRecord};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::search::FoundBy;
@@ -44,7 +44,7 @@ struct FoundComputer {
     current: Vec<KeyCandidate>,
     older: Vec<KeyCandidate>,
     /// Why the user by whom it was found gets none of its keys.
-    reason: Option<Reason>,
+    cause: Option<Cause>,
     /// Another result whose agent reports this computer's name, if this one has never reported.
     renamed_from: Option<String>,
 }
@@ -117,8 +117,8 @@ pub(super) async fn page(v: &PageRequest) -> PageResult {
             && let (Ok(machine), Ok(user)) = (machine.parse(), found_as.parse())
         {
             // The search may have been answered by a node that is ahead of this one.
-            let reason = v.service().reason_on(machine, user).await?;
-            computer.reason = reason.filter(|reason| !reason.gives_key() && *reason != Reason::NoUser);
+            let cause = v.service().cause_on(machine, user).await?;
+            computer.cause = cause.filter(|cause| !cause.gives_key() && *cause != Cause::NoAssignment);
         }
     }
     page.suggestions = found.suggestions.into_iter().map(listed).collect();
@@ -170,7 +170,7 @@ impl FoundComputer {
         });
         let (older, mut current): (_, Vec<_>) = candidates.partition(|candidate| candidate.key.is_older());
         current.order_by_key(|candidate| candidate.key.is_unconfirmed());
-        Self { about, current, older, reason: None, renamed_from: None }
+        Self { about, current, older, cause: None, renamed_from: None }
     }
 
     /// The id of a Mac is its serial number, so the name comes first.
@@ -210,9 +210,13 @@ impl FoundComputer {
 
     /// Why it has no key, or which current keys are missing.
     fn warnings(&self, v: &PageRequest) -> Vec<Text> {
-        if let Some(reason) = self.reason {
-            let order = reason.is_decided().then(|| v.t("denied.do_not_give"));
-            return [v.why(&self.about.found_as, false, reason.code())].into_iter().chain(order).collect();
+        if let Some(cause) = self.cause {
+            let advice = if cause.reason().is_decided() {
+                Some(v.t("denied.do_not_give"))
+            } else {
+                v.next_step(cause)
+            };
+            return [v.why_not(&self.about.found_as, cause)].into_iter().chain(advice).collect();
         }
         if let Some(former) = &self.renamed_from {
             return vec![v.t("found.renamed").code("name", former)];
@@ -236,6 +240,6 @@ impl FoundComputer {
         !self.about.no_key.is_empty()
             && self.renamed_from.is_none()
             && self.about.no_key != NoKey::NotEncrypted.as_str()
-            && !self.reason.is_some_and(Reason::is_decided)
+            && self.cause.is_none()
     }
 }

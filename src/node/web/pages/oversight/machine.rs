@@ -2,6 +2,7 @@
 
 use askama::Template;
 use strongroom_domain::compliance::{ReasonKind, Status};
+use strongroom_domain::latest::Cause;
 use strongroom_domain::latest::ModeDecision;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{MachineId, UserName};
@@ -260,10 +261,19 @@ impl MachinePage<'_> {
         access.keys.iter().filter(|key| key.state == "disputed" || !key.shared_with.is_empty()).collect()
     }
 
+    /// What keeps keys of the computer from their users, each with the step that resolves it.
+    fn problems(&self, access: &MachineFacts) -> Vec<Text> {
+        access
+            .problems
+            .iter()
+            .filter_map(|problem| self.v.next_step(Cause::from_code(&problem.cause)?))
+            .collect()
+    }
+
     /// The sentence about a person.
     fn sentence(&self, person: &UserFacts) -> Text {
         match &person.answer {
-            Some(answer) => self.v.why(&person.user, answer.gets_key, &answer.reason),
+            Some(answer) => self.v.why(&person.user, answer.gets_key, &answer.cause, &answer.reason),
             None => self.v.t("machine.no_key_for").code("user", &person.user),
         }
     }
@@ -272,7 +282,7 @@ impl MachinePage<'_> {
     fn exception(&self, answer: &KeyAnswer) -> Text {
         let text = if answer.gets_key { "machine.but_gets" } else { "machine.but_gets_not" };
         let text = self.v.t(text).with("disk", &answer.volume).code("key_id", self.v.short(&answer.key_id));
-        text.nested("why", &self.v.word("key_reason", &answer.reason))
+        text.nested("why", &self.v.language.because(&answer.cause, &answer.reason))
     }
 
     /// One name for each host name that the machine has or had.

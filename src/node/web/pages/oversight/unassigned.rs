@@ -1,10 +1,12 @@
 //! The page of the computers whose current key goes to nobody.
 
 use askama::Template;
+use strongroom_domain::latest::Cause;
 use strongroom_domain::policy::Operation;
 use strongroom_protocol::proto::latest::UnassignedMachine;
 
 use super::answer;
+use crate::key_cause::Step;
 use crate::web::oversight::access;
 use crate::web::pages::PageResult;
 use crate::web::pages::page_request::PageRequest;
@@ -39,6 +41,14 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
 }
 
 impl UnassignedPage<'_> {
+    /// The next step for a computer whose problem an assignment does not resolve.
+    fn other_step(&self, machine: &UnassignedMachine) -> Option<Text> {
+        let cause = Cause::from_code(&machine.cause)?;
+        self.v
+            .next_step(cause)
+            .filter(|_| cause.problem().is_some() && Step::after(cause) != Step::after(Cause::NoAssignment))
+    }
+
     fn next_link(&self) -> String {
         self.v.link("/computers/unassigned", &[], ("after", &self.next))
     }
