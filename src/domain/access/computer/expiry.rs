@@ -65,7 +65,7 @@ impl Computer {
         let replaced =
             self.replaced_since(device).map(|at| (after(at, self.rules.lapse_days), EndCause::NewVolume));
         let last = match self.account_of(assignment) {
-            Some(account) if drives.is_primary(account) && !self.names_never_user(&account.names) => {
+            Some(account) if drives.is_primary(account) && !self.has_excluded_name(&account.names) => {
                 return replaced;
             }
             Some(account) => account.last,

@@ -39,7 +39,7 @@ impl Computer {
     }
 
     /// Whether a person had seen the secret of `key` before `device` sent it.
-    pub(crate) fn has_learnt(&self, device: Option<DeviceId>, key: KeyId) -> bool {
+    pub(crate) fn sent_after_reveal(&self, device: Option<DeviceId>, key: KeyId) -> bool {
         self.usage.of(device).is_some_and(|installation| installation.learnt.contains(&key))
     }
 
@@ -52,7 +52,7 @@ impl Computer {
             // An unverified device may have got a revealed secret from a person. Then it must not retire the key of
             // another device that is still in use, unless it is that device's successor.
             return self.is_authoritative(device)
-                || !self.has_learnt(device, key)
+                || !self.sent_after_reveal(device, key)
                 || self.senders(key).all(|other| !is_another(other) || self.has_successor(other, device));
         }
         self.is_trusted(device) && (device.is_none() || !is_sent_by_another())

@@ -53,7 +53,7 @@ impl<'a> Listings<'a> {
 
     /// Whether the listings deny a key to the user of an assignment. `key_devices` are the Entra devices that the key
     /// belongs to; empty if the key was matched by the computer's name alone.
-    pub(crate) fn keep_from(
+    pub(crate) fn denies_key(
         &self,
         Assignment { user, source, .. }: &Assignment,
         key_devices: &BTreeSet<Uuid>,
@@ -164,7 +164,7 @@ impl<'a> Listings<'a> {
 /// The facts that may apply to access that began at `since`, each with whether it is certain. A fact is uncertain if
 /// its listed imports are all `undone`, but unlisted ones may have stated it too. A fact that awaits approval does not
 /// apply to access that began before the wait.
-pub(crate) fn counting<'a, T: Clone + PartialEq>(
+pub(crate) fn applicable_facts<'a, T: Clone + PartialEq>(
     facts: &'a [Stated<T>],
     since: Timestamp,
     undone: &BTreeSet<RequestId>,

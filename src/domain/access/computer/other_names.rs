@@ -44,10 +44,13 @@ impl Computer {
         // Only current names count, because a former name may now belong to somebody else.
         let is_linked = |user: &UserName| names.current().any(|name| name == user);
         let linked = || self.credible_assignments().filter(|assignment| is_linked(&assignment.user));
-        if !is_linked(user) || linked().any(|assignment| assignment.user == *user && is_bar(assignment)) {
+        if !is_linked(user)
+            || linked().any(|assignment| assignment.user == *user && blocks_imports(assignment))
+        {
             return None;
         }
-        let blocks = linked().filter(|assignment| is_bar(assignment) && self.belongs_to(names, assignment));
+        let blocks =
+            linked().filter(|assignment| blocks_imports(assignment) && self.belongs_to(names, assignment));
         let (at, block) = blocks
             .filter_map(|assignment| Some((assignment.end?.0, assignment)))
             .max_by_key(|(at, _)| *at)?;
@@ -63,7 +66,7 @@ impl Computer {
 }
 
 /// Whether `assignment` has ended in a way that stops imports from assigning its user again under that name.
-pub(crate) fn is_bar(assignment: &Assignment) -> bool {
+pub(crate) fn blocks_imports(assignment: &Assignment) -> bool {
     match (&assignment.source, assignment.end) {
         (_, None) => false,
         (AssignedBy::Device(_), Some((_, cause))) => cause.is_about_user(),

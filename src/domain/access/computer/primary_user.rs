@@ -73,7 +73,7 @@ impl Computer {
             sharers
                 .iter()
                 .flat_map(|sharer| &sharer.accounts)
-                .filter(|account| !self.names_never_user(&account.names))
+                .filter(|account| !self.has_excluded_name(&account.names))
         };
         let days = BTreeSet::from_iter(eligible().flat_map(|account| &account.days).copied());
         let first_day = days.iter().rev().take(DAYS_OF_USE).next_back().copied().unwrap_or_default();
@@ -96,7 +96,7 @@ impl Computer {
         let is_absent_owner = |assignment: &Assignment| {
             (assignment.source.is_import() || assignment.source.is_officer())
                 && assignment.rights_from <= last
-                && !self.names_never_user(std::slice::from_ref(&assignment.user))
+                && !self.has_excluded_name(std::slice::from_ref(&assignment.user))
                 && !has_signed_in(assignment)
                 && installation.began_at.is_none_or(|began| began <= self.first_assigned_at(&assignment.user))
                 && self.second_computers().next().is_none()

@@ -36,13 +36,13 @@ impl Computer {
 
     /// Whether the policy's `users.never` cancels `assignment` for the person with these `names`.
     pub(crate) fn is_excluded(&self, names: &UserNames, assignment: &Assignment) -> bool {
-        let is_listed = |name| self.names_never_user(std::slice::from_ref(name));
+        let is_listed = |name| self.has_excluded_name(std::slice::from_ref(name));
         self.is_never_user(assignment) || (!assignment.source.is_officer() && names.current().any(is_listed))
     }
 
     /// Like [`MachineAccess::is_new_user`], but false for an account that the policy's `users.never` lists.
     pub fn is_new_user(&self, device: Option<DeviceId>, user: &UserName) -> bool {
-        !self.names_never_user(std::slice::from_ref(user)) && self.released.is_new_user(device, user)
+        !self.has_excluded_name(std::slice::from_ref(user)) && self.released.is_new_user(device, user)
     }
 
     /// The assignments, ended or not, except those of an undone import or of a device that is not authoritative.
@@ -86,11 +86,11 @@ impl Computer {
             self.account_of(assignment)
                 .map_or(std::slice::from_ref(&assignment.user), |account| &account.names)
         };
-        !self.rules.never.is_empty() && !assignment.source.is_officer() && self.names_never_user(names())
+        !self.rules.never.is_empty() && !assignment.source.is_officer() && self.has_excluded_name(names())
     }
 
     /// Whether the policy's `users.never` lists any of `names`.
-    pub(crate) fn names_never_user(&self, names: &[UserName]) -> bool {
+    pub(crate) fn has_excluded_name(&self, names: &[UserName]) -> bool {
         names.iter().any(|name| self.rules.never.matches_user(name)) && !Mutation::AdmitNeverUsers.is_active()
     }
 

@@ -7,7 +7,7 @@ use std::ops::Range;
 use super::case::{Case, Tenure};
 use crate::access::computer::Computer;
 use crate::access::computer::facts::{DatedKey, KeyFacts};
-use crate::access::computer::listings::{Listings, counting};
+use crate::access::computer::listings::{Listings, applicable_facts};
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::imports::{dated_users, in_effect};
 use crate::keys::KeyState;
@@ -123,8 +123,8 @@ pub(crate) fn is_of_other_entra_device(
     let joined = key.past.joined.as_ref();
     let since =
         joined.map_or(key.record.escrowed_at, |joined| joined.at).max(computer.first_assigned_at(user));
-    let listings = counting(&computer.usage.listings, since, &key.undone_imports);
-    let devices = counting(&key.past.devices, since, &key.undone_imports);
+    let listings = applicable_facts(&computer.usage.listings, since, &key.undone_imports);
+    let devices = applicable_facts(&key.past.devices, since, &key.undone_imports);
     let certainties = listings
         .iter()
         .map(|(_, is_certain)| is_certain)
@@ -141,7 +141,7 @@ pub(crate) fn is_of_other_entra_device(
             devices_of_key.extend(
                 devices.iter().filter(|(_, is_certain)| is_true(*is_certain)).map(|(device, _)| *device),
             );
-            listings.keep_from(assignment, &devices_of_key)
+            listings.denies_key(assignment, &devices_of_key)
         })
 }
 

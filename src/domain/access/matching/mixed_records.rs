@@ -15,7 +15,7 @@ pub(crate) fn is_in_doubt<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool
 
 /// Whether renaming `machine` could take another computer's keys or users along. If so, only an officer may rename it
 /// to `to`.
-pub(crate) fn may_mix_two<R: Rows>(
+pub(crate) fn rename_may_mix_computers<R: Rows>(
     rows: &R,
     machine: &MachineId,
     to: &MachineId,

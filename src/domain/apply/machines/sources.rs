@@ -178,7 +178,7 @@ fn confirm<S: State>(
     link: &SourceLink,
 ) -> Result<(), StateError> {
     let renames = renames_of(context.state, machine)?;
-    guesses::confirm(context, machine, |guess| link.says(guess, &renames))
+    guesses::confirm(context, machine, |guess| link.supports_guess(guess, &renames))
 }
 
 /// Called when `machine` gets the id `source`. An earlier import may have repeated one of its keys under that id while

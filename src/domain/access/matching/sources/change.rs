@@ -3,7 +3,7 @@
 use super::plan::Candidate;
 use super::{SourceLink, has_no_device, is_withheld, renames_of, source_ids_of, stated_ids_of};
 use crate::access::computer::Computer;
-use crate::access::matching::mixed_records::may_mix_two;
+use crate::access::matching::mixed_records::rename_may_mix_computers;
 use crate::access::names::NamedMachine;
 use crate::access::records::key_past::KeyPast;
 use crate::access::records::lookup;
@@ -56,7 +56,10 @@ impl SourceLink {
         let is_unstated = other_imports.is_some_and(|listed| listed.len() < CLAIMS_MAX);
         let renames = renames_of(rows, &id)?;
         let confirms = |import| {
-            renames.guesses.iter().any(|guess| self.says(guess, &renames) && guess.said_by.would_add(import))
+            renames
+                .guesses
+                .iter()
+                .any(|guess| self.supports_guess(guess, &renames) && guess.said_by.would_add(import))
         };
         let restated =
             (is_unstated || (has_id && import.is_some_and(confirms))).then_some(LinkChange::Restated);
@@ -202,7 +205,7 @@ impl SourceLink {
             && !access.former_ids.iter().any(|former| former.has_host_of(&id));
         Ok(match () {
             () if is_only_imported && has_only_keys => Some(LinkChange::Join(holder)),
-            () if is_only_imported && is_renamed && !may_mix_two(rows, &holder, &id)? => {
+            () if is_only_imported && is_renamed && !rename_may_mix_computers(rows, &holder, &id)? => {
                 Some(LinkChange::Rename(holder))
             }
             () if self.source.is_source_number() => {

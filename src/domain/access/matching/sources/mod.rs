@@ -111,7 +111,7 @@ impl SourceLink {
 
     /// Whether the row supports `guess`, which is one of the guesses in `renames`. The row may use any name of the
     /// record, unless one of those names is itself a guess that an undo can refute.
-    pub(crate) fn says(&self, guess: &Guess, renames: &Renames) -> bool {
+    pub(crate) fn supports_guess(&self, guess: &Guess, renames: &Renames) -> bool {
         let has_sure_names =
             renames.guesses.iter().all(|other| other.evidence == Evidence::Row || !other.is_open());
         !self.is_apart

@@ -98,7 +98,8 @@ impl Computer {
                     // If this device has not sent the key, none of its users ever had it.
                     let closed_at = if is_proved { now } else { self.first_check_in_at(device) };
                     self.close(key.id, closed_at);
-                    to_retire.extend((!is_proved || self.has_learnt(device, key.id)).then_some(key.id));
+                    to_retire
+                        .extend((!is_proved || self.sent_after_reveal(device, key.id)).then_some(key.id));
                 }
                 _ => {}
             }

@@ -150,7 +150,7 @@ impl Computer {
             vouched.push(id);
         }
         vouched.retain(|id| {
-            Some(*id) == device || !copies.iter().any(|copy| self.has_learnt(Some(*id), copy.key.id))
+            Some(*id) == device || !copies.iter().any(|copy| self.sent_after_reveal(Some(*id), copy.key.id))
         });
         for id in vouched.into_iter().filter(|_| is_evidence) {
             if self.trust_level(Some(id)).can_be_promoted() {

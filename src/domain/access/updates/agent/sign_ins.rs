@@ -60,7 +60,7 @@ impl Computer {
             return;
         }
         let mut accounts = accounts_in(sign_in.users);
-        accounts.retain(|names| !self.names_never_user(names));
+        accounts.retain(|names| !self.has_excluded_name(names));
         if !accounts.is_empty() {
             let installation = self.usage.entry(sign_in.device);
             installation.counts_days |= matches!(sign_in.call, Call::StoredKey | Call::Report(_));

@@ -5,7 +5,7 @@
 //! her. The decision makes sure that she keeps the older keys.
 
 use crate::access::computer::Computer;
-use crate::access::computer::other_names::is_bar;
+use crate::access::computer::other_names::blocks_imports;
 use crate::access::people::UserNames;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::state::{Rows, StateError};
@@ -41,7 +41,7 @@ impl Computer {
         rows: &R,
         users: &[UserName],
     ) -> Result<Vec<UserName>, StateError> {
-        if self.is_level_12 || !self.credible_assignments().any(is_bar) {
+        if self.is_level_12 || !self.credible_assignments().any(blocks_imports) {
             return Ok(users.to_vec());
         }
         let name_to_use = |user: &UserName| {

@@ -18,7 +18,7 @@
 
 use super::Offer;
 use super::classify::{has_package, is_same, sealed_with_old_key};
-use crate::access::matching::mixed_records::may_mix_two;
+use crate::access::matching::mixed_records::rename_may_mix_computers;
 use crate::access::{MachineAccess, approvals};
 use crate::apply::access::access_of;
 use crate::apply::control::import_limit::ChangePermit;
@@ -162,7 +162,7 @@ pub(super) fn classify_copy<S: State>(
     let may_be_renamed = copy.id == escrow.key_id
         && !other.is_named_by(import)
         && !other.is_only_salvaged(copy.id)
-        && !may_mix_two(context.state, &copy.machine, &escrow.machine)?
+        && !rename_may_mix_computers(context.state, &copy.machine, &escrow.machine)?
         && (imports::is_new_machine(context, &escrow.machine)? || ChangePermit::is_granted(context, &copy.machine, describe_rename(&escrow.machine))?)
         // One misfiled key must not merge a computer that is in use with another that has keys.
         && (lookup::last_contact(context.state, &copy.machine)?.is_none()
