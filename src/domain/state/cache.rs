@@ -133,3 +133,79 @@ impl<S: DerefMut<Target: State>> State for Cached<S> {
         self.inner.delete::<R>(key);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machines::{MachineRecord, UserMachine};
+    use crate::policy::{self, PolicyRecord};
+    use crate::state::memory::{Memory, rows_read};
+    use crate::testing::identity;
+    use crate::values::ids::{Role, Timestamp};
+
+    fn machine(name: &str, at: u64) -> MachineRecord {
+        MachineRecord::first_heard_of(name.parse().unwrap(), Timestamp(at))
+    }
+
+    #[test]
+    fn a_row_is_decoded_once_until_it_is_written() {
+        let mut state = Memory::new();
+        state.put(&machine("PC-1", 1));
+        let mut cached = Cached::new(&mut state);
+        let read = |cached: &Cached<_>, name: &[u8]| cached.row::<MachineRecord>(name).unwrap();
+        assert_eq!(
+            rows_read(|| (0..3).for_each(|_| assert_eq!(read(&cached, b"PC-1"), Some(machine("PC-1", 1))))),
+            1
+        );
+        assert_eq!(read(&cached, b"PC-2"), None);
+
+        cached.put(&machine("PC-1", 2));
+        cached.put_new(&machine("PC-2", 3));
+        assert_eq!(
+            [read(&cached, b"PC-1"), read(&cached, b"PC-2")],
+            [Some(machine("PC-1", 2)), Some(machine("PC-2", 3))]
+        );
+        cached.delete::<MachineRecord>(b"PC-1");
+        assert_eq!(read(&cached, b"PC-1"), None);
+    }
+
+    #[test]
+    fn a_range_follows_writes_and_is_not_cut_by_an_earlier_limit() {
+        let user = r"CORP\ada".parse().unwrap();
+        let prefix = UserMachine::prefix(&user);
+        let row = |number: usize| UserMachine {
+            user: user.clone(),
+            machine: format!("PC-{number:02}").parse().unwrap(),
+        };
+        let mut state = Memory::new();
+        let mut cached = Cached::new(&mut state);
+        for count in 1..2 * RANGE_ROWS_MAX {
+            cached.put(&row(count));
+            for limit in [1, usize::MAX, 2, 0, usize::MAX] {
+                let expected = Vec::from_iter((1..=count).map(row).take(limit));
+                assert_eq!(cached.rows::<UserMachine>(&prefix, None, limit).unwrap(), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn the_policy_is_parsed_once_until_it_is_replaced() {
+        let record = |days: u32| PolicyRecord {
+            version: 1,
+            policy: format!(r#"{{"users": {{"lapse_days": {days}}}}}"#),
+            set_at: Timestamp(1),
+            set_by: identity(Role::Officer, "olga"),
+        };
+        let mut state = Memory::new();
+        state.put(&record(7));
+        let mut cached = Cached::new(&mut state);
+        let first = policy::in_force(&cached).unwrap();
+        assert_eq!(policy::lookup::policy_version(&cached).unwrap(), 1);
+        assert!(std::sync::Arc::ptr_eq(&first, &policy::in_force(&cached).unwrap()));
+        cached.put(&record(9));
+        assert_eq!(
+            [first, policy::in_force(&cached).unwrap()].map(|policy| policy.users.lapse_days()),
+            [7, 9]
+        );
+    }
+}

@@ -1,6 +1,6 @@
 //! Revocation lists in the state.
 
-use crate::access::revocation::*;
+use crate::access::credentials::revocation::*;
 use crate::audit::{AuditEvent, AuditRecord};
 use crate::command::{Action, Reply};
 use crate::state::features::FeatureLevel;

@@ -9,6 +9,7 @@ use strongroom_domain::apply::MACHINES_PER_ENTRY_MAX;
 use strongroom_domain::command::Action;
 use strongroom_domain::latest::{Computer, Denial, Usage};
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, RequestId, Role};
@@ -58,6 +59,7 @@ impl Service {
     ) -> Result<(Vec<MachineId>, Vec<MachineLabel>), NodeError> {
         let (caller, import) = (caller.clone(), current_import());
         let read = self.read_state(move |view| {
+            let view = &Cached::new(view);
             let (mut machines, mut news) = (Vec::new(), Vec::new());
             for mut label in labels {
                 if caller.identity.role == Role::Importer {

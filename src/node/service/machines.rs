@@ -12,6 +12,7 @@ use strongroom_domain::machines::reported::facts::USERS_MAX;
 use strongroom_domain::machines::reported::words::MachineType;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
+use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{Invalid, MachineId};
@@ -107,7 +108,7 @@ impl Service {
         self.authorize_change(caller, Operation::EscrowMany).await?;
         wire::check_count("machines", request.machines.len(), MACHINES_PER_ENTRY_MAX)?;
         let read = self.read_state(move |view| {
-            let mut answers = Vec::new();
+            let (view, mut answers) = (&Cached::new(view), Vec::new());
             for message in request.machines {
                 answers.push(MachineAnswer { known_before: is_known(view, message)?, refused: None });
             }

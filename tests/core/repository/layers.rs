@@ -1,12 +1,14 @@
 //! The layers of the code. The compiler keeps the order of the crates; these tests keep what it cannot.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::mem::replace;
 use std::path::{Path, PathBuf};
 
 /// The modules of the map, from top to bottom.
 fn map(source: &Path) -> Vec<String> {
-    let text = fs::read_to_string(source.join("lib.rs")).expect("the map");
+    let read = |name| fs::read_to_string(source.join(name));
+    let text = read("lib.rs").or_else(|_| read("mod.rs")).expect("the map");
     let rows = text.lines().skip_while(|line| *line != "//! | module | what it is for |").skip(2);
     let cells = rows.map_while(|row| row.strip_prefix("//! | ")?.split(" | ").next());
     cells
@@ -59,43 +61,102 @@ fn paths(source: &str, root: &str) -> Vec<String> {
     named.filter(|path| !path.is_empty() && !path.ends_with("::")).map(str::to_owned).collect()
 }
 
-/// The top modules that a source names, which lies `depth` modules below the root of its crate.
-fn imports(source: &str, depth: usize) -> Vec<String> {
+/// The modules directly below `root`, such as `crate::`, that a source names. The source lies `depth` modules below that root.
+fn imports(source: &str, root: &str, depth: usize) -> Vec<String> {
     // A released path is exported where it once was. That is no use of it.
     let source = code(source).filter(|line| !line.starts_with("pub use crate::released::"));
     let source = source.collect::<Vec<_>>().join("\n");
-    let all = [paths(&source, "crate::"), paths(&source, &"super::".repeat(depth))].concat();
+    let all = [paths(&source, root), paths(&source, &"super::".repeat(depth))].concat();
     all.iter().filter_map(|path| path.split("::").next()).map(str::to_owned).collect()
 }
 
-fn check_layers(folder: &str) {
+/// The modules in the map of `folder` from top to bottom, each with its files.
+fn layers(folder: &Path) -> Vec<(String, Vec<PathBuf>)> {
+    let with_files = |module: String| {
+        let path = [folder.join(&module), folder.join(format!("{module}.rs"))]
+            .into_iter()
+            .find(|path| path.exists());
+        let files = files(path.unwrap_or_else(|| panic!("the map names {module}, which is not there")));
+        (module, files)
+    };
+    let layers = Vec::from_iter(map(folder).into_iter().map(with_files));
+    assert!(layers.len() > 5, "{layers:?}");
+    layers
+}
+
+/// Checks that each module of `folder`, whose path is `root`, imports only those below it.
+fn check_layers(folder: &str, root: &str) {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
-    let (map, mut upward) = (map(&source), Vec::new());
-    assert!(map.len() > 5, "{map:?}");
-    for (level, module) in map.iter().enumerate() {
-        let own =
-            [source.join(module), source.join(format!("{module}.rs"))].into_iter().find(|path| path.exists());
-        for path in files(own.unwrap_or_else(|| panic!("the map names {module}, which is not there"))) {
+    let (layers, mut upward) = (layers(&source), Vec::new());
+    for (level, (_, files)) in layers.iter().enumerate() {
+        for path in files {
             let depth =
                 path.strip_prefix(&source).expect("below").iter().filter(|part| *part != "mod.rs").count();
-            for import in imports(&fs::read_to_string(&path).expect("a source"), depth) {
-                if import != "tests" && !map[level..].contains(&import) {
+            for import in imports(&fs::read_to_string(path).expect("a source"), root, depth) {
+                // `access` exports this type of its lowest layer.
+                let is_exempt = ["tests", "MachineAccess"].contains(&import.as_str());
+                if !is_exempt && layers[level..].iter().all(|(module, _)| *module != import) {
                     upward.push(format!("{} imports {import}", path.display()));
                 }
             }
         }
     }
-    assert!(upward.is_empty(), "not below in the map of {folder}/lib.rs: {upward:#?}");
+    assert!(upward.is_empty(), "not below in the map of {folder}: {upward:#?}");
+}
+
+/// The code of `files`, without comments and inline tests.
+fn code_of(files: &[PathBuf]) -> String {
+    let text = |path| code(&fs::read_to_string(path).expect("a source")).collect::<Vec<_>>().join("\n");
+    files.iter().map(text).collect()
+}
+
+/// The words in `code` that come directly after `before`.
+fn names_after<'a>(code: &'a str, before: &str) -> BTreeSet<&'a str> {
+    let name = |rest: &'a str| rest.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next();
+    code.split(before).skip(1).filter_map(name).collect()
 }
 
 #[test]
 fn a_module_of_the_node_imports_only_those_below_it() {
-    check_layers("src/node");
+    check_layers("src/node", "crate::");
 }
 
 #[test]
 fn a_topic_of_the_domain_imports_only_those_below_it() {
-    check_layers("src/domain");
+    check_layers("src/domain", "crate::");
+}
+
+#[test]
+fn a_layer_of_access_imports_only_those_below_it() {
+    check_layers("src/domain/access", "crate::access::");
+}
+
+/// Several layers add methods to `Computer` and its rows, and a call of a method needs no import.
+#[test]
+fn a_layer_of_access_calls_no_method_of_a_layer_above_it() {
+    let layers = layers(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/domain/access"));
+    let code = Vec::from_iter(layers.iter().map(|(_, files)| code_of(files)));
+    for (level, (module, _)) in layers.iter().enumerate() {
+        let (above, own_or_below) = (code[..level].concat(), code[level..].concat());
+        let blocks = above
+            .split("\nimpl ")
+            .filter(|block| block.starts_with("Computer {") || block.starts_with("MachineAccess {"));
+        let methods_above =
+            blocks.filter_map(|block| block.split("\n}").next()).flat_map(|block| names_after(block, "fn "));
+        let allowed = names_after(&own_or_below, "fn ");
+        let is_called = |name: &&str| !allowed.contains(name) && code[level].contains(&format!(".{name}("));
+        let upward = BTreeSet::from_iter(methods_above.filter(is_called));
+        assert!(upward.is_empty(), "{module} calls {upward:?}");
+    }
+}
+
+#[test]
+fn the_decision_and_the_computer_read_no_row() {
+    let access = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/domain/access");
+    for file in ["decision", "computer"].into_iter().flat_map(|layer| files(access.join(layer))) {
+        let code = code_of(std::slice::from_ref(&file));
+        assert!(!code.contains("Rows") && !code.contains("StateError"), "{}", file.display());
+    }
 }
 
 #[test]
@@ -103,7 +164,7 @@ fn lists_of_imports_are_taken_apart() {
     let source =
         "use crate::{a::{B, C as D,}, e};\nuse super::super::f::G;\nfn h() { super::i(crate::j::K { l }) }";
     assert_eq!(paths(source, "crate::"), ["a::B", "a::C", "e", "j::K"]);
-    assert_eq!(imports(source, 2), ["a", "a", "e", "j", "f"]);
+    assert_eq!(imports(source, "crate::", 2), ["a", "a", "e", "j", "f"]);
 }
 
 #[test]

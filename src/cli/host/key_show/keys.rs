@@ -7,7 +7,6 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use strongroom_domain::access::approvals::need;
-use strongroom_domain::access::disclosure;
 use strongroom_domain::cluster::ClusterRecord;
 use strongroom_domain::keys::{KeyRecord, KeyState};
 use strongroom_domain::reports::lookup::{self, FoundKey, FoundKeys, Query};

@@ -169,7 +169,7 @@ impl<'a> ApprovalPatterns<'a> {
         }
         for machine in opened_by(rows, key)? {
             let is_lost = || {
-                crate::access::lookup::access(rows, &machine.id)
+                crate::access::records::lookup::access(rows, &machine.id)
                     .map(|access| access.is_some_and(|access| access.life.loss.is_some()))
             };
             if is_lost()?

@@ -258,7 +258,7 @@ impl Request {
                     policy::lookup::policy_version(rows)? == *replaces
                 }
                 RequestedAction::Admit { invitation, .. } => {
-                    let invitation: Option<crate::access::invitations::InvitationRecord> =
+                    let invitation: Option<crate::access::credentials::invitations::InvitationRecord> =
                         rows.row(&invitation.row_key())?;
                     invitation.map(|record| record.end(rows, at)).transpose()? == Some(None)
                 }

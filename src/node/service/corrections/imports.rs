@@ -7,6 +7,7 @@ use strongroom_domain::keys::sources::ImportLog;
 use strongroom_domain::latest::{AddedAction, RowDetails, SourceLink, StatedUsers};
 use strongroom_domain::machines::reported::facts::USERS_MAX;
 use strongroom_domain::policy::Operation;
+use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::state::growth::Grown;
 use strongroom_domain::state::{LogPosition, Rows as _};
@@ -34,6 +35,7 @@ impl Service {
         }
         let import = current_import();
         let read = self.read_state(move |view| {
+            let view = &Cached::new(view);
             let (mut rows, mut news) = (vec![proto::JoinedRow::default(); request.rows.len()], Vec::new());
             let mut facts = Vec::new();
             for (row, joined) in request.rows.iter().zip(&mut rows) {

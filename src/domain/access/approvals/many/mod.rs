@@ -435,6 +435,6 @@ fn is_current<R: Rows>(rows: &R, key: &KeyRecord) -> Result<bool, StateError> {
     Ok(key.kind.opens_volume()
         && matches!(key.state, KeyState::Active | KeyState::Disclosed | KeyState::Pending)
         && !key.volume.as_str().starts_with(VolumeId::REMOVABLE_PREFIX)
-        && access::lookup::access(rows, &key.machine)?
+        && access::records::lookup::access(rows, &key.machine)?
             .is_none_or(|access| access.closed_keys.iter().all(|closed| closed.key_id != key.id)))
 }

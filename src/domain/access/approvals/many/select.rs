@@ -53,7 +53,7 @@ impl Filter {
         let mut found = Vec::new();
         for MachineRecord { id, .. } in batch {
             let (imported, access) =
-                (machines::lookup::inventory(rows, &id)?, crate::access::lookup::access(rows, &id)?);
+                (machines::lookup::inventory(rows, &id)?, crate::access::records::lookup::access(rows, &id)?);
             let targets = PatternTargets::without_reports(&id, imported.as_ref(), access.as_ref());
             if access.is_none_or(|access| access.life.retirement().is_none())
                 && (!self.members.is_limited() || self.members.matches(&targets))
