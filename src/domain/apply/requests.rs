@@ -11,7 +11,6 @@ use crate::command::{Action, Reply};
 use crate::keys::KeyState;
 use crate::latest::{Command, Denial, RequestFields};
 use crate::legacy;
-use crate::mutation::Mutation;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::rows::number_key;
 use crate::state::{State, StateError};
@@ -28,9 +27,6 @@ const REQUEST_LABEL: &str = "strongroom request v1";
 /// [`Refusal::Conflict`] if the id was used for a different request. The digest includes the caller, so nobody gets an
 /// answer that was given to someone else. A [remembered denial](remember_denial) is returned as an error again.
 pub(crate) fn answered<S: State>(context: &ApplyContext<'_, S>) -> Result<Option<Reply>, ApplyError> {
-    if Mutation::ForgetRequests.is_active() {
-        return Ok(None);
-    }
     let request = context.command.request;
     let Some(row) = context.state.row::<RequestRow>(&request.row_key())? else { return Ok(None) };
     if row.digest != digest(context.command) {

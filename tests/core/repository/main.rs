@@ -1,7 +1,8 @@
-//! Checks of the repository itself: the layers of the source, the build, and the pages of the manual.
+//! Checks of the repository itself: the layers of the source, the build, the mutations, and the pages of the manual.
 
 mod build;
 mod documented;
 mod duties;
 mod layers;
+mod mutations;
 mod pages;

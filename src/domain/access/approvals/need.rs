@@ -26,7 +26,6 @@ use crate::access::records::lookup;
 use crate::keys::sources::SecretRecord;
 use crate::keys::{self, KeyRecord};
 use crate::machines::{self, MachineRecord};
-use crate::mutation::Mutation;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
 use crate::state::features::{self, FeatureLevel, feature_level};
@@ -161,9 +160,7 @@ impl<'a> ApprovalPatterns<'a> {
         let copies = SecretRecord::read(rows, key.fingerprint)?.keys;
         for copy in BTreeSet::from_iter(copies.into_iter().chain([key.id])) {
             let past = KeyPast::of(rows, copy)?;
-            if (past.was_lost || self.still(&past.patterns).next().is_some())
-                && !Mutation::DropNeed.is_active()
-            {
+            if past.was_lost || self.still(&past.patterns).next().is_some() {
                 return Ok(true);
             }
         }
@@ -220,7 +217,7 @@ impl<'a> ApprovalPatterns<'a> {
         let names = UserNames::of(rows, &self.policy.domains, user)?;
         let user_names = names.iter().map(UserName::folded).collect();
         let mut found = self.matching(&PatternTargets { user_names, ..PatternTargets::default() });
-        for name in names.iter().filter(|_| !Mutation::DropNeed.is_active()) {
+        for name in names.iter() {
             let former = FormerLinks::read(rows, &FormerLinks::row_key(name))?.unwrap_or_default();
             found.extend(self.still(&former.patterns));
         }

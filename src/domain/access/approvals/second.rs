@@ -10,7 +10,6 @@ use super::request::{Request, RequestedAction};
 use crate::access::credentials::invitations::ProfileRecord;
 use crate::access::credentials::latest::Source;
 use crate::access::credentials::setup::is_left_by_setup;
-use crate::mutation::Mutation;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Identity, Role};
 use crate::values::refusal::Refusal;
@@ -57,6 +56,6 @@ impl Request {
 /// Whether two-person control is on and the caller uses a profile that `setup` created.
 pub(crate) fn is_by_setup<R: Rows>(rows: &R, source: &Source) -> Result<bool, StateError> {
     let Some(id) = source.profile() else { return Ok(false) };
-    let profile = ProfileRecord::read(rows, id)?.filter(|_| !Mutation::CountSetupsProfile.is_active());
+    let profile = ProfileRecord::read(rows, id)?;
     Ok(super::is_on(rows)? && profile.map_or(Ok(false), |profile| is_left_by_setup(rows, &profile))?)
 }

@@ -12,7 +12,6 @@ use crate::access::records::devices::{KnownDevice, TrustLevel};
 use crate::access::records::machine_access::MachineAccess;
 use crate::keys::KeyRecord;
 use crate::keys::rotation::MachineKeyState;
-use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, KeyId, Role};
 
 impl MachineAccess {
@@ -30,7 +29,6 @@ impl MachineAccess {
     /// such a device *believed*.
     pub fn is_authoritative(&self, device: Option<DeviceId>) -> bool {
         !matches!(self.trust_level(device), TrustLevel::Unproved | TrustLevel::Rejected)
-            || Mutation::BelieveAnyDevice.is_active()
     }
 
     /// Whether a report of `device` can end `assignment`. Only a trusted device can end the assignments of another,

@@ -11,7 +11,6 @@ use super::Computer;
 use super::primary_user::DriveUse;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::usage::Installation;
-use crate::mutation::Mutation;
 use crate::policy::document::LAPSE_DAYS_DEFAULT;
 use crate::values::ids::Timestamp;
 use crate::values::tally::DAY_MS;
@@ -29,7 +28,7 @@ impl Computer {
         if self.is_level_12 {
             return self.released.end_expired_at_level_12(self.rules.lapse_days, at);
         }
-        if self.usage.installations.is_empty() || Mutation::NeverLapse.is_active() {
+        if self.usage.installations.is_empty() {
             return;
         }
         let uses = BTreeMap::from_iter(
@@ -99,9 +98,6 @@ impl Computer {
     }
 
     fn end_of_import(&self, assignment: &Assignment) -> Option<End> {
-        if Mutation::PreferImports.is_active() {
-            return None;
-        }
         let of_user = || self.assignments.iter().filter(|other| other.user == assignment.user);
         let is_sign_in = |other: &&Assignment| matches!(other.source, AssignedBy::Device(device) if self.is_authoritative(device));
         if of_user().filter(is_sign_in).any(|sign_in| sign_in.end.is_none()) {

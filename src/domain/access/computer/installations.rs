@@ -10,7 +10,6 @@
 use super::Computer;
 use crate::access::records::devices::{DEVICES_MAX, KnownDevice, TrustLevel};
 use crate::access::records::usage::{Installation, host_of};
-use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, MachineId, Timestamp};
 use crate::values::typed::lower;
 
@@ -61,7 +60,6 @@ impl Computer {
         let may_replace = |later: &Installation| {
             self.is_vouched_for(later.device)
                 || (earlier.successor == later.device && self.is_authoritative(later.device))
-                || Mutation::LetStrangersReplace.is_active()
         };
         self.usage
             .installations

@@ -9,7 +9,6 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::usage::Installation;
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::{KeyRecord, KeyState};
-use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp};
 use crate::values::tally::DAY_MS;
 
@@ -80,8 +79,7 @@ impl Computer {
 impl MachineAccess {
     /// Those of `keys` that should open a volume of the computer now.
     pub fn current_keys<'k>(&self, keys: &'k [MachineKeyState]) -> impl Iterator<Item = &'k MachineKeyState> {
-        let closed =
-            if Mutation::GiveKeysOfOldDisks.is_active() { BTreeSet::new() } else { self.closed_ids() };
+        let closed = self.closed_ids();
         keys.iter().filter(move |state| is_in_use(&state.key) && !closed.contains(&state.key.id))
     }
 
@@ -99,8 +97,7 @@ impl MachineAccess {
 
     /// When `key` was *closed*: it left the computer without a rotation, for example with a replaced disk.
     pub(crate) fn closed_at(&self, key: KeyId) -> Option<Timestamp> {
-        let closed = self.closed_keys.iter().find(|closed| closed.key_id == key);
-        closed.map(|closed| closed.at).filter(|_| !Mutation::GiveKeysOfOldDisks.is_active())
+        self.closed_keys.iter().find(|closed| closed.key_id == key).map(|closed| closed.at)
     }
 
     /// Whether an importer stored `key`, and no authoritative device has sent its secret since.

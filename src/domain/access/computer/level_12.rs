@@ -7,7 +7,6 @@ use super::expiry::after;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::machine_access::MachineAccess;
 use crate::machines::reported::facts::USERS_MAX;
-use crate::mutation::Mutation;
 use crate::values::ids::Timestamp;
 use crate::values::tally::DAY_MS;
 
@@ -20,7 +19,7 @@ impl MachineAccess {
     pub(crate) fn end_expired_at_level_12(&mut self, lapse_days: u32, at: Timestamp) {
         let expiry_times: Vec<_> =
             self.assignments.iter().map(|assignment| self.expiry_times(assignment)).collect();
-        if expiry_times.iter().all(Option::is_none) || Mutation::NeverLapse.is_active() {
+        if expiry_times.iter().all(Option::is_none) {
             return;
         }
         let period = u64::from(lapse_days) * DAY_MS;

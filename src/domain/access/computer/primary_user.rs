@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Computer;
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::usage::{Account, Installation};
-use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, Timestamp};
 
 /// How many of the most recent days with a sign-in are used to find the primary user.
@@ -36,7 +35,6 @@ impl DriveUse {
     pub(super) fn is_primary(&self, account: &Account) -> bool {
         self.score_of(account) >= self.top_score
             && (self.top_score.0 >= SETTLED_DAYS || !self.has_absent_owner)
-            && !Mutation::LapseMainUser.is_active()
     }
 }
 

@@ -11,7 +11,6 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::releases::NameDigest;
 use crate::access::records::usage::Account;
 use crate::machines::MachineRecord;
-use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, Timestamp, UserName};
 
 impl Computer {
@@ -31,7 +30,7 @@ impl Computer {
 
     /// Whether `assignment` belongs to another person who has one of these `names`, because the SIDs differ.
     pub(crate) fn is_of_other_sid(&self, names: &UserNames, assignment: &Assignment) -> bool {
-        self.sid_of(assignment).is_some_and(|sid| names.lack_sid(sid)) && !Mutation::IgnoreSids.is_active()
+        self.sid_of(assignment).is_some_and(|sid| names.lack_sid(sid))
     }
 
     /// Whether the policy's `users.never` cancels `assignment` for the person with these `names`.
@@ -91,7 +90,7 @@ impl Computer {
 
     /// Whether the policy's `users.never` lists any of `names`.
     pub(crate) fn has_excluded_name(&self, names: &[UserName]) -> bool {
-        names.iter().any(|name| self.rules.never.matches_user(name)) && !Mutation::AdmitNeverUsers.is_active()
+        names.iter().any(|name| self.rules.never.matches_user(name))
     }
 
     /// The name under which lists show the person whom a source calls `user`.

@@ -5,7 +5,6 @@ use crate::access::computer::facts::{ComputerFacts, KeyFacts, PersonFacts};
 use crate::access::records::assignments::{AssignedBy, Assignment};
 use crate::access::records::drives::is_data_drive;
 use crate::access::records::usage::Installation;
-use crate::mutation::Mutation;
 use crate::values::ids::{DeviceId, Timestamp};
 
 /// One assignment of a person, and the key that they ask for.
@@ -76,7 +75,7 @@ impl<'a> Case<'a> {
 
     /// An officer's assignment covers every device that had checked in by then, verified or not, and the Macs that use a fleet key.
     fn is_covered_by_officer(&self) -> bool {
-        if !self.assignment.source.is_officer() || Mutation::LetOfficersWait.is_active() {
+        if !self.assignment.source.is_officer() {
             return false;
         }
         let covered = self
@@ -90,9 +89,7 @@ impl<'a> Case<'a> {
 
     /// Whether the key is withheld from this assignment, because nothing shows yet that it is this computer's.
     pub fn is_withheld(&self) -> bool {
-        self.is_origin_in_question()
-            && self.computer.withheld.contains(&self.key.record.id)
-            && !Mutation::GiveWithheldKeys.is_active()
+        self.is_origin_in_question() && self.computer.withheld.contains(&self.key.record.id)
     }
 
     /// For an assignment without a device: whether devices have sent the key, and the assignment is for none of them.
@@ -103,17 +100,15 @@ impl<'a> Case<'a> {
             && self
                 .senders()
                 .all(|sender| self.is_installed_later(sender) || self.may_be_other_computer(sender))
-            && !Mutation::GiveUnprovedKeys.is_active()
     }
 
     /// Whether `sender` is a reinstallation that came after the assignment. The first agent of an imported computer is none if it sends
     /// the imported key. The older key of a data drive does not count, because that drive outlasts a reinstallation.
     pub fn is_installed_later(&self, sender: &Installation) -> bool {
         let key = self.key.record;
-        let is_later = sender.began_at.is_some_and(|installed_at| {
+        sender.began_at.is_some_and(|installed_at| {
             self.named_at() < installed_at && !(is_data_drive(&key.volume) && key.escrowed_at < installed_at)
-        });
-        is_later && !Mutation::GiveLaterInstallations.is_active()
+        })
     }
 
     /// Whether two computers checked in under this name when the assignment was made, and it may be for the one that is not `sender`.

@@ -12,7 +12,6 @@ use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::imports::{dated_users, in_effect};
 use crate::keys::KeyState;
 use crate::legacy;
-use crate::mutation::Mutation;
 use crate::values::ids::{Role, Timestamp, VolumeId};
 
 /// Most uncertain facts about Entra's devices with which a user still gets a key. Each one doubles the work.
@@ -116,7 +115,6 @@ pub(crate) fn is_of_other_entra_device(
         || key.sources.is_vouched()
         // Agents know better who has signed in on the installation of their keys.
         || (!source.is_import() && computer.senders(key.record.id).next().is_some())
-        || Mutation::IgnoreListings.is_active()
     {
         return false;
     }

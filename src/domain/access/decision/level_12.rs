@@ -2,7 +2,6 @@
 
 use super::case::Case;
 use super::cause::Cause;
-use crate::mutation::Mutation;
 
 /// A device enrols under the name of a known PC and escrows a key. Until an officer accepts it, its users get only the keys that it has
 /// sent, and nobody else gets those.
@@ -13,15 +12,13 @@ pub(super) fn key_not_verified(case: &Case<'_>) -> Option<Cause> {
     }
     // While the keys of an accepted device are withheld, it has not reported which disk it has.
     let must_have_sent = !computer.is_trusted(device) || computer.has_withheld_keys(device);
-    let gets_key = if must_have_sent && !Mutation::GiveUnprovedKeys.is_active() {
+    let gets_key = if must_have_sent {
         case.is_sent_by_their_device()
     } else {
         // A fleet key names no users, so its keys go to the users whom an officer has assigned.
         let is_of_fleet =
             computer.devices.iter().any(|sender| sender.is_fleet() && sender.proved.contains(&key));
-        !computer.withheld.contains(&key)
-            || (case.assignment.source.is_officer() && is_of_fleet)
-            || Mutation::GiveWithheldKeys.is_active()
+        !computer.withheld.contains(&key) || (case.assignment.source.is_officer() && is_of_fleet)
     };
     (!gets_key).then_some(Cause::KeyNotVerified)
 }

@@ -1,7 +1,7 @@
 //! The rules that can refuse a key to a person, in the order in which they are checked.
 //!
-//! Each rule looks at one assignment of the person, and returns its own [`Cause`] if it objects. If none objects, the person gets the
-//! key. The [`Mutation`] switches break a rule on purpose to prove that a test notices, and are always off in the product.
+//! Each rule looks at one assignment of the person, and returns its own [`Cause`] if it objects. If none objects, the
+//! person gets the key.
 //!
 //! The audit chain stores the reason that the first objection maps to. So changing a rule or the order needs a new feature level.
 
@@ -12,7 +12,6 @@ use crate::access::records::assignments::AssignedBy;
 use crate::access::records::usage::Account;
 use crate::keys::KeyState;
 use crate::legacy;
-use crate::mutation::Mutation;
 
 /// Returns the cause of a refusal, or `None` to let the next rule look.
 type Rule = fn(&Case<'_>) -> Option<Cause>;
@@ -112,7 +111,7 @@ fn rotated_before_assignment(case: &Case<'_>) -> Option<Cause> {
     // A key that was retired without a successor was never confirmed, and may still be in use.
     let rotated_at = case.key.history.replaced_by.and(case.key.history.retired_at);
     let is_earlier = rotated_at.is_some_and(|at| at <= case.tenure.assigned_at);
-    (is_earlier && !Mutation::GiveRetiredKeys.is_active()).then_some(Cause::RotatedBeforeAssignment)
+    is_earlier.then_some(Cause::RotatedBeforeAssignment)
 }
 
 /// Ada's disk was taken out of the PC, so the agent no longer reports its key. Ben gets the PC afterwards, and does not get that key.
@@ -139,7 +138,7 @@ fn conflicting_key(case: &Case<'_>) -> Option<Cause> {
 fn locked_drive(case: &Case<'_>) -> Option<Cause> {
     let Case { computer, assignment, key, .. } = case;
     // The rule before has settled who gets a disputed key.
-    if key.record.state == KeyState::Disputed || Mutation::GiveLockedDrives.is_active() {
+    if key.record.state == KeyState::Disputed {
         return None;
     }
     let lock = computer.usage.locked(key.record.id);
@@ -171,7 +170,7 @@ fn locked_drive(case: &Case<'_>) -> Option<Cause> {
 fn other_installation(case: &Case<'_>) -> Option<Cause> {
     let is_of_other_device =
         case.is_origin_in_question() && case.device().is_some() && case.is_sent_by_a_device();
-    (is_of_other_device && !Mutation::GiveUnprovedKeys.is_active()).then_some(Cause::OtherInstallation)
+    is_of_other_device.then_some(Cause::OtherInstallation)
 }
 
 /// An import names Ada for a PC. Later a new device escrows a key under that name, without sending the imported key. The PC may have been
@@ -194,7 +193,7 @@ fn unverified_device(case: &Case<'_>) -> Option<Cause> {
 /// A device that an officer has accepted need not send it, unless the key is from before that device's installation.
 fn not_sent_by_their_device(case: &Case<'_>) -> Option<Cause> {
     let (computer, key, device) = (case.computer, case.key.record, case.device());
-    if !case.is_origin_in_question() || device.is_none() || Mutation::GiveUnprovedKeys.is_active() {
+    if !case.is_origin_in_question() || device.is_none() {
         return None;
     }
     let installed_at = computer.usage.of(device).and_then(|installation| installation.began_at);

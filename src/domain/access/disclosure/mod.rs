@@ -38,7 +38,6 @@ use crate::keys::sources::KeySources;
 use crate::keys::{self, KeyRecord};
 use crate::legacy;
 use crate::machines::MachineRecord;
-use crate::mutation::Mutation;
 use crate::policy::document::{Policy, RevealLimits};
 use crate::policy::{self, Operation, allows, must_name_user};
 use crate::state::features::FeatureLevel;
@@ -130,10 +129,9 @@ pub struct RepeatLimit {
 impl RepeatLimit {
     /// Whether a request at the time `at`, under this version of the policy, is within the limit.
     pub fn covers(&self, at: Timestamp, policy_version: u64) -> bool {
-        (at.0 <= self.shown_at.0.saturating_add(REPEAT_MAX_MS)
+        at.0 <= self.shown_at.0.saturating_add(REPEAT_MAX_MS)
             && self.approved_until.is_none_or(|until| at < until)
-            && policy_version == self.policy_version)
-            || Mutation::RepeatForEver.is_active()
+            && policy_version == self.policy_version
     }
 
     /// Whether `asked` is within the limit, and its user still has the assignment that allowed the reveal. `index` is
@@ -376,10 +374,7 @@ fn deny_named_user(
     let role = asked.by.role;
     match asked.user {
         _ if legacy::ONE_REFUSAL_OF_USERS.holds_at(level) => Denial::NeedsUser(role),
-        _ if reason != Reason::NoUser
-            && !legacy::RIGHTS_BY_NAME.holds_at(level)
-            && !Mutation::WithholdReasons.is_active() =>
-        {
+        _ if reason != Reason::NoUser && !legacy::RIGHTS_BY_NAME.holds_at(level) => {
             Denial::NotTheirs(role, reason)
         }
         _ if machine.users.is_empty() => Denial::NoUsers,

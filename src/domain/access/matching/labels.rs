@@ -10,7 +10,6 @@ use crate::access::records::lookup;
 use crate::access::records::usage::Usage;
 use crate::keys::rotation::first_keys_of;
 use crate::machines;
-use crate::mutation::Mutation;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::MachineId;
@@ -37,9 +36,7 @@ impl MachineLabel {
     /// [`StateError`] if the storage fails.
     pub fn place<R: Rows>(&self, rows: &R) -> Result<NamedMachine, StateError> {
         let named = resolve(rows, &self.machine, &self.domain)?;
-        let Some(serial) = self.serial.as_ref().filter(|_| !Mutation::IgnoreSerials.is_active()) else {
-            return Ok(named);
-        };
+        let Some(serial) = &self.serial else { return Ok(named) };
         let is_new = matches!(named, NamedMachine::New(_));
         if let Some(renamed) = self.renamed_machine(rows)? {
             return Ok(NamedMachine::Known(renamed));
@@ -89,7 +86,6 @@ impl MachineLabel {
                 && (stored_domain.is_empty()
                     || domain.is_empty()
                     || is_same_domain(&crate::policy::in_force(rows)?.domains, &stored_domain, domain))
-                && !Mutation::SplitRenamedMachines.is_active()
                 && self.is_name_free(rows, &id)?
             {
                 return Ok(Some(id));

@@ -34,7 +34,6 @@ use crate::access::records::lookup;
 use crate::access::records::machine_access::MachineAccess;
 use crate::legacy;
 use crate::machines::{self, MachineRecord};
-use crate::mutation::Mutation;
 use crate::order::Order as _;
 use crate::policy::{self, Domains, Operation, allows};
 use crate::state::features::{self, FeatureLevel};
@@ -276,7 +275,7 @@ fn choose_among<S: Rows>(
         Some(bare) if domains[bare].is_empty() => {
             return Ok(NamedMachine::OfNewDomain(candidates[bare].clone()));
         }
-        None if legacy::NEWCOMER_TAKES_NAME.holds(rows)? || Mutation::GiveNameToNewcomer.is_active() => {
+        None if legacy::NEWCOMER_TAKES_NAME.holds(rows)? => {
             return Ok(NamedMachine::New(name.clone()));
         }
         _ => {}

@@ -26,7 +26,6 @@ use self::leavers::Disabled;
 use crate::access::credentials::source::Subject;
 use crate::access::records::assignments::Assignment;
 use crate::legacy;
-use crate::mutation::Mutation;
 use crate::policy::Domains;
 use crate::state::rows::row;
 use crate::state::{Rows, StateError};
@@ -127,7 +126,7 @@ impl UserNames {
                     || Person::named(rows, &guess)?.is_some_and(|other| {
                         other.names.iter().any(|entry| is_in_domain_of(&entry.name, &name))
                     });
-                if !is_refuted || Mutation::GuessKnownNames.is_active() {
+                if !is_refuted {
                     names.push((guess, until));
                 }
             }
@@ -246,7 +245,7 @@ impl Person {
         let is_of_another = |other: &Self| {
             other.binding.as_ref().map_or(other.has_other_sid(claimed), |bound| bound.subject != *subject)
         };
-        if holder.as_ref().is_some_and(is_of_another) && !Mutation::IgnoreSubjects.is_active() {
+        if holder.as_ref().is_some_and(is_of_another) {
             return Ok(Err(taken(name)));
         }
         let before = by_subject.or(holder);

@@ -7,7 +7,6 @@ use crate::access::computer::Computer;
 use crate::access::records::labels::{MachineLabel, NAMES_MAX, has, is_same};
 use crate::access::records::machine_access::MachineAccess;
 use crate::machines::reported::words::TpmState;
-use crate::mutation::Mutation;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
 use crate::values::ids::{DeviceId, MachineId};
@@ -108,9 +107,6 @@ impl MachineAccess {
 
     /// Adds a name of the computer.
     pub(crate) fn note_name(&mut self, name: &str) {
-        if Mutation::ForgetFormerNames.is_active() && !name.is_empty() {
-            self.names.clear();
-        }
         if self.is_new_name(name) {
             self.names.push(name.to_owned());
         }

@@ -20,7 +20,6 @@ use crate::keys::KeyRecord;
 use crate::keys::rotation::keys_of;
 use crate::legacy;
 use crate::machines::MachineRecord;
-use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
@@ -149,9 +148,7 @@ fn remove_user<S: State>(
         return Err(Refusal::NotFound(why).into());
     }
     edit(context, machine, |access| {
-        access.end_with_other_names(at, EndCause::Removed, |assignment| {
-            names.contains(&assignment.user) && !Mutation::KeepRemovedUsers.is_active()
-        })
+        access.end_with_other_names(at, EndCause::Removed, |assignment| names.contains(&assignment.user))
     })?;
     // The user could have read these keys on the computer, so they count as disclosed and must be rotated.
     let keys = keys_of(context.state, machine)?;

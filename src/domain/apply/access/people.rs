@@ -17,7 +17,6 @@ use crate::audit::AuditEvent;
 use crate::command::{ImportOutcome, Reply};
 use crate::legacy;
 use crate::machines::{MachineRecord, UserMachine};
-use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{Row, State, StateError};
@@ -154,10 +153,7 @@ pub(crate) fn release<S: State>(
     if keeps_machines && !legacy::RIGHTS_BY_NAME.holds(context.state)? {
         releases::note_freed(context.state, &names, context.at);
     }
-    if !keeps_machines
-        && !legacy::RIGHTS_BY_NAME.holds(context.state)?
-        && !Mutation::KeepLeaversMachines.is_active()
-    {
+    if !keeps_machines && !legacy::RIGHTS_BY_NAME.holds(context.state)? {
         releases::note(context.state, &names, context.at)?;
     }
     requests::remember(context, Reply::AccessChanged)
@@ -225,7 +221,7 @@ fn end_assignments<S: State>(
     is_leaver: bool,
 ) -> Result<usize, StateError> {
     let (mut machines, at) = (0, context.at);
-    for name in names.iter().filter(|_| !Mutation::KeepLeaversMachines.is_active()) {
+    for name in names {
         let (prefix, mut after) = (UserMachine::prefix(name), None);
         while machines < UNASSIGNED_PER_ENTRY_MAX
             && let Some(row) = context.state.rows::<UserMachine>(&prefix, after.as_deref(), 1)?.pop()

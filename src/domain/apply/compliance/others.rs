@@ -13,7 +13,6 @@ use crate::latest::{AgentRecord, Doubt, Noted, OtherReport};
 use crate::machines::MachineRecord;
 use crate::machines::reported::record::credible_time;
 use crate::machines::reported::{MachineReport, Merged};
-use crate::mutation::Mutation;
 use crate::reports::lookup;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
@@ -26,7 +25,7 @@ pub(super) fn must_yield<S: State>(
     edit: &AccessEdit,
 ) -> Result<bool, StateError> {
     let access = &edit.access;
-    if access.is_level_12 || access.is_authoritative(edit.device) || Mutation::KeepOneReport.is_active() {
+    if access.is_level_12 || access.is_authoritative(edit.device) {
         return Ok(false);
     }
     let is_report_authoritative = match access.reporter {

@@ -13,7 +13,6 @@ use crate::access::credentials::setup::profiles_of_setup;
 use crate::apply::access::denials;
 use crate::apply::{ApplyContext, ApplyError};
 use crate::latest::{AddedEvent, Denial};
-use crate::mutation::Mutation;
 use crate::state::growth::{AddedRow as _, Grown};
 use crate::state::{State, StateError};
 use crate::values::ids::{Identity, Invalid, MachineId, RequestId, Role, Timestamp};
@@ -61,8 +60,7 @@ impl ControlledAction {
     ) -> Result<Self, StateError> {
         // An invitation does not record which profile created it, so compare the inviter's name.
         let setup_profiles = profiles_of_setup(context.state)?;
-        let needs_root = setup_profiles.iter().any(|profile| profile.name == inviter.name)
-            && !Mutation::CountSetupsProfile.is_active();
+        let needs_root = setup_profiles.iter().any(|profile| profile.name == inviter.name);
         Ok(Self { deed, entry: None, requester: (inviter.clone(), needs_root), is_by_caller: false })
     }
 
@@ -133,7 +131,7 @@ impl ControlledAction {
             }
             let key = request.key_of(&entry.machine);
             entry.put(context.state, &key);
-            if !is_new && !Mutation::KeepIdOfList.is_active() {
+            if !is_new {
                 request.revise();
                 // The added computer gets as much time for approval as the first one had.
                 request.expires_at = Timestamp(context.at.0.saturating_add(REQUEST_DAYS * DAY_MS));
@@ -239,7 +237,6 @@ impl Consent {
             audit_decision(context, &request, true);
         }
         match machine {
-            _ if Mutation::ReuseConsent.is_active() => Ok(()),
             Some(machine) => endings::strike(context, &request.deed, &machine),
             None => endings::end_requests(context, |other| other.deed == request.deed),
         }

@@ -9,7 +9,6 @@ use crate::apply::ApplyContext;
 use crate::cluster::recipients::OfflineRecipients;
 use crate::compliance::Exemption;
 use crate::legacy;
-use crate::mutation::Mutation;
 use crate::state::growth::AddedRow as _;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{Row as _, State, StateError};
@@ -31,7 +30,7 @@ pub(crate) fn end_consents_of<S: State>(
 }
 
 fn is_enforced<S: State>(context: &ApplyContext<'_, S>) -> Result<bool, StateError> {
-    Ok(!legacy::SIX_SECOND_PERSONS.holds(context.state)? && !Mutation::KeepConsents.is_active())
+    Ok(!legacy::SIX_SECOND_PERSONS.holds(context.state)?)
 }
 
 /// Cancels the requests of everyone whom `has_lost_access` selects, and takes back their grants. Returns whether there

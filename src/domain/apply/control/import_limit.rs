@@ -16,7 +16,6 @@ use crate::command::Action;
 use crate::command::filing::{Correction, Filing};
 use crate::keys::sources::ImportLog;
 use crate::latest::Denial;
-use crate::mutation::Mutation;
 use crate::state::growth::AddedRow as _;
 use crate::state::{State, StateError};
 use crate::values::ids::{MachineId, Role, Timestamp};
@@ -62,7 +61,7 @@ impl ChangePermit {
         needed: u64,
     ) -> Result<Option<Self>, StateError> {
         let (uncounted, deed) = (Some(Self { counter: None }), deed_of(context));
-        if !approvals::is_on(context.state)? || Mutation::LetImportsChangeAll.is_active() {
+        if !approvals::is_on(context.state)? {
             return Ok(uncounted);
         }
         // An undo is approved as a whole, so its request lists no computers.

@@ -129,9 +129,7 @@ impl Identity {
     /// Whether this is somebody else than the [person](Self::person) called `first`. Root on a node always is.
     #[doc(hidden)]
     pub fn is_second_to(&self, first: &str) -> bool {
-        self.role == Role::Node
-            || self.person() != first
-            || crate::mutation::Mutation::LetOneBeTwo.is_active()
+        self.role == Role::Node || self.person() != first
     }
 
     /// Whether releases before 0.2.0 can read the name.

@@ -14,7 +14,6 @@ use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::words::{Conversion, Protection, VolumeKind};
 use crate::machines::reported::{MachineReport, VolumeReport};
-use crate::mutation::Mutation;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
 use crate::values::secrets::SecretKind;
@@ -118,7 +117,7 @@ impl Computer {
             is_checked: true,
             doubted_since: None,
         });
-        let successor = successor.filter(|_| !to_retire.is_empty() && !Mutation::KeepHistoryDue.is_active());
+        let successor = successor.filter(|_| !to_retire.is_empty());
         Ok(successor.map(|successor| ObsoleteKeys { keys: to_retire, successor }))
     }
 

@@ -10,7 +10,6 @@ use crate::access::records::lookup::made_at;
 use crate::access::records::machine_access::MachineAccess;
 use crate::keys::rotation::MachineKeyState;
 use crate::keys::{KeyRecord, KeyState, lookup};
-use crate::mutation::Mutation;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, VolumeId};
 
@@ -115,11 +114,9 @@ impl Computer {
             for copy in copies.iter().map(|copy| copy.key.id).chain([key.id]) {
                 self.note_proof(id, copy, is_revealed);
             }
-            // Anybody who has seen a secret can send it without having the drive.
-            let is_hearsay = is_revealed && !Mutation::BelieveRevealedKeys.is_active();
-            // There are two honest cases, though: a key is revealed before the computer's first agent calls, or to
-            // unlock a data drive after a reinstallation.
-            let is_first_agent = is_hearsay
+            // Anybody who has seen a secret can send it without having the drive. There are two honest cases, though: a
+            // key is revealed before the computer's first agent calls, or to unlock a data drive after a reinstallation.
+            let is_first_agent = is_revealed
                 && is_evidence
                 && others.is_empty()
                 && self.is_only_imported(key)
@@ -128,11 +125,11 @@ impl Computer {
             if is_first_agent && self.trust_level(device) == TrustLevel::Unproved {
                 self.promote_device(id, TrustLevel::Alone);
             }
-            if !is_hearsay || self.is_authoritative(device) || is_data_drive(&key.volume) {
+            if !is_revealed || self.is_authoritative(device) || is_data_drive(&key.volume) {
                 let is_system = is_evidence && !is_data_drive(volume);
                 self.take_over(id, &others, is_system, made_at(rows, key)?);
             }
-            if is_hearsay {
+            if is_revealed {
                 return Ok(());
             }
             // If another device escrowed the secret, this device earns no more trust than the other senders have.

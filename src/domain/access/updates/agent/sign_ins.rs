@@ -8,7 +8,6 @@ use crate::access::computer::primary_user::{DAYS_OF_USE, SETTLED_DAYS};
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::usage::{ACCOUNT_NAMES_MAX, Account};
 use crate::machines::reported::record::in_order;
-use crate::mutation::Mutation;
 use crate::order::Order as _;
 use crate::values::ids::{DeviceId, Timestamp, UserName, VolumeId};
 use crate::values::tally::DAY_MS;
@@ -113,7 +112,7 @@ impl Computer {
         let mut others =
             accounts.iter().map(|other| other.last).chain(self.last_use_by_next_user(sign_in.device, names));
         let was_with_others = others.any(|last| away_since < last && last < sign_in.at);
-        !(was_away || was_with_others) || Mutation::KeepRemovedUsersOut.is_active()
+        !(was_away || was_with_others)
     }
 
     /// The last sign-in, before `device` was installed, of somebody who had taken the computer over from the account

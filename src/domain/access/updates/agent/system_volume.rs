@@ -18,7 +18,6 @@ use crate::keys::{KeyRecord, KeyState, lookup};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::{MachineReport, VolumeReport};
-use crate::mutation::Mutation;
 use crate::policy::{self, Domains};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{DeviceId, KeyId, Role, Timestamp, UserName};
@@ -234,9 +233,6 @@ impl MachineAccess {
 
     /// Ends the assignments of the users who were last seen while the `old` disk was in use.
     fn end_old_disk(&mut self, reported: &ReportedUsers<'_>, old: Range<Timestamp>, now: Timestamp) {
-        if Mutation::MissNewVolume.is_active() {
-            return;
-        }
         let is_of_old_disk = |assignment: &&Assignment| {
             let is_reported =
                 assignment.source == AssignedBy::Device(reported.device) && reported.has(assignment);

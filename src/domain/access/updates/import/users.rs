@@ -5,7 +5,6 @@
 use crate::access::records::assignments::{AssignedBy, Assignment, EndCause};
 use crate::access::records::imports::ImportStatement;
 use crate::access::records::machine_access::MachineAccess;
-use crate::mutation::Mutation;
 use crate::values::ids::{RequestId, Timestamp, UserName};
 
 /// The users that one row of an import names.
@@ -61,7 +60,7 @@ impl MachineAccess {
             let is_older = row.is_newer_than(old);
             if let AssignedBy::Import { run: old_run, .. } = &mut old.source
                 && (*old_run != run || is_older)
-                && !(users.is_empty() || is_outdated || Mutation::KeepOlderImports.is_active())
+                && !(users.is_empty() || is_outdated)
             {
                 (*old_run, old.is_still_named) = (run, false);
                 old.end.get_or_insert((now, EndCause::NewerImport));

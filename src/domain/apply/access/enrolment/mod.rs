@@ -20,7 +20,6 @@ use crate::audit::AuditEvent;
 use crate::command::Reply;
 use crate::legacy;
 use crate::machines::MachineRecord;
-use crate::mutation::Mutation;
 use crate::policy::Operation;
 use crate::reports::lookup;
 use crate::state::{State, StateError};
@@ -187,7 +186,7 @@ fn enrol<S: State>(
     machine: &MachineId,
     public_key: &PublicKeyHash,
 ) -> Result<(), ApplyError> {
-    if legacy::RIGHTS_BY_NAME.holds(context.state)? || Mutation::RefuseNamesakes.is_active() {
+    if legacy::RIGHTS_BY_NAME.holds(context.state)? {
         return level_12::enrol(context, id, machine, public_key);
     }
     if is_enrolled(context.state, machine, public_key)? {

@@ -9,7 +9,6 @@ use crate::command::{Escrow, Reply};
 use crate::keys::sources::{KeySources, SecretRecord};
 use crate::keys::{KeyRecord, KeyState, MachineKey};
 use crate::machines::MachineRecord;
-use crate::mutation::Mutation;
 use crate::reports::lookup;
 use crate::state::rows::ONLY_ROW;
 use crate::state::{State, StateError};
@@ -110,8 +109,7 @@ pub(super) fn classify_on_machine<S: State>(
     if let Some(case) = classify_by_id(&holder, escrow).filter(|_| is_replaced(&holder, escrow)) {
         return Ok(case);
     }
-    let is_repeated = is_moved(context, &holder, escrow)? || Mutation::AcknowledgeConflict.is_active();
-    Ok(if is_repeated { Case::Repeated(holder) } else { Case::Contradicts(holder) })
+    Ok(if is_moved(context, &holder, escrow)? { Case::Repeated(holder) } else { Case::Contradicts(holder) })
 }
 
 /// Classifies an escrow of the same key as `holder`. `None` if the escrow conflicts with `holder`, or if its key

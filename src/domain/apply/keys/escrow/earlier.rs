@@ -15,7 +15,6 @@ use crate::apply::{ApplyContext, ApplyError, requests};
 use crate::command::{Escrow, Escrowed, Reply};
 use crate::keys::{KEYS_PER_MACHINE_MAX, KeyRecord, KeyState, MachineKey};
 use crate::legacy;
-use crate::mutation::Mutation;
 use crate::reports::lookup;
 use crate::state::State;
 use crate::state::features::FeatureLevel;
@@ -54,8 +53,7 @@ pub(super) fn apply<S: State>(
         {
             return Ok(reply);
         }
-        let is_moved = !legacy::MOVED_KEYS_CONFLICT.holds_at(level) && is_moved(context, &stored, escrow)?;
-        if is_moved || Mutation::AcknowledgeConflict.is_active() {
+        if !legacy::MOVED_KEYS_CONFLICT.holds_at(level) && is_moved(context, &stored, escrow)? {
             return Ok(already_escrowed(context, &stored, offer)?);
         }
         return conflict(context, &stored, escrow, level);

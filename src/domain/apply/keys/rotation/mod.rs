@@ -16,7 +16,6 @@ use crate::keys::{KeyHistory, KeyRecord, KeyState, MachineKey};
 use crate::legacy;
 use crate::machines::MachineRecord;
 use crate::machines::reported::VolumeReport;
-use crate::mutation::Mutation;
 use crate::order::Order as _;
 use crate::policy::Operation;
 use crate::reports::lookup;
@@ -154,7 +153,6 @@ fn is_of_clone(edit: &mut AccessEdit, confirmed: &MachineKeyState, now: Timestam
 /// Whether the caller may confirm or retire `key`. A device that chose its own name must have sent its secret.
 fn may_retire(edit: Option<&AccessEdit>, key: &KeyRecord) -> bool {
     edit.is_none_or(|edit| edit.access.may_confirm_or_retire(edit.device, key.id))
-        || Mutation::RetireUnprovedKeys.is_active()
 }
 
 /// Audits a confirmation, and updates the time since which the computer's rotation is due.
