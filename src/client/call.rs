@@ -2,35 +2,14 @@
 
 use std::time::Duration;
 
+use strongroom_domain::access::approvals::many::PAGE_KEYS_MAX;
 use strongroom_domain::access::approvals::request::REQUESTS_MAX;
 use strongroom_domain::machines::USERS_PER_MACHINE_MAX;
 use strongroom_domain::policy::document::POLICY_MAX_BYTES;
 use strongroom_domain::reports::lookup::FIND_LIMIT_MAX;
 use strongroom_domain::values::ids::USER_PART_MAX_BYTES;
+use strongroom_domain::values::secrets::SECRET_MAX_BYTES;
 use strongroom_protocol::metadata::{REQUEST_ID_KEY, TraceId};
-use strongroom_protocol::proto::access_service_client::AccessServiceClient;
-use strongroom_protocol::proto::audit_service_client::AuditServiceClient;
-use strongroom_protocol::proto::backup_service_client::BackupServiceClient;
-use strongroom_protocol::proto::cluster_service_client::ClusterServiceClient;
-use strongroom_protocol::proto::compliance_service_client::ComplianceServiceClient;
-use strongroom_protocol::proto::correction_service_client::CorrectionServiceClient;
-use strongroom_protocol::proto::enrolment_service_client::EnrolmentServiceClient;
-use strongroom_protocol::proto::invitation_service_client::InvitationServiceClient;
-use strongroom_protocol::proto::keyring_service_client::KeyringServiceClient;
-use strongroom_protocol::proto::latest::access_service_client::AccessServiceClient as LatestAccessClient;
-use strongroom_protocol::proto::latest::correction_service_client::CorrectionServiceClient as LatestCorrectionClient;
-use strongroom_protocol::proto::latest::escrow_service_client::EscrowServiceClient;
-use strongroom_protocol::proto::latest::policy_service_client::PolicyServiceClient as LatestPolicyClient;
-use strongroom_protocol::proto::latest::{
-    CountImportRequest, CountImportResponse, ImportAccountsRequest, ImportAccountsResponse,
-    JoinSourcesRequest, JoinSourcesResponse, LiftBlockRequest, LiftBlockResponse, ListAccountsRequest,
-    ListAccountsResponse, ListRequestsRequest, ListRequestsResponse, ListUnassignedRequest,
-    ListUnassignedResponse, RequireApprovalRequest, SalvageChangesRequest, SalvageChangesResponse,
-    SalvageKeyringRequest, SalvageKeyringResponse, ShowRequestRequest, ShowRequestResponse, TwoPersonControl,
-};
-use strongroom_protocol::proto::policy_service_client::PolicyServiceClient;
-use strongroom_protocol::proto::portal_service_client::PortalServiceClient;
-use strongroom_protocol::proto::recovery_service_client::RecoveryServiceClient;
 use strongroom_protocol::proto::*;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -45,6 +24,10 @@ const FOUND_MAX_BYTES: usize =
 const KEY_MAX_BYTES: usize = 2_048;
 /// Bytes of a user name besides its two parts: the backslash, the field's tag and the length.
 const USER_FRAME_BYTES: usize = 4;
+/// Largest response to a search: as many machines as keys, and none is larger than a key with its users.
+const SEARCH_MAX_BYTES: usize = 2 * FOUND_MAX_BYTES;
+/// Largest page of revealed keys: each key has the longest secret, and its other fields.
+const PAGE_MAX_BYTES: usize = PAGE_KEYS_MAX * (SECRET_MAX_BYTES + 2_048);
 /// Largest queue: each request may replace one whole policy with another, and names the path of each setting.
 const QUEUE_MAX_BYTES: usize = REQUESTS_MAX * 4 * POLICY_MAX_BYTES;
 
@@ -83,44 +66,67 @@ pub(super) trait UnaryRequest: Sized {
     ) -> impl Future<Output = Result<Response<Self::Response>, Status>> + Send;
 }
 
-/// Implements [`UnaryRequest`] by the generated clients.
+/// A released request, whose response is read with its added fields.
+pub(super) struct WithAdditions<R>(pub R);
+
+/// An import whose machines are only compared with those of the cluster.
+pub(super) struct Compared<R>(pub R);
+
+/// A reveal that asks a second person to overrule its denial.
+pub(super) struct Escalated<R>(pub R);
+
+/// Implements [`UnaryRequest`] with the generated clients, from one line per call: `method(Request) -> Response;`.
+///
+/// The type of the request selects the method, so a message that is sent in several ways needs a wrapper, such as
+/// `Escalated<RecoverRequest>`. `, max BYTES` after the response replaces tonic's default limit on its size.
 macro_rules! unary {
-    ($($client:ident { $($method:ident($request:ident) -> $response:ident;)+ })+) => { $($(
-        impl UnaryRequest for $request {
+    ($($client:ty {
+        $($method:ident($($request:ident)::+ $(<$wrapped:ty>)?) -> $response:ty $(, max $max_bytes:expr)?;)+
+    })+) => { $($(
+        impl UnaryRequest for $($request)::+ $(<$wrapped>)? {
             type Response = $response;
 
             async fn send(channel: Channel, request: Request<Self>) -> Result<Response<$response>, Status> {
-                $client::new(channel).$method(request).await
+                $(let request: Request<$wrapped> = request.map(|wrapper| wrapper.0);)?
+                <$client>::new(channel)$(.max_decoding_message_size($max_bytes))?.$method(request).await
             }
         }
     )+)+ };
 }
 
 unary! {
-    LatestAccessClient {
-        import_accounts(ImportAccountsRequest) -> ImportAccountsResponse;
-        list_accounts(ListAccountsRequest) -> ListAccountsResponse;
-        list_unassigned(ListUnassignedRequest) -> ListUnassignedResponse;
-    }
-    AccessServiceClient {
+    access_service_client::AccessServiceClient<Channel> {
         change_machine(ChangeMachineRequest) -> MachineFacts;
         list_lapsed(ListLapsedRequest) -> ListLapsedResponse;
         release_person(ReleasePersonRequest) -> PersonFacts;
         show_machine(ShowMachineRequest) -> MachineFacts;
         show_person(ShowPersonRequest) -> PersonFacts;
     }
-    AuditServiceClient {
+    latest::access_service_client::AccessServiceClient<Channel> {
+        change_machine(latest::ChangeMachineRequest) -> latest::MachineFacts;
+        compare_machines(Compared<ImportMachinesRequest>) -> latest::ImportMachinesResponse;
+        import_accounts(latest::ImportAccountsRequest) -> latest::ImportAccountsResponse;
+        import_people(WithAdditions<ImportPeopleRequest>) -> latest::ImportPeopleResponse;
+        list_accounts(latest::ListAccountsRequest) -> latest::ListAccountsResponse;
+        list_unassigned(latest::ListUnassignedRequest) -> latest::ListUnassignedResponse;
+        show_machine(WithAdditions<ShowMachineRequest>) -> latest::MachineFacts;
+        show_person(WithAdditions<ShowPersonRequest>) -> latest::PersonFacts;
+    }
+    audit_service_client::AuditServiceClient<Channel> {
         checkpoints(CheckpointsRequest) -> CheckpointsResponse;
         forget_receiver(ForgetReceiverRequest) -> ForgottenReceiver;
     }
-    BackupServiceClient {
+    backup_service_client::BackupServiceClient<Channel> {
         thaw(ThawRequest) -> ThawResponse;
     }
-    ClusterServiceClient {
+    cluster_service_client::ClusterServiceClient<Channel> {
         rotate_keyring(RotateKeyringRequest) -> RotateKeyringResponse;
         status(StatusRequest) -> StatusResponse;
     }
-    ComplianceServiceClient {
+    latest::cluster_service_client::ClusterServiceClient<Channel> {
+        rotate_keyring(latest::RotateKeyringRequest) -> RotateKeyringResponse;
+    }
+    compliance_service_client::ComplianceServiceClient<Channel> {
         decide_exemption(DecideExemptionRequest) -> DecideExemptionResponse;
         get(GetComplianceRequest) -> GetComplianceResponse;
         list_exemptions(ListExemptionsRequest) -> ListExemptionsResponse;
@@ -130,14 +136,25 @@ unary! {
         show_key_states(ShowKeyStatesRequest) -> RotationResponse;
         show_requirements(ShowRequirementsRequest) -> MachineRequirements;
     }
-    CorrectionServiceClient {
+    latest::compliance_service_client::ComplianceServiceClient<Channel> {
+        get(WithAdditions<GetComplianceRequest>) -> latest::GetComplianceResponse;
+        put(latest::PutComplianceRequest) -> latest::PutComplianceResponse;
+        show_requirements(latest::ShowRequirementsRequest) -> latest::MachineRequirements;
+    }
+    correction_service_client::CorrectionServiceClient<Channel> {
         change_key(ChangeKeyRequest) -> MachineFacts;
         forget_person(ForgetPersonRequest) -> CorrectionStep;
         list_departures(ListDeparturesRequest) -> ListDeparturesResponse;
         list_imports(ListImportsRequest) -> ListImportsResponse;
         verify_keys(VerifyKeysRequest) -> VerifyKeysResponse;
     }
-    EnrolmentServiceClient {
+    latest::correction_service_client::CorrectionServiceClient<Channel> {
+        change_key(WithAdditions<ChangeKeyRequest>) -> latest::MachineFacts;
+        count_import(latest::CountImportRequest) -> latest::CountImportResponse;
+        join_sources(latest::JoinSourcesRequest) -> latest::JoinSourcesResponse;
+        undo_import(WithAdditions<UndoImportRequest>) -> latest::CorrectionStep;
+    }
+    enrolment_service_client::EnrolmentServiceClient<Channel> {
         create_enrolment_key(CreateEnrolmentKeyRequest) -> CreateEnrolmentKeyResponse;
         enrol(EnrolRequest) -> DeviceCertificate;
         list_devices(ListDevicesRequest) -> ListDevicesResponse;
@@ -145,14 +162,16 @@ unary! {
         list_refusals(ListRefusalsRequest) -> ListRefusalsResponse;
         revoke_enrolment(RevokeEnrolmentRequest) -> RevokeEnrolmentResponse;
     }
-    EscrowServiceClient {
+    latest::escrow_service_client::EscrowServiceClient<Channel> {
         confirm_key(ConfirmKeyRequest) -> ConfirmKeyResponse;
+        escrow(WithAdditions<EscrowRequest>) -> latest::EscrowResponse;
+        import_machines(WithAdditions<ImportMachinesRequest>) -> latest::ImportMachinesResponse;
         rotation(RotationRequest) -> RotationResponse;
         salvage(SalvageRequest) -> SalvageResponse;
-        salvage_changes(SalvageChangesRequest) -> SalvageChangesResponse;
-        salvage_keyring(SalvageKeyringRequest) -> SalvageKeyringResponse;
+        salvage_changes(latest::SalvageChangesRequest) -> latest::SalvageChangesResponse;
+        salvage_keyring(latest::SalvageKeyringRequest) -> latest::SalvageKeyringResponse;
     }
-    InvitationServiceClient {
+    invitation_service_client::InvitationServiceClient<Channel> {
         adopt_authority(AdoptAuthorityRequest) -> Directory;
         approve_invitation(ApproveInvitationRequest) -> Invitation;
         invite(InviteRequest) -> InviteResponse;
@@ -164,156 +183,38 @@ unary! {
         show_directory(DirectoryRequest) -> Directory;
         withdraw_invitation(WithdrawInvitationRequest) -> Invitation;
     }
-    KeyringServiceClient {
+    keyring_service_client::KeyringServiceClient<Channel> {
         add_recipient(AddRecipientRequest) -> RecipientList;
         list_recipients(ListRecipientsRequest) -> RecipientList;
         remove_recipients(RemoveRecipientsRequest) -> RecipientList;
     }
-    LatestCorrectionClient {
-        count_import(CountImportRequest) -> CountImportResponse;
-        join_sources(JoinSourcesRequest) -> JoinSourcesResponse;
-    }
-    LatestPolicyClient {
-        lift_block(LiftBlockRequest) -> LiftBlockResponse;
-        require_approval(RequireApprovalRequest) -> TwoPersonControl;
-        show_request(ShowRequestRequest) -> ShowRequestResponse;
-    }
-    PolicyServiceClient {
+    policy_service_client::PolicyServiceClient<Channel> {
         decide_approval(DecideApprovalRequest) -> DecideApprovalResponse;
         list_approvals(ListApprovalsRequest) -> ListApprovalsResponse;
         set_policy(SetPolicyRequest) -> SetPolicyResponse;
         show_policy(ShowPolicyRequest) -> ShowPolicyResponse;
     }
-    PortalServiceClient {
+    latest::policy_service_client::PolicyServiceClient<Channel> {
+        lift_block(latest::LiftBlockRequest) -> latest::LiftBlockResponse;
+        list_approvals(WithAdditions<ListApprovalsRequest>) -> latest::ListApprovalsResponse;
+        list_requests(latest::ListRequestsRequest) -> latest::ListRequestsResponse, max QUEUE_MAX_BYTES;
+        require_approval(latest::RequireApprovalRequest) -> latest::TwoPersonControl;
+        show_request(latest::ShowRequestRequest) -> latest::ShowRequestResponse;
+    }
+    portal_service_client::PortalServiceClient<Channel> {
         sign_in_link(SignInLinkRequest) -> SignInLinkResponse;
     }
-    RecoveryServiceClient {
+    recovery_service_client::RecoveryServiceClient<Channel> {
         custody(CustodyRequest) -> CustodyResponse;
+        find(FindRequest) -> FindResponse, max FOUND_MAX_BYTES;
+        search(SearchRequest) -> SearchResponse, max SEARCH_MAX_BYTES;
     }
-}
-
-impl UnaryRequest for latest::ChangeMachineRequest {
-    type Response = latest::MachineFacts;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        LatestAccessClient::new(channel).change_machine(request).await
-    }
-}
-
-impl UnaryRequest for latest::RotateKeyringRequest {
-    type Response = RotateKeyringResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        latest::cluster_service_client::ClusterServiceClient::new(channel).rotate_keyring(request).await
-    }
-}
-
-impl UnaryRequest for latest::PutComplianceRequest {
-    type Response = latest::PutComplianceResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        latest::compliance_service_client::ComplianceServiceClient::new(channel).put(request).await
-    }
-}
-
-impl UnaryRequest for latest::ShowRequirementsRequest {
-    type Response = latest::MachineRequirements;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        latest::compliance_service_client::ComplianceServiceClient::new(channel)
-            .show_requirements(request)
-            .await
-    }
-}
-
-/// A released request, whose response is read with its added fields.
-pub(super) struct WithAdditions<R>(pub R);
-
-/// Implements [`UnaryRequest`] for [`WithAdditions`] by the generated clients.
-macro_rules! with_additions {
-    ($($module:ident::$client:ident.$method:ident($request:ident) -> $response:ident;)+) => { $(
-        impl UnaryRequest for WithAdditions<$request> {
-            type Response = latest::$response;
-
-            async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-                latest::$module::$client::new(channel).$method(request.map(|request| request.0)).await
-            }
-        }
-    )+ };
-}
-
-with_additions! {
-    access_service_client::AccessServiceClient.import_people(ImportPeopleRequest) -> ImportPeopleResponse;
-    access_service_client::AccessServiceClient.show_machine(ShowMachineRequest) -> MachineFacts;
-    access_service_client::AccessServiceClient.show_person(ShowPersonRequest) -> PersonFacts;
-    compliance_service_client::ComplianceServiceClient.get(GetComplianceRequest) -> GetComplianceResponse;
-    correction_service_client::CorrectionServiceClient.change_key(ChangeKeyRequest) -> MachineFacts;
-    correction_service_client::CorrectionServiceClient.undo_import(UndoImportRequest) -> CorrectionStep;
-    escrow_service_client::EscrowServiceClient.escrow(EscrowRequest) -> EscrowResponse;
-    escrow_service_client::EscrowServiceClient.import_machines(ImportMachinesRequest) -> ImportMachinesResponse;
-    policy_service_client::PolicyServiceClient.list_approvals(ListApprovalsRequest) -> ListApprovalsResponse;
-    recovery_service_client::RecoveryServiceClient.recover(RecoverRequest) -> RecoverResponse;
-}
-
-/// Machines that are only compared with those of the cluster.
-pub(super) struct Compared(pub ImportMachinesRequest);
-
-impl UnaryRequest for Compared {
-    type Response = latest::ImportMachinesResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        let mut node = LatestAccessClient::new(channel);
-        node.compare_machines(request.map(|request| request.0)).await
-    }
-}
-
-/// A reveal that asks a second person to overrule its denial.
-pub(super) struct Escalated(pub RecoverRequest);
-
-impl UnaryRequest for Escalated {
-    type Response = latest::RecoverResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        let mut node = latest::recovery_service_client::RecoveryServiceClient::new(channel);
-        node.escalate(request.map(|request| request.0)).await
-    }
-}
-
-impl UnaryRequest for ListRequestsRequest {
-    type Response = ListRequestsResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        let mut node = LatestPolicyClient::new(channel).max_decoding_message_size(QUEUE_MAX_BYTES);
-        node.list_requests(request).await
-    }
-}
-
-impl UnaryRequest for FindRequest {
-    type Response = FindResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<FindResponse>, Status> {
-        RecoveryServiceClient::new(channel).max_decoding_message_size(FOUND_MAX_BYTES).find(request).await
-    }
-}
-
-impl UnaryRequest for WithAdditions<FindRequest> {
-    type Response = latest::FindResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        let node = latest::recovery_service_client::RecoveryServiceClient::new(channel);
-        node.max_decoding_message_size(FOUND_MAX_BYTES).find(request.map(|request| request.0)).await
-    }
-}
-
-impl UnaryRequest for SearchRequest {
-    type Response = SearchResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<SearchResponse>, Status> {
-        // As many machines as keys, and none is larger than a key with its users.
-        RecoveryServiceClient::new(channel)
-            .max_decoding_message_size(2 * FOUND_MAX_BYTES)
-            .search(request)
-            .await
+    latest::recovery_service_client::RecoveryServiceClient<Channel> {
+        ask_many(latest::AskManyRequest) -> latest::AskManyResponse;
+        escalate(Escalated<RecoverRequest>) -> latest::RecoverResponse;
+        find(WithAdditions<FindRequest>) -> latest::FindResponse, max FOUND_MAX_BYTES;
+        recover(WithAdditions<RecoverRequest>) -> latest::RecoverResponse;
+        reveal_many(latest::RevealManyRequest) -> latest::RevealManyResponse, max PAGE_MAX_BYTES;
     }
 }
 

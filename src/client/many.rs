@@ -2,27 +2,19 @@
 
 use std::collections::HashMap;
 
-use strongroom_domain::access::approvals::many::PAGE_KEYS_MAX;
 use strongroom_domain::values::ids::RequestId;
 use strongroom_domain::values::secret::Secret;
-use strongroom_domain::values::secrets::SECRET_MAX_BYTES;
 use strongroom_protocol::metadata::API_MESSAGE_MAX_BYTES;
-use strongroom_protocol::proto::latest::recovery_service_client::RecoveryServiceClient;
 use strongroom_protocol::proto::latest::{
     AskManyRequest, AskManyResponse, RevealManyRequest, RevealManyResponse,
 };
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
 
-use super::call::UnaryRequest;
 use super::{Client, ClientError};
 
 /// Most bytes of names in one message. The rest is for its other fields.
 const NAMES_MAX_BYTES: usize = API_MESSAGE_MAX_BYTES - 8 * 1024;
 /// Bytes of a name's tag and length.
 const NAME_FRAME_BYTES: usize = 4;
-/// Largest page: each key has the longest secret, and its other fields.
-const PAGE_MAX_BYTES: usize = PAGE_KEYS_MAX * (SECRET_MAX_BYTES + 2_048);
 
 impl Client {
     /// Asks a second person for the keys of many machines. Asking again returns the same request, granted or not.
@@ -91,25 +83,6 @@ fn parts_of<'a>(names: &'a [String], serials: &HashMap<String, String>) -> Vec<&
     }
     parts.push(&names[start..]);
     parts
-}
-
-impl UnaryRequest for AskManyRequest {
-    type Response = AskManyResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        RecoveryServiceClient::new(channel).ask_many(request).await
-    }
-}
-
-impl UnaryRequest for RevealManyRequest {
-    type Response = RevealManyResponse;
-
-    async fn send(channel: Channel, request: Request<Self>) -> Result<Response<Self::Response>, Status> {
-        RecoveryServiceClient::new(channel)
-            .max_decoding_message_size(PAGE_MAX_BYTES)
-            .reveal_many(request)
-            .await
-    }
 }
 
 #[cfg(test)]
