@@ -203,7 +203,7 @@ pub(super) fn key_table(keys: Vec<Vec<String>>) -> String {
 /// The remark about a key: its successor, or why a locked screen may not show it.
 fn succession(key: &proto::Key) -> Option<String> {
     if key.state == "disputed" {
-        return Some("in doubt: try it if the other key fails".to_owned());
+        return Some("conflicting: try it if the other key fails".to_owned());
     }
     if key.retired_at_ms.is_none() {
         let is_made_up = || key.key_id.parse().is_ok_and(KeyId::is_derived);

@@ -227,6 +227,8 @@ pub(crate) struct SourceId {
     pub(crate) left_name: Option<(MachineId, String)>,
     /// What the row calls its machine, if the cluster has found another by this id.
     pub(crate) followed_from: Option<MachineId>,
+    /// The cluster knew the device with this row's machine and key before the row was stored.
+    pub(crate) is_complete: bool,
     /// When the device was enrolled, or made its newest key in the file.
     pub(crate) seen_at: Option<Timestamp>,
     /// The users in the row, also if it may not assign them.
@@ -300,6 +302,7 @@ impl ImportRows {
             notes: self.rows.device_notes(&row.device),
             left_name,
             followed_from: None,
+            is_complete: false,
             seen_at,
             users,
             is_replaced,

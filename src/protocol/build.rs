@@ -40,9 +40,12 @@ const SECRET_MESSAGES: [&str; 8] = [
     ".strongroom.v1.SignInLinkResponse",
 ];
 
+/// The name of a field, and its serde attribute.
+type FieldFormats = &'static [(&'static str, &'static str)];
+
 /// Messages that the command line prints as JSON: the name, [`API`] or [`NO_API`], and the fields that have a format
 /// of their own. Time fields are recognised by their names, see [`time_field`].
-const PRINTED_MESSAGES: &[(&str, bool, &[(&str, &str)])] = &[
+const PRINTED_MESSAGES: &[(&str, bool, FieldFormats)] = &[
     ("AccessList", API, &[]),
     ("AccessProblem", API, &[]),
     (

@@ -305,13 +305,13 @@ test("an officer settles keys in doubt, and an auditor only sees them", async ()
   const [used, withdrawn] = [await disputed(first, key(21).secret), await disputed(second, key(22).secret)];
   await fromDevice(copy);
   const reader = await pageOf("auditor", first);
-  await says(reader, "A key is in doubt", `It came with the ID ${short(first)}`, `is stored for ${copy.machine}`);
+  await says(reader, "Conflicting key", `It came with the ID ${short(first)}`, `is stored for ${copy.machine}`);
   assert.equal(await reader.locator('form[action="/computer/access"]').count(), 0);
 
   const page = await pageOf("officer", first);
   await inspect(page, "computer-keys-in-doubt");
   await decide(page, used, "Use this key");
-  assert.equal(await page.getByRole("heading", { name: "Keys in doubt" }).count(), 0);
+  assert.equal(await page.getByRole("heading", { name: "Conflicting keys" }).count(), 0);
   assert.equal(await secretOf(first), used.secret);
   assert.equal((await verified([first]))[0].is_there, true, BROKEN);
 
@@ -319,7 +319,7 @@ test("an officer settles keys in doubt, and an auditor only sees them", async ()
   await decide(page, withdrawn, "Withdraw");
   await press(page, "Confirm");
   await says(page, "Withdrawn");
-  assert.equal(await page.getByText("in doubt").count(), 0);
+  assert.equal(await page.getByText("Conflicting").count(), 0);
   assert.deepEqual([await secretOf(second), await secretOf(withdrawn)], [second.secret, withdrawn.secret], BROKEN);
 });
 
@@ -329,8 +329,8 @@ test("the help desk is offered the device's key first, and the one in doubt afte
   const page = await signedIn(cluster, "helpdesk-advanced");
   await search(page, short(pc));
   const [own, other] = await page.locator(".found li").allInnerTexts();
-  assert.ok(own.startsWith(short(pc)) && !own.includes("in doubt"), own);
-  assert.match(other, /Key for C: in doubt/);
+  assert.ok(own.startsWith(short(pc)) && !own.includes("Conflicting"), own);
+  assert.match(other, /Conflicting key for C:/);
   await Promise.all([page.waitForEvent("load"), page.locator(".found li a").first().click()]);
   assert.equal(await page.locator("p.id").innerText(), short(pc), "the form shows the key that it will reveal");
   await search(page, short(pc));

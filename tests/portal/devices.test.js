@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
-import { act, inspect, press, says, signedIn } from "./browser.js";
+import { act, ask, hides, inspect, press, says, signedIn } from "./browser.js";
 import { BROKEN, Cluster, key, run } from "./cluster.js";
 
 const cluster = new Cluster();
@@ -123,4 +123,44 @@ test("an officer chooses between a renamed computer and the one that has its old
     [key(7).key_id],
     BROKEN,
   );
+});
+
+test("a user who is refused a reinstalled computer's key is told why, and the advised step gives it", async () => {
+  const { machine, user } = key(7);
+  await cluster.escrow(key(7));
+  await claim(7, 107);
+  const wanted = { ...key(107), machine, user };
+  const why = "does not get the key, because a new installation sent this key after they were assigned";
+  const step = "If the user is right, an officer assigns them to the computer with";
+
+  const desk = await signedIn(cluster, "helpdesk");
+  await ask(desk, wanted);
+  await hides(desk, wanted);
+  await says(desk, `${user} ${why}`, `No confirmed user. ${step} strongroom machine user add`);
+  await inspect(desk, "denied-later-installation");
+
+  const reveal = (/** @type {string} */ profile) =>
+    cluster.cli(profile, "reveal", wanted.key_id, "--reason", "Forgotten PIN", "--user", user);
+  const oneLine = (/** @type {string} */ text) => text.replace(/\s+/g, " ");
+  const refusal = oneLine((await reveal("helpdesk").catch((error) => error)).stderr);
+  assert.ok(refusal.includes(why) && refusal.includes(`hint: ${step}`), refusal);
+  assert.ok(oneLine(await reveal("helpdesk-advanced")).includes(why));
+  const body = { reason: "Forgotten PIN", user };
+  const { error } = (await cluster.call("helpdesk", `/api/v1/keys/${wanted.key_id}/reveal`, { body })).json;
+  assert.ok(error.message.includes(why) && error.hint.startsWith(step), JSON.stringify(error));
+
+  const access = () => cluster.ok("auditor", `/api/v1/machines/${machine}/access`);
+  const { people, problems } = await access();
+  const [exception] = people[0].exceptions;
+  assert.deepEqual([exception.reason, exception.cause], ["other-installation", "later-installation"]);
+  assert.deepEqual([problems.length, problems[0].kind, problems[0].key_id], [1, "no-confirmed-user", wanted.key_id]);
+  assert.ok(oneLine(await cluster.cli("auditor", "machine", "show", machine)).includes("problem: no confirmed user"));
+  const page = await signedIn(cluster, "officer");
+  await page.goto(`/computer?name=${machine}`);
+  await says(page, "because a new installation sent this key", `No confirmed user. ${step}`);
+  await inspect(page, "machine-later-installation");
+
+  await cluster.cli("officer", "machine", "user", "add", machine, user);
+  assert.ok((await reveal("helpdesk")).includes(wanted.secret));
+  assert.deepEqual((await access()).problems, []);
 });

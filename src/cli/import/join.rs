@@ -106,6 +106,7 @@ impl ImportRun {
         }
         self.state().shares_numbers |= answer.is_shared;
         let Some(source) = &mut label.source else { return };
+        source.is_complete = answer.is_complete && source.left_name.is_none();
         if source.left_name.is_some() || !answer.machine.is_empty() {
             // The row does not go to the machine that it names, so it neither makes nor confirms a rename.
             written.notes.rename = Renaming::Never;
@@ -138,7 +139,8 @@ pub(super) struct DeviceLinks {
 impl DeviceLinks {
     /// The line of `record` stays unanswered until the links are sent, so that a resumed import comes to it again.
     pub(super) fn add(&mut self, run: &ImportRun, record: &(RecordLabel, (impl Record, Label))) {
-        let (Some(mut row), Some(source)) = (source_row(record), &record.0.source) else { return };
+        let source = record.0.source.as_ref().filter(|source| !source.is_complete);
+        let (Some(mut row), Some(source)) = (source_row(record), source) else { return };
         if let Some((name, domain)) = &source.left_name {
             (row.machine, row.domain, row.is_apart) = (name.to_string(), domain.clone(), true);
             // An earlier file without serial numbers may have stored the key under the name.

@@ -30,7 +30,7 @@ impl<R: Clone + Send + 'static> Caching<R> {
         Some(Self { keep: |row| Box::new(row.clone()), recall: |kept| kept.downcast_ref().cloned() });
 }
 
-/// Rows or a state that reads each row at most once, until that row is written.
+/// Rows or a state that reads and decodes each row at most once.
 pub struct Cached<S> {
     /// A reference to the rows or the state.
     inner: S,
@@ -70,10 +70,13 @@ impl<S> Cached<S> {
         find(self.entries.borrow().tables.get(&table)?)
     }
 
-    fn forget(&mut self, table: Table, key: &[u8]) {
-        if let Some(entries) = self.entries.get_mut().tables.get_mut(&table) {
-            entries.rows.remove(key);
-            entries.ranges.clear();
+    /// Notes that the row under `key` is now `row`. A row that nobody has read, such as a new audit record, is not kept.
+    fn replace<R: Row>(&mut self, key: &[u8], row: Option<&R>) {
+        let Some(entries) = self.entries.get_mut().tables.get_mut(&R::TABLE) else { return };
+        entries.ranges.clear();
+        match (entries.rows.get_mut(key), R::CACHING) {
+            (Some(entry), Some(Caching { keep, .. })) => *entry = row.map(keep),
+            _ => drop(entries.rows.remove(key)),
         }
     }
 }
@@ -119,17 +122,17 @@ impl<S: Deref<Target: Rows>> Rows for Cached<S> {
 
 impl<S: DerefMut<Target: State>> State for Cached<S> {
     fn put<R: Row>(&mut self, row: &R) {
-        self.forget(R::TABLE, &row.key());
+        self.replace(&row.key(), Some(row));
         self.inner.put(row);
     }
 
     fn put_new<R: Row>(&mut self, row: &R) {
-        self.forget(R::TABLE, &row.key());
+        self.replace(&row.key(), Some(row));
         self.inner.put_new(row);
     }
 
     fn delete<R: Row>(&mut self, key: &[u8]) {
-        self.forget(R::TABLE, key);
+        self.replace::<R>(key, None);
         self.inner.delete::<R>(key);
     }
 }
@@ -148,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_decoded_once_until_it_is_written() {
+    fn a_row_is_decoded_once_and_follows_writes() {
         let mut state = Memory::new();
         state.put(&machine("PC-1", 1));
         let mut cached = Cached::new(&mut state);

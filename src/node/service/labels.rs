@@ -13,6 +13,7 @@ use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::growth::AddedRow as _;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, RequestId, Role};
+use strongroom_store::view::View;
 
 use super::authz::{Caller, current_import};
 use super::{Service, ServiceError, now};
@@ -36,7 +37,12 @@ impl Service {
             left_out = self.commit_and_wait(&command).await?.denial.or(left_out);
         }
         if !news.is_empty() {
-            (machines, _) = self.place(caller, labels).await?;
+            let caller = caller.clone();
+            let place_again = move |view: &View| {
+                let view = &Cached::new(view);
+                labels.into_iter().map(|label| Ok(locate(view, &caller, label)?.1)).collect()
+            };
+            machines = self.read_state(place_again).await?;
         }
         Ok((machines, left_out))
     }
@@ -61,13 +67,10 @@ impl Service {
         let read = self.read_state(move |view| {
             let view = &Cached::new(view);
             let (mut machines, mut news) = (Vec::new(), Vec::new());
-            for mut label in labels {
-                if caller.identity.role == Role::Importer {
-                    label = label.with_lost_zeros(view)?;
-                }
-                let (machine, is_news) = place_one(view, (&caller, import), &label)?;
+            for label in labels {
+                let (label, machine) = locate(view, &caller, label)?;
+                news.extend(is_news(view, (&caller, import), &label, &machine)?.then_some(label));
                 machines.push(machine);
-                news.extend(is_news.then_some(label));
             }
             // The keys of one machine follow each other in an export.
             news.dedup();
@@ -77,25 +80,32 @@ impl Service {
     }
 }
 
-fn place_one<R: Rows>(
+/// The label as it is stored, and the machine that it means.
+fn locate<R: Rows>(
+    rows: &R,
+    caller: &Caller,
+    label: MachineLabel,
+) -> Result<(MachineLabel, MachineId), StateError> {
+    let is_importer = caller.identity.role == Role::Importer;
+    let label = if is_importer { label.with_lost_zeros(rows)? } else { label };
+    let machine = if is_importer && caller.source.device().is_none() {
+        label.place(rows)?
+    } else {
+        resolve(rows, &label.machine, domain_by(&caller.identity, &label.domain))?
+    };
+    Ok((label, machine.id()))
+}
+
+/// Whether `label` would change the machine `id`.
+fn is_news<R: Rows>(
     rows: &R,
     (caller, import): (&Caller, RequestId),
     label: &MachineLabel,
-) -> Result<(MachineId, bool), StateError> {
-    let device = caller.source.device();
-    let id = match caller.identity.role {
-        Role::Importer if device.is_none() => label.place(rows)?,
-        _ => resolve(rows, &label.machine, domain_by(&caller.identity, &label.domain))?,
-    };
-    let id = id.id();
-    let is_news = match lookup::machine(rows, &id)? {
-        Some(machine) => {
-            let rights = Computer::read(rows, &machine, now())?;
-            rights.is_new_label(device, label)
-                || (caller.identity.role == Role::Importer && rights.is_new_to_guess(import, label))
-                || (!label.unit.is_empty() && unit_awaits_undo(rows, &id)?)
-        }
-        None => true,
-    };
-    Ok((id, is_news))
+    id: &MachineId,
+) -> Result<bool, StateError> {
+    let Some(machine) = lookup::machine(rows, id)? else { return Ok(true) };
+    let computer = Computer::read(rows, &machine, now())?;
+    Ok(computer.is_new_label(caller.source.device(), label)
+        || (caller.identity.role == Role::Importer && computer.is_new_to_guess(import, label))
+        || (!label.unit.is_empty() && unit_awaits_undo(rows, id)?))
 }

@@ -46,6 +46,7 @@ impl Service {
                 joined.machine = plan.machine.map(String::from).unwrap_or_default();
                 joined.has_owner = plan.has_owner;
                 joined.is_rename = plan.is_rename;
+                joined.is_complete = plan.is_complete;
                 joined.is_shared = plan.is_shared;
                 joined.is_stale = plan.is_stale;
                 news.extend(plan.news.filter(|link| !news.contains(link)));

@@ -37,6 +37,8 @@ pub struct LinkPlan {
     pub is_rename: bool,
     /// Another computer has the same Fleet or Jamf number.
     pub is_shared: bool,
+    /// The computer has the source's ID and the row's key already. So storing the row adds nothing to this plan.
+    pub is_complete: bool,
 }
 
 /// The stored rows of a computer that the row may belong to. They are empty if the computer is new.
@@ -102,6 +104,9 @@ impl SourceLink {
             && key_holder.is_some()
             && self.stored_key(rows)?.is_some_and(|key| key.state.is_disputed_or_withdrawn());
 
+        let is_linked =
+            source_holder == Some(named_id) && (self.key.is_none() || key_holder.as_ref() == Some(named_id));
+
         // `None` stands for the computer with the row's name.
         let machine = if self.lacks_machine() && is_shared {
             Some(MachineId::none())
@@ -140,6 +145,7 @@ impl SourceLink {
                 || self.listing(row).is_some_and(|listing| target.listings().has_successor(&listing)),
             has_owner,
             is_shared,
+            is_complete: is_linked && machine.is_none() && !self.is_apart,
             machine: machine.filter(|machine| !machine.has_host_of(&self.label.machine)),
         })
     }

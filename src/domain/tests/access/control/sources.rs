@@ -507,3 +507,18 @@ fn an_import_counts_the_changes_that_were_foreseen() {
         [expected; 2]
     );
 }
+
+#[test]
+fn a_row_is_asked_about_again_only_until_its_machine_has_the_id_and_the_key() {
+    let mut fleet = Fleet::new();
+    let is_complete = |fleet: &Fleet, machine: &str, key: Option<u128>| {
+        fleet
+            .plan(fleet.next_import(), SourceLink { key: key.map(key_id), ..link(DEVICE, machine) })
+            .is_complete
+    };
+    assert!(!is_complete(&fleet, "PC-1", None) && !is_complete(&fleet, "PC-1", Some(1)));
+    fleet.import_key(DEVICE, "PC-1", 1);
+    assert!(is_complete(&fleet, "PC-1", None) && is_complete(&fleet, "PC-1", Some(1)));
+    assert!(!is_complete(&fleet, "PC-1", Some(2)), "a new key");
+    assert!(!is_complete(&fleet, "PC-2", None), "a new name");
+}
