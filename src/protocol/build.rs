@@ -47,7 +47,7 @@ type FieldFormats = &'static [(&'static str, &'static str)];
 /// of their own. Time fields are recognised by their names, see [`time_field`].
 const PRINTED_MESSAGES: &[(&str, bool, FieldFormats)] = &[
     ("AccessList", API, &[]),
-    ("AccessProblem", API, &[]),
+    ("AccessProblem", API, &[("key_id", TEXT_OR_NULL)]),
     (
         "AgentFacts",
         API,

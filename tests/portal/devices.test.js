@@ -153,14 +153,36 @@ test("a user who is refused a reinstalled computer's key is told why, and the ad
   const { people, problems } = await access();
   const [exception] = people[0].exceptions;
   assert.deepEqual([exception.reason, exception.cause], ["other-installation", "later-installation"]);
-  assert.deepEqual([problems.length, problems[0].kind, problems[0].key_id], [1, "no-confirmed-user", wanted.key_id]);
-  assert.ok(oneLine(await cluster.cli("auditor", "machine", "show", machine)).includes("problem: no confirmed user"));
+  // The imported key still has its user, so the only open problem is the device.
+  const kinds = (/** @type {{kind: string}[]} */ listed) => listed.map(({ kind }) => kind);
+  assert.deepEqual(kinds(problems), ["unverified-device"]);
   const page = await signedIn(cluster, "officer");
   await page.goto(`/computer?name=${machine}`);
-  await says(page, "because a new installation sent this key", `No confirmed user. ${step}`);
+  await says(page, "because a new installation sent this key", "Unverified device. An officer checks");
   await inspect(page, "machine-later-installation");
+
+  await accept(machine);
+  assert.deepEqual(kinds((await access()).problems), ["no-confirmed-user"]);
+  assert.ok(oneLine(await cluster.cli("auditor", "machine", "show", machine)).includes("problem: no confirmed user"));
+  await page.reload();
+  await says(page, `No confirmed user. ${step}`);
 
   await cluster.cli("officer", "machine", "user", "add", machine, user);
   assert.ok((await reveal("helpdesk")).includes(wanted.secret));
   assert.deepEqual((await access()).problems, []);
+});
+
+test("a rejected stranger leaves no problem behind, and a second secret for a key ID is one", async () => {
+  const { machine } = key(8);
+  const problems = async () => (await cluster.ok("auditor", `/api/v1/machines/${machine}/access`)).problems;
+  await cluster.escrow(key(8));
+  await claim(8, 108);
+  await cluster.cli("officer", "machine", "device", "reject", machine);
+  assert.deepEqual(await problems(), []);
+
+  await cluster.call("importer", "/api/v1/keys", { body: { ...key(8), secret: key(110).secret } });
+  const [{ kind }, ...others] = await problems();
+  assert.deepEqual([kind, others], ["conflicting-key", []]);
+  const shown = await cluster.cli("auditor", "machine", "show", machine);
+  assert.equal(shown.match(/problem: conflicting key/g)?.length, 1, shown);
 });

@@ -1,6 +1,6 @@
 //! A machine, in words and tables.
 
-use strongroom_domain::latest::Problem;
+use strongroom_domain::latest::Cause;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::latest::{
     AssignmentFacts, Departure, DeviceFacts, KeyFacts, MachineFacts, UserFacts,
@@ -36,12 +36,14 @@ fn text(machine: &MachineFacts) -> String {
     if !machine.people.is_empty() {
         parts.push(machine.people.iter().flat_map(sentences).collect::<Vec<_>>().join("\n"));
     }
-    let device_advice = device_advice(machine);
-    // The advice about a device has its ID, so it replaces the general step.
-    let problems = machine
-        .problems
-        .iter()
-        .filter(|problem| device_advice.is_none() || problem.kind != Problem::UnverifiedDevice.code());
+    // The advice below has the IDs of a device or a disputed key, so it replaces the general step.
+    let (device_advice, has_disputed_key) =
+        (device_advice(machine), machine.keys.iter().any(|key| key.state == "disputed"));
+    let problems = machine.problems.iter().filter(|problem| match Cause::from_code(&problem.cause) {
+        Some(Cause::ConflictingKey) => !has_disputed_key,
+        Some(Cause::UnverifiedDevice) => device_advice.is_none(),
+        _ => true,
+    });
     parts.extend(problems.map(|problem| {
         wrapped(
             "problem: ",

@@ -330,7 +330,7 @@ impl<'a, S: State> ApplyContext<'a, S> {
         &self.command.by
     }
 
-    /// Refuses a caller whose role does not allow `operation`. The refusal reads "role <role> <verdict>", for example
+    /// Refuses a caller whose role does not allow `operation`. The refusal reads `role <role> <verdict>`, for example
     /// "role agent may not import people".
     fn check_role(&self, operation: Operation, verdict: &str) -> Result<(), Refusal> {
         let role = self.by().role;

@@ -259,7 +259,7 @@ pub struct PolicyRecord {
     pub set_by: Identity,
 }
 
-/// It is not cached, so that it does not displace the [parsed policy](in_force).
+/// It is not cached, so that it does not displace the parsed policy.
 impl Row for PolicyRecord {
     const TABLE: Table = Table::Policy;
 

@@ -180,7 +180,7 @@ pub enum Change {
     CompliancePolicySet { policy: String },
     /// A computer existed and had these users. This precedes the other changes that need the computer's record.
     MachinePast(Box<MachinePast>),
-    /// A rename or a release freed the ID `from` for another computer. See [`freed_name`]. The `keys` are some of the
+    /// A rename or a release freed the ID `from` for another computer. See [`renames`]. The `keys` are some of the
     /// computer's keys, and identify its record if a repeated import has recreated it.
     MachineRenamed { from: MachineId, to: MachineId, is_taken: bool, keys: Vec<KeyId> },
     /// A name of a disabled person was released or erased. The time of the change is when the account was marked as

@@ -131,7 +131,19 @@ fn a_layer_of_access_imports_only_those_below_it() {
     check_layers("src/domain/access", "crate::access::");
 }
 
-/// Several layers add methods to `Computer` and its rows, and a call of a method needs no import.
+/// The types to which several layers add methods.
+const SHARED_TYPES: [&str; 8] = [
+    "Computer",
+    "ComputerFacts",
+    "MachineAccess",
+    "Usage",
+    "KeyPast",
+    "ImportStatement",
+    "MachineLabel",
+    "Stated<Listing>",
+];
+
+/// A call of a method needs no import, so the test above does not see it.
 #[test]
 fn a_layer_of_access_calls_no_method_of_a_layer_above_it() {
     let layers = layers(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/domain/access"));
@@ -140,7 +152,7 @@ fn a_layer_of_access_calls_no_method_of_a_layer_above_it() {
         let (above, own_or_below) = (code[..level].concat(), code[level..].concat());
         let blocks = above
             .split("\nimpl ")
-            .filter(|block| block.starts_with("Computer {") || block.starts_with("MachineAccess {"));
+            .filter(|block| SHARED_TYPES.iter().any(|name| block.starts_with(&format!("{name} {{"))));
         let methods_above =
             blocks.filter_map(|block| block.split("\n}").next()).flat_map(|block| names_after(block, "fn "));
         let allowed = names_after(&own_or_below, "fn ");

@@ -38,7 +38,8 @@ pub(super) const RULES: &[Rule] = &[
     conflicting_key,
     level_12::key_not_verified,
     locked_drive,
-    // Is the key from the installation that the assignment is for?
+    // Is the key from the installation that the assignment is for? A key passes these rules if the person's own device has sent it,
+    // or if an officer assigned the person after its device had checked in.
     other_installation,
     later_installation,
     rare::two_computers,
@@ -117,6 +118,7 @@ fn rotated_before_assignment(case: &Case<'_>) -> Option<Cause> {
 /// Ada's disk was taken out of the PC, so the agent no longer reports its key. Ben gets the PC afterwards, and does not get that key.
 ///
 /// Such a key is called *closed*. An import also closes a key if it lists that key with Ada, and a newer key of the drive with Ben.
+/// An export that lists Ben with both keys is left to `wiped_disk`.
 fn left_before_assignment(case: &Case<'_>) -> Option<Cause> {
     let Case { computer, key, .. } = case;
     let has_left = computer.closed_at(key.record.id).is_some_and(|at| at <= case.tenure.held_since);
@@ -137,7 +139,7 @@ fn conflicting_key(case: &Case<'_>) -> Option<Cause> {
 /// Ada's data drive stayed in the PC when Ben got it, and has been locked ever since. Ben does not get its key.
 fn locked_drive(case: &Case<'_>) -> Option<Cause> {
     let Case { computer, assignment, key, .. } = case;
-    // The rule before has settled who gets a disputed key.
+    // `conflicting_key` has settled who gets a disputed key.
     if key.record.state == KeyState::Disputed {
         return None;
     }

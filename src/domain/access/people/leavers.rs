@@ -209,7 +209,7 @@ fn domain_of(sid: &UserName) -> Option<String> {
     Some(sid.to_string().rsplit_once('-')?.0.to_owned())
 }
 
-/// Like [`has_ended`], assuming further disabled accounts in `disabled_domains`. `None` is an unknown domain, for which
+/// Like [`is_staff_disabled`], assuming further disabled accounts in `disabled_domains`. `None` is an unknown domain, for which
 /// no enabled account makes an exception.
 fn has_ended_with<R: Rows>(
     rows: &R,

@@ -17,7 +17,7 @@
 pub mod accounts;
 #[doc(hidden)]
 pub mod leavers;
-mod renames;
+pub(crate) mod renames;
 
 use serde::{Deserialize, Serialize};
 

@@ -254,7 +254,7 @@ pub(crate) fn require_approval<S: State>(
         .map_or(Ok(()), |consent| Ok(consent.use_up(context)?))
 }
 
-/// Like [`guard`], for a command that may span several log entries. The caller consumes the approval after the last
+/// Like [`require_approval`], for a command that may span several log entries. The caller consumes the approval after the last
 /// step.
 pub(crate) fn require_unconsumed_approval<S: State>(
     context: &mut ApplyContext<'_, S>,

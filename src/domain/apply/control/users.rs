@@ -1,4 +1,4 @@
-//! The changes that imports make to the users of computers. All are audited, and some need a [permit](Leave).
+//! The changes that imports make to the users of computers. All are audited, and some need a [permit](ChangePermit).
 
 use std::collections::BTreeSet;
 

@@ -4,6 +4,7 @@ mod accounts;
 pub(super) mod facts;
 mod known;
 mod namesakes;
+mod problems;
 mod reasons;
 mod unassigned;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use strongroom_domain::access::people::UserNames;
 use strongroom_domain::keys::rotation::{MachineKeyState, recent_keys_of};
-use strongroom_domain::latest::{Cause, ComputerFacts, Problem, is_data_drive};
+use strongroom_domain::latest::{Cause, ComputerFacts, is_data_drive};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Domains;
 use strongroom_domain::reports::lookup;
@@ -13,7 +13,8 @@ use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
 use strongroom_protocol::proto::latest::{AccessProblem, KeyAnswer, UserFacts};
 
-use crate::key_cause::{self, Step};
+use super::problems;
+use crate::key_cause;
 
 /// Most people in the facts of a machine: the users of a shared computer, and some former ones.
 const PEOPLE_MAX: usize = 320;
@@ -27,8 +28,8 @@ pub(super) struct Assignee<'a> {
     pub other_names: Vec<&'a UserName>,
 }
 
-/// The cause for one key.
-type Answer<'k> = (&'k MachineKeyState, Cause);
+/// The answer for one key.
+pub(super) type Answer<'k> = (&'k MachineKeyState, Cause);
 
 impl<'a> Assignee<'a> {
     /// Each person once: the current users first, and then those who were seen last.
@@ -81,7 +82,7 @@ pub(super) fn facts<R: Rows>(
     people: &[Assignee<'_>],
     keys: &[MachineKeyState],
 ) -> Result<(Vec<UserFacts>, Vec<AccessProblem>), StateError> {
-    let keys = keys_to_explain(computer, keys);
+    let explained = keys_to_explain(computer, keys);
     let message = |(known, cause): Answer<'_>| KeyAnswer {
         key_id: known.key.id.to_string(),
         volume: known.key.volume.to_string(),
@@ -92,7 +93,7 @@ pub(super) fn facts<R: Rows>(
     };
     let (mut facts, mut all_answers) = (Vec::new(), Vec::new());
     for person in people.iter().take(PEOPLE_MAX) {
-        let answers = person.answers(rows, (computer, domains), &keys)?;
+        let answers = person.answers(rows, (computer, domains), &explained)?;
         all_answers.extend(answers.iter().copied());
         let main = main_answer(&answers);
         let gets_key = main.is_some_and(|(_, cause)| cause.gives_key());
@@ -104,50 +105,7 @@ pub(super) fn facts<R: Rows>(
             exceptions: exceptions.take(EXCEPTIONS_MAX).map(message).collect(),
         });
     }
-    Ok((facts, problems(computer, &keys, &all_answers)))
-}
-
-/// One problem for each step that an officer should take. `answers` are those of all people for `keys`.
-fn problems(
-    computer: &ComputerFacts,
-    keys: &[&MachineKeyState],
-    answers: &[Answer<'_>],
-) -> Vec<AccessProblem> {
-    let mut problems: Vec<AccessProblem> = Vec::new();
-    // A retired or lost computer is meant to have no user.
-    if computer.life.retirement().is_some() || computer.life.loss.is_some() {
-        return problems;
-    }
-    for key in keys {
-        let causes = Vec::from_iter(
-            answers.iter().filter(|(other, _)| other.key.id == key.key.id).map(|(_, cause)| *cause),
-        );
-        // A former user is no problem while somebody else gets the key. Neither is the key of an earlier installation or a locked drive.
-        let has_user = answers.iter().any(|(other, cause)| {
-            cause.gives_key()
-                && is_data_drive(&other.key.volume) == is_data_drive(&key.key.volume)
-                && other.key.position >= key.key.position
-        });
-        let is_open = |cause: &Cause| {
-            cause.problem().is_some_and(|problem| problem != Problem::NoConfirmedUser || !has_user)
-        };
-        let mut open = Vec::from_iter(causes.iter().copied().filter(is_open));
-        if open.is_empty() && !has_user && causes.iter().all(|cause| cause.reason().is_decided()) {
-            open.push(Cause::NoAssignment);
-        }
-        for cause in open {
-            let (Some(problem), Some(step)) = (cause.problem(), Step::after(cause).map(Step::sentence))
-            else {
-                continue;
-            };
-            if problems.iter().all(|known| known.next_step != step) {
-                let (kind, cause, key_id) =
-                    (problem.code().to_owned(), cause.code().to_owned(), key.key.id.to_string());
-                problems.push(AccessProblem { kind, cause, key_id, next_step: step });
-            }
-        }
-    }
-    problems
+    Ok((facts, problems::of(rows, computer, keys, &all_answers)?))
 }
 
 /// Why `user` does or does not get the current key of a machine; `None` if it has no key of a fixed drive.

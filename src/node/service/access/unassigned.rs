@@ -1,8 +1,7 @@
 //! The computers in use whose current key goes to nobody. Their users will be refused until an officer assigns them.
 
-use strongroom_domain::keys::lookup::origin;
 use strongroom_domain::keys::rotation::keys_of;
-use strongroom_domain::latest::{Cause, ComputerFacts, Problem, is_data_drive};
+use strongroom_domain::latest::{Cause, ComputerFacts, Problem};
 use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
@@ -11,6 +10,7 @@ use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::latest::{ListUnassignedRequest, ListUnassignedResponse, UnassignedMachine};
 
 use super::facts::PAGE_MACHINES;
+use super::problems::key_that_needs_a_user;
 use super::reasons::Assignee;
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError, now};
@@ -45,21 +45,8 @@ fn unassigned<R: Rows>(
     at: Timestamp,
 ) -> Result<Option<UnassignedMachine>, StateError> {
     let computer = ComputerFacts::read(rows, machine, at)?;
-    if computer.life.retirement().is_some() || computer.life.loss.is_some() {
-        return Ok(None);
-    }
-    let (keys, mut ranked) = (keys_of(rows, machine)?, Vec::new());
-    for known in computer
-        .current_keys(&keys)
-        .filter(|own| !own.key.volume.is_removable() && !own.key.volume.is_of_removable_type())
-    {
-        let key = &known.key;
-        let is_of_system = !is_data_drive(&key.volume) && !key.volume.is_of_data_type();
-        let made_at = origin(rows, key.id)?.map_or(key.escrowed_at, |origin| origin.made_at);
-        // The key of an unproved device may be a stranger's.
-        ranked.push(((is_of_system, !computer.withheld.contains(&key.id), made_at), known));
-    }
-    let Some((_, current)) = ranked.into_iter().max_by_key(|(rank, _)| *rank) else { return Ok(None) };
+    let keys = keys_of(rows, machine)?;
+    let Some(current) = key_that_needs_a_user(rows, &computer, &keys)? else { return Ok(None) };
     if !computer.holders(rows, current)?.is_empty() {
         return Ok(None);
     }

@@ -18,7 +18,7 @@ use strongroom_protocol::metadata::{
     RETRY_AFTER_KEY,
 };
 
-use crate::key_cause::{self, Step};
+use crate::key_cause;
 
 /// Why an operation failed. Callers decide by its kind and details; the message is only for people.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -106,9 +106,9 @@ impl ServiceError {
         self
     }
 
-    /// Names the exact cause for which a named user was refused a key, and makes its next step the hint.
+    /// Names the exact cause for which a named user was refused a key.
     pub(crate) fn with_key_cause(mut self, cause: Cause) -> Self {
-        (self.0.key_cause, self.0.hint) = (Some(cause), Step::after(cause).map(Step::sentence));
+        self.0.key_cause = Some(cause);
         self
     }
 

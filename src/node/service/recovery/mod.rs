@@ -13,8 +13,8 @@ use strongroom_domain::audit::journal::{DegradedAsk, JournalEntry, JournalEvent}
 use strongroom_domain::command::{Action, ApprovalAsked, Reply, Reveal};
 use strongroom_domain::keys::KeyRecord;
 use strongroom_domain::keys::sources::KeySources;
+use strongroom_domain::latest::Reason;
 use strongroom_domain::latest::{AddedAction, Command, Denial};
-use strongroom_domain::latest::{Cause, Reason};
 use strongroom_domain::policy::document::WithoutQuorum;
 use strongroom_domain::policy::{Operation, must_name_user};
 use strongroom_domain::reports::lookup::{self, FoundKeys, Query};
@@ -35,8 +35,9 @@ use super::authz::Caller;
 use super::disclosure::AllowedReveal;
 use super::error::{self, unexpected};
 use super::{ErrorKind, Service, ServiceError, now, wire};
+use crate::approval_cause::unlocks_lost_machine;
 use crate::approval_cause::{ApprovalCause, is_lost};
-use crate::key_cause;
+use crate::key_cause::{self, Step};
 use crate::metrics::RevealOutcome;
 use crate::raft::maintenance::degraded_reveals::DegradedOutcome;
 use crate::raft::{Committed, Consensus, NodeError};
@@ -80,18 +81,22 @@ impl Service {
         let answer = self.unless_removed(self.reveal(caller, request, hop)).await;
         self.node.options().metrics.reveals.count(outcome(&answer));
         answer.map_err(|error| {
-            match named.and_then(|(key, user)| self.cause_of_refusal(&error, key, &user)) {
-                Some(cause) => error.with_key_cause(cause),
-                None => error,
-            }
+            named.and_then(|(key, user)| self.explained(&error, key, &user)).unwrap_or(error)
         })
     }
 
-    /// The exact cause of a refusal that has told the help desk a reason. Other refusals must say no more than they do.
-    fn cause_of_refusal(&self, error: &ServiceError, key: KeyId, user: &UserName) -> Option<Cause> {
-        let reason = Reason::in_refusal(error.message())
-            .filter(|_| error.denial_cause() == Some(DenialCause::User))?;
-        key_cause::behind(&self.node.view().ok()?, reason, key, user)
+    /// A refusal that has told the help desk a reason, with its exact cause and the next step. Other refusals must say no more than they do.
+    fn explained(&self, refusal: &ServiceError, key: KeyId, user: &UserName) -> Option<ServiceError> {
+        let reason = Reason::in_refusal(refusal.message())
+            .filter(|_| refusal.denial_cause() == Some(DenialCause::User))?;
+        let view = self.node.view().ok()?;
+        let cause = key_cause::behind(&view, reason, key, user)?;
+        let refusal = refusal.clone().with_key_cause(cause);
+        // The caller of a lost computer may be its thief, so nothing advises giving them access.
+        Some(match Step::after(cause).filter(|_| !unlocks_lost_machine(&view, key)) {
+            Some(step) => refusal.with_hint(&step.sentence()),
+            None => refusal,
+        })
     }
 
     /// Proves that every member holds a key.

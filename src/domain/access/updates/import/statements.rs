@@ -15,7 +15,7 @@ use crate::values::ids::{RequestId, Timestamp};
 const STATEMENTS_MAX: usize = 32;
 
 impl ImportStatement {
-    fn row<'a>(&'a self, earlier: Option<&'a [Self]>) -> ImportedUsers<'a> {
+    fn as_row<'a>(&'a self, earlier: Option<&'a [Self]>) -> ImportedUsers<'a> {
         let Self { import: run, made_at, has_new_key, .. } = *self;
         ImportedUsers { users: &self.users, run, made_at, has_new_key, earlier }
     }
@@ -51,7 +51,7 @@ impl Computer {
         if !replays {
             let statements = std::mem::take(&mut self.imports);
             let earlier = (!self.is_level_12).then(|| in_effect(&statements));
-            self.apply_import_row(new.row(earlier), new.at);
+            self.apply_import_row(new.as_row(earlier), new.at);
             self.imports = statements;
         }
         if !is_known {
@@ -114,7 +114,7 @@ impl Computer {
         let statements = in_effect(&self.imports);
         for (place, statement) in statements.iter().enumerate() {
             let earlier = (!self.is_level_12).then(|| &statements[..place]);
-            replayed.apply_import_row(statement.row(earlier), statement.at);
+            replayed.apply_import_row(statement.as_row(earlier), statement.at);
             replayed.imports.extend(earlier.map(|_| statement.clone()));
             inspect(&replayed);
         }

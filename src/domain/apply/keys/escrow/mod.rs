@@ -1,4 +1,4 @@
-//! Stores a recovery key. [`classify`] compares the escrow with the stored keys and writes nothing. [`execute`] then
+//! Stores a recovery key. `classify` compares the escrow with the stored keys and writes nothing. `execute` then
 //! makes the changes.
 //!
 //! No secret is overwritten or turned away. A repeated escrow is answered from the stored key. An escrow that conflicts

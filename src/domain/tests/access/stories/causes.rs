@@ -15,7 +15,7 @@ impl Fleet {
         match cause.problem() {
             None => return,
             Some(Problem::NoConfirmedUser) => self.change(PC, MachineChange::AddUser(user(name))),
-            Some(Problem::ConflictingKey) => _ = self.correct(Correction::RestoreKey { key_id: key_id(key) }),
+            Some(Problem::ConflictingKey) => self.correct(Correction::RestoreKey { key_id: key_id(key) }),
             Some(Problem::UnverifiedDevice) => {
                 let devices = self.access(PC).devices;
                 let sender = devices.iter().find(|device| device.proved.contains(&key_id(key))).unwrap();

@@ -1,0 +1,84 @@
+//! The problems of a computer that an officer should resolve. There are three [kinds](Problem).
+
+use strongroom_domain::access::records::devices::TrustLevel;
+use strongroom_domain::keys::KeyState;
+use strongroom_domain::keys::lookup::origin;
+use strongroom_domain::keys::rotation::MachineKeyState;
+use strongroom_domain::latest::{Cause, Computer, Problem, is_data_drive};
+use strongroom_domain::state::{Rows, StateError};
+use strongroom_domain::values::ids::KeyId;
+use strongroom_protocol::proto::latest::AccessProblem;
+
+use super::reasons::Answer;
+use crate::key_cause::Step;
+
+/// One problem for each step that an officer should take. `answers` are those of all people of `computer` for its current `keys`, with
+/// the current users first.
+pub(super) fn of<R: Rows>(
+    rows: &R,
+    computer: &Computer,
+    keys: &[MachineKeyState],
+    answers: &[Answer<'_>],
+) -> Result<Vec<AccessProblem>, StateError> {
+    let disputed = keys.iter().filter(|known| known.key.state == KeyState::Disputed);
+    let mut found: Vec<(Cause, Option<KeyId>)> =
+        disputed.map(|known| (Cause::ConflictingKey, Some(known.key.id))).collect();
+    // These two kinds are a problem whoever is refused. A former user who is refused is none.
+    let is_about_key_or_device =
+        |cause: &Cause| cause.problem().is_some_and(|problem| problem != Problem::NoConfirmedUser);
+    let refused = answers.iter().filter(|(_, cause)| is_about_key_or_device(cause));
+    found.extend(refused.map(|(known, cause)| (*cause, Some(known.key.id))));
+    let has_unverified_device = computer.devices.iter().any(|device| device.standing == TrustLevel::Unproved);
+    if has_unverified_device || !computer.unproved_keys(keys).is_empty() {
+        found.push((Cause::UnverifiedDevice, None));
+    }
+    if let Some(id) = key_that_needs_a_user(rows, computer, keys)?.map(|current| current.key.id) {
+        let mut causes = answers.iter().filter(|(known, _)| known.key.id == id).map(|(_, cause)| *cause);
+        if !causes.clone().any(Cause::gives_key) {
+            found.push((
+                causes.find(|cause| cause.problem().is_some()).unwrap_or(Cause::NoAssignment),
+                Some(id),
+            ));
+        }
+    }
+
+    let mut problems: Vec<AccessProblem> = Vec::new();
+    for (cause, key_id) in found {
+        let Some((problem, next_step)) = cause.problem().zip(Step::after(cause).map(Step::sentence)) else {
+            continue;
+        };
+        if problems.iter().all(|listed| listed.next_step != next_step) {
+            let key_id = key_id.map(|id| id.to_string()).unwrap_or_default();
+            problems.push(AccessProblem {
+                kind: problem.code().to_owned(),
+                cause: cause.code().to_owned(),
+                key_id,
+                next_step,
+            });
+        }
+    }
+    Ok(problems)
+}
+
+/// The one among `keys` that somebody must be able to get: the newest key of the system drive. `None` for a retired or lost computer.
+pub(super) fn key_that_needs_a_user<'k, R: Rows>(
+    rows: &R,
+    computer: &Computer,
+    keys: &'k [MachineKeyState],
+) -> Result<Option<&'k MachineKeyState>, StateError> {
+    if computer.life.retirement().is_some() || computer.life.loss.is_some() {
+        return Ok(None);
+    }
+    let mut ranked = Vec::new();
+    for known in computer.current_keys(keys) {
+        let key = &known.key;
+        if key.volume.is_removable() || key.volume.is_of_removable_type() {
+            continue;
+        }
+        let is_of_system = !is_data_drive(&key.volume) && !key.volume.is_of_data_type();
+        let made_at = origin(rows, key.id)?.map_or(key.escrowed_at, |origin| origin.made_at);
+        // The key of an unverified device may be a stranger's.
+        ranked.push(((is_of_system, !computer.withheld.contains(&key.id), made_at, key.id), known));
+    }
+    Ok(ranked.into_iter().max_by_key(|(rank, _)| *rank).map(|(_, known)| known))
+}
