@@ -226,8 +226,8 @@ impl MachineReader {
             let until = Subject::Hold(key_id).decided_at(rows)?;
             let is_vouched =
                 Subject::LostFiling(key_id).decided_at(rows)? > Subject::Filing(key_id).decided_at(rows)?;
-            let (machine, has_permanent_hold) = (computer.machine.clone(), until == Some(HELD_INDEFINITELY));
-            let shares_name = has_permanent_hold && computer.usage.renames.unreviewed.contains(&key_id);
+            let (machine, is_lasting) = (computer.machine.clone(), until == Some(HELD_INDEFINITELY));
+            let shares_name = is_lasting && computer.usage.renames.unreviewed.contains(&key_id);
             let mut add = |change| {
                 changes.push(LostChange { origin: Some(record), at, by: None, change, first_seen: None })
             };
@@ -236,7 +236,7 @@ impl MachineReader {
                 add(Change::KeyMoved { key_id, from, to, is_vouched, shares_name });
             }
             if until >= Some(since) {
-                add(Change::KeysInUse { machine, keys: vec![key_id], has_permanent_hold });
+                add(Change::KeysInUse { machine, keys: vec![key_id], is_lasting });
             }
         }
         Ok(changes)
@@ -249,7 +249,7 @@ impl MachineReader {
         rows: &R,
         access: &MachineAccess,
     ) -> Result<Vec<LostChange>, StateError> {
-        let (machine, has_permanent_hold) = (&access.machine, access.life.is_retired_in_source);
+        let (machine, is_lasting) = (&access.machine, access.life.is_retired_in_source);
         let last = [machine]
             .into_iter()
             .chain(&access.former_ids)
@@ -260,8 +260,7 @@ impl MachineReader {
             return Ok(Vec::new());
         };
         let in_use = |keys: &[KeyId]| {
-            let change =
-                Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec(), has_permanent_hold };
+            let change = Change::KeysInUse { machine: machine.clone(), keys: keys.to_vec(), is_lasting };
             LostChange { origin: Some(record), at, by: None, change, first_seen: None }
         };
         let mut keys = Vec::new();

@@ -187,9 +187,9 @@ pub enum Change {
     /// disabled. See [`FormerHolder`](crate::access::people::leavers::FormerHolder).
     CertificatesEnded { digest: RequestId },
     /// After a reactivation, rename or merge, an active computer has these keys. A salvage only protects them from a
-    /// purge. With `has_permanent_hold`, the protection outlasts any retirement, because the next import may retire the
+    /// purge. With `is_lasting`, the protection outlasts any retirement, because the next import may retire the
     /// computer again.
-    KeysInUse { machine: MachineId, keys: Vec<KeyId>, has_permanent_hold: bool },
+    KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_lasting: bool },
     /// A key was moved or withdrawn, so it is no evidence that its former computer was renamed.
     KeyMisfiled(Misfiled),
     /// An import overruled a key, or the key became disputed, for example because a device sent another secret for its

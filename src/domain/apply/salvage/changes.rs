@@ -283,8 +283,8 @@ fn reapply<S: State>(context: &mut ApplyContext<'_, S>, lost: &LostChange) -> Re
         Change::MachineRetired { machine, cause, reason } => {
             return machines::retire(context, machine, (*cause, reason), at, None);
         }
-        Change::KeysInUse { machine, keys, has_permanent_hold } => {
-            return Ok(machines::hold_in_use(context, (machine, *has_permanent_hold), keys, at)?);
+        Change::KeysInUse { machine, keys, is_lasting } => {
+            return Ok(machines::hold_in_use(context, (machine, *is_lasting), keys, at)?);
         }
         Change::MachineRenamed { from, to, is_taken, keys } => {
             let rename = LostRename::new((from, to), *is_taken, at);

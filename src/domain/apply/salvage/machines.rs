@@ -186,7 +186,7 @@ pub(super) fn retire_purged<S: State>(
 /// retired before the time `at` or will retire with the next import. Returns whether anything changed.
 pub(super) fn hold_in_use<S: State>(
     context: &mut ApplyContext<'_, S>,
-    (home, has_permanent_hold): (&MachineId, bool),
+    (home, is_lasting): (&MachineId, bool),
     keys: &[KeyId],
     at: Timestamp,
 ) -> Result<bool, StateError> {
@@ -196,8 +196,8 @@ pub(super) fn hold_in_use<S: State>(
         if Subject::Filing(*id).decided_at(context.state)? > Some(at) {
             continue;
         }
-        if has_permanent_hold || resolve(context.state, home, "")?.id() != key.machine {
-            has_changed |= holds::hold_for(context, *id, Some(home).filter(|_| !has_permanent_hold))?;
+        if is_lasting || resolve(context.state, home, "")?.id() != key.machine {
+            has_changed |= holds::hold_for(context, *id, Some(home).filter(|_| !is_lasting))?;
         } else if access_of(context, &key.machine)?
             .life
             .retirement()
