@@ -26,7 +26,8 @@ pub(super) fn caution_text(stranger: &str, caution: &RevealWarning) -> Option<St
         Some(reason) => {
             let order = if reason.is_decided() { ";\ndo not give this person the key" } else { "" };
             // A node of an earlier release sends only the reason.
-            let why = if caution.text.is_empty() { reason.to_string() } else { caution.text.clone() };
+            let why =
+                if caution.explanation.is_empty() { reason.to_string() } else { caution.explanation.clone() };
             Some(format!("{stranger} {}{order}", why.replacen(", ", ",\n", 1)))
         }
     }

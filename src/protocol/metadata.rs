@@ -21,7 +21,7 @@ pub const APPROVAL_KEY: &str = "strongroom-approval";
 /// Metadata key of the cause of a denial, in the form of `AuditLine.denial`.
 #[doc(hidden)]
 pub const DENIAL_KEY: &str = "strongroom-denial";
-/// Metadata key of the exact cause for which a named user was refused a key, in the form of `KeyAnswer.text`.
+/// Metadata key of the exact cause for which a named user was refused a key, in the form of `KeyAnswer.explanation`.
 #[doc(hidden)]
 pub const EXPLANATION_KEY: &str = "strongroom-explanation";
 /// Metadata key of a hint on what the caller can do.

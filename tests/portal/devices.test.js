@@ -153,6 +153,7 @@ test("a user who is refused a reinstalled computer's key is told why, and the ad
   const { people, problems } = await access();
   const [exception] = people[0].exceptions;
   assert.deepEqual([exception.reason, exception.cause], ["other-installation", "later-installation"]);
+  assert.ok(oneLine(await cluster.cli("auditor", "machine", "show", machine)).includes(why));
   // The imported key still has its user, so the only open problem is the device.
   const kinds = (/** @type {{kind: string}[]} */ listed) => listed.map(({ kind }) => kind);
   assert.deepEqual(kinds(problems), ["unverified-device"]);

@@ -3,7 +3,7 @@
 use strongroom_domain::latest::Cause;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::latest::{
-    AssignmentFacts, Departure, DeviceFacts, KeyFacts, MachineFacts, UserFacts,
+    AssignmentFacts, Departure, DeviceFacts, KeyAnswer, KeyFacts, MachineFacts, UserFacts,
 };
 
 use crate::cli::output::{facts, table, wrapped};
@@ -82,15 +82,22 @@ fn text(machine: &MachineFacts) -> String {
 /// Why a person does or does not get the current key, and then each key for which the answer is another.
 fn sentences(person: &UserFacts) -> Vec<String> {
     let main = match &person.answer {
-        Some(answer) => answer.text.as_str(),
+        Some(answer) => explanation(answer),
         None => "gets no key, because none is stored for a fixed drive",
     };
     let mut lines = vec![wrapped(&format!("{} ", person.user), &format!("{main}."))];
     for other in &person.exceptions {
-        lines
-            .push(wrapped("  ", &format!("For {} (key {:.8}): {}.", other.volume, other.key_id, other.text)));
+        lines.push(wrapped(
+            "  ",
+            &format!("For {} (key {:.8}): {}.", other.volume, other.key_id, explanation(other)),
+        ));
     }
     lines
+}
+
+/// A node of an earlier release sends only the text of the stored reason.
+fn explanation(answer: &KeyAnswer) -> &str {
+    if answer.explanation.is_empty() { &answer.text } else { &answer.explanation }
 }
 
 /// The command that settles a device which has not proved that it is the machine, or has not proved every key.

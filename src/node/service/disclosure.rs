@@ -223,7 +223,7 @@ impl Remarks {
                 if !cause.map_or_else(|| users.contains(named), Cause::gives_key) {
                     if let Some(cause) = cause {
                         (warning.reason, warning.cause) = (cause.reason().code().into(), cause.code().into());
-                        warning.text = key_cause::explanation(cause);
+                        warning.explanation = key_cause::explanation(cause);
                     }
                     stranger = Some(named.clone());
                 }

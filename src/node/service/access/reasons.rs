@@ -88,7 +88,8 @@ pub(super) fn facts<R: Rows>(
         volume: known.key.volume.to_string(),
         gets_key: cause.gives_key(),
         reason: cause.reason().code().to_owned(),
-        text: key_cause::explanation(cause),
+        text: cause.reason().to_string(),
+        explanation: key_cause::explanation(cause),
         cause: cause.code().to_owned(),
     };
     let (mut facts, mut all_answers) = (Vec::new(), Vec::new());

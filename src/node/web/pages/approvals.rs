@@ -83,9 +83,14 @@ impl ApprovalsPage<'_> {
     fn overrules(&self, listed: &ListedRequest) -> Vec<Text> {
         let mut sentences = Vec::new();
         for cause in &listed.causes {
-            let ApprovalCause::Refused(denial) = cause else { continue };
+            let reason = match *cause {
+                ApprovalCause::NotTheirs(cause) => Some(cause.reason()),
+                ApprovalCause::Refused(Denial::NotTheirs(_, reason)) => Some(reason),
+                ApprovalCause::Refused(_) => None,
+                _ => continue,
+            };
             sentences.push("queue.overrules");
-            if let Denial::NotTheirs(_, reason) = denial {
+            if let Some(reason) = reason {
                 sentences.push(if reason.is_decided() { "denied.do_not_give" } else { "key.check_first" });
             }
         }
