@@ -13,21 +13,22 @@ const [rollout, list] = [`${cluster.dir}/rollout.key`, `${cluster.dir}/list.csv`
 before(async () => {
   await cluster.start(1);
   for (const n of [1, 2, 3, 4, 5, 6]) await cluster.escrow(key(n));
-  await cluster.cli("officer", "enrolment", "create", "--known-machines", "--devices", "12", "--out", rollout);
+  await cluster.cli("officer", "enrolment", "create", "--known-machines", "--devices", "14", "--out", rollout);
 });
 after(() => cluster.stop());
 
 /** A device enrols under the name of computer `n`, and stores another key than the imported one.
  * @param {number} n
- * @param {number} other */
-async function claim(n, other) {
+ * @param {number} other
+ * @param {string} user who has signed in on the device; may be empty */
+async function claim(n, other, user = key(other).user) {
   const [{ machine }, pem] = [key(n), `${cluster.dir}/device-${other}.key`];
   const words = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=device -keyout".split(" ");
   const { stdout: request } = await run("openssl", [...words, pem]);
   const body = { machine, request, enrolment_key: fs.readFileSync(rollout, "utf8") };
   const [der] = (await cluster.ok(null, "/api/v1/enrolments", { body })).certificates;
   const tls = { cert: new X509Certificate(Buffer.from(der, "base64")).toString(), key: fs.readFileSync(pem) };
-  await cluster.ok(null, "/api/v1/keys", { tls, body: { ...key(other), machine } });
+  await cluster.ok(null, "/api/v1/keys", { tls, body: { ...key(other), machine, user } });
   return tls;
 }
 
@@ -126,10 +127,11 @@ test("an officer chooses between a renamed computer and the one that has its old
 });
 
 test("a user who is refused a reinstalled computer's key is told why, and the advised step gives it", async () => {
-  const { machine, user } = key(7);
-  await cluster.escrow(key(7));
-  await claim(7, 107);
-  const wanted = { ...key(107), machine, user };
+  const { machine, user } = key(21);
+  await cluster.setPolicy({ reasons: { listed: ["Forgotten PIN"] } });
+  await cluster.escrow(key(21));
+  await claim(21, 121, "");
+  const wanted = { ...key(121), machine, user };
   const why = "does not get the key, because a new installation sent this key after they were assigned";
   const step = "If the user is right, an officer assigns them to the computer with";
 
@@ -174,14 +176,14 @@ test("a user who is refused a reinstalled computer's key is told why, and the ad
 });
 
 test("a rejected stranger leaves no problem behind, and a second secret for a key ID is one", async () => {
-  const { machine } = key(8);
+  const { machine } = key(22);
   const problems = async () => (await cluster.ok("auditor", `/api/v1/machines/${machine}/access`)).problems;
-  await cluster.escrow(key(8));
-  await claim(8, 108);
+  await cluster.escrow(key(22));
+  await claim(22, 122);
   await cluster.cli("officer", "machine", "device", "reject", machine);
   assert.deepEqual(await problems(), []);
 
-  await cluster.call("importer", "/api/v1/keys", { body: { ...key(8), secret: key(110).secret } });
+  await cluster.call("importer", "/api/v1/keys", { body: { ...key(22), secret: key(123).secret } });
   const [{ kind }, ...others] = await problems();
   assert.deepEqual([kind, others], ["conflicting-key", []]);
   const shown = await cluster.cli("auditor", "machine", "show", machine);
