@@ -243,7 +243,16 @@ test("an officer assigns a user from the list of computers whose key goes to nob
   const isOwn = (/** @type {{machine: string}} */ row) => row.machine === machine;
   const missing = async () => (await cluster.ok("auditor", path)).machines.filter(isOwn);
   assert.deepEqual(await missing(), [
-    { machine, name: null, serial: null, key_id, last_user: null, reason: "no-user" },
+    {
+      machine,
+      name: null,
+      serial: null,
+      key_id,
+      last_user: null,
+      reason: "no-user",
+      cause: "no-assignment",
+      problem: "no-confirmed-user",
+    },
   ]);
   assert.equal((await cluster.call("helpdesk", path)).status, 403);
 
