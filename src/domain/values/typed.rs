@@ -37,6 +37,12 @@ pub fn lower(text: &str) -> String {
     }
 }
 
+/// Whether both texts have the same [lower case](lower).
+pub(crate) fn is_same_in_lower_case(one: &str, other: &str) -> bool {
+    // The short way needs both to be ASCII: the lower case of some other letters is an ASCII letter.
+    one.eq_ignore_ascii_case(other) || (!(one.is_ascii() && other.is_ascii()) && lower(one) == lower(other))
+}
+
 /// `text` with accents composed into their letters, as Windows writes them. A Mac writes them apart.
 pub fn composed(text: &str) -> String {
     if text.is_ascii() { text.to_owned() } else { text.nfc().collect() }

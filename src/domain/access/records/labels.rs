@@ -9,7 +9,7 @@ use crate::machines::reported::words::TpmState;
 use crate::policy::patterns;
 use crate::values::ids::{Invalid, MachineId};
 use crate::values::secrets::check_is_none;
-use crate::values::typed::lower;
+use crate::values::typed::is_same_in_lower_case;
 
 /// Most names that are stored for a computer. A name that the policy matches is the last to be dropped.
 pub const NAMES_MAX: usize = 32;
@@ -91,10 +91,10 @@ pub fn usable_unit(path: &str) -> &str {
 
 /// Whether `names` contains `name`, ignoring case.
 pub(crate) fn has(names: &[String], name: &str) -> bool {
-    names.iter().any(|listed| lower(listed) == lower(name))
+    names.iter().any(|listed| is_same_in_lower_case(listed, name))
 }
 
 /// Whether two ids are equal, ignoring case.
 pub(crate) fn is_same(one: &MachineId, other: &MachineId) -> bool {
-    lower(one.as_str()) == lower(other.as_str())
+    is_same_in_lower_case(one.as_str(), other.as_str())
 }

@@ -10,7 +10,7 @@ use crate::machines::reported::words::TpmState;
 use crate::policy::document::Policy;
 use crate::policy::patterns::{PatternSet, PatternTargets};
 use crate::values::ids::{DeviceId, MachineId};
-use crate::values::typed::lower;
+use crate::values::typed::is_same_in_lower_case;
 
 impl Computer {
     /// Whether a `label` from `device` would change anything.
@@ -113,7 +113,7 @@ impl MachineAccess {
     }
 
     fn is_new_name(&self, name: &str) -> bool {
-        !name.is_empty() && lower(self.machine.as_str()) != lower(name) && !has(&self.names, name)
+        !name.is_empty() && !is_same_in_lower_case(self.machine.as_str(), name) && !has(&self.names, name)
     }
 
     /// Drops the names that exceed the limit, and returns those dropped from `names`. Names that the policy matches are

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use unicode_normalization::char::is_combining_mark;
 use unicode_normalization::is_nfc;
 
-use super::{ClusterName, Invalid, NAME_MAX_BYTES, NodeId, UserName, check_name};
+use super::{ClusterName, Invalid, NAME_MAX_BYTES, NodeId, UserName, check_name, deserialize_text};
 use crate::values::named::named;
 
 /// What an identity may do. In its certificate the role is the first path segment of the SPIFFE URI.
@@ -47,8 +47,7 @@ named!(Role, "role":
 );
 
 /// The identity of a caller: a SPIFFE id, `spiffe://<cluster>/<role>/<name>`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Identity {
     /// The cluster that vouches for it.
     pub cluster: ClusterName,
@@ -113,7 +112,7 @@ impl Identity {
     /// The user name, if this is an end user.
     pub fn user(&self) -> Option<UserName> {
         let (domain, name) = self.name.split_once('/').filter(|_| self.role == Role::SelfService)?;
-        Some(UserName { domain: domain.to_owned(), name: name.to_owned() })
+        Some(UserName::unchecked(domain, name))
     }
 
     /// The account name, in lower case. Limits are counted by it, and nobody approves a reveal that the same
@@ -192,6 +191,12 @@ impl fmt::Display for Identity {
 impl Serialize for Identity {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_str(&self.text())
+    }
+}
+
+impl<'de> Deserialize<'de> for Identity {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        deserialize_text(from, str::parse)
     }
 }
 

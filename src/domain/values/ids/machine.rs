@@ -3,10 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::{Invalid, check_name};
+use super::{Invalid, check_name, deserialize_text};
 use crate::values::secrets::check_is_none;
 use crate::values::typed::{composed, letters};
 
@@ -53,8 +54,9 @@ const PLACEHOLDERS: [&str; 28] = [
 string_id!(
     /// The stable id of a device. It is also the name in its agent's certificate.
     MachineId, "machine", |text| {
+        let is_usual = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         let well_formed = (1..=MACHINE_ID_MAX_BYTES).contains(&text.len())
-            && text.chars().all(|letter| letter.is_alphanumeric() || COMPUTER_NAME_SYMBOLS.contains(letter))
+            && (is_usual || text.chars().all(|letter| letter.is_alphanumeric() || COMPUTER_NAME_SYMBOLS.contains(letter)))
             && !text.bytes().all(|letter| letter == b'.');
         if well_formed {
             return Ok(());
@@ -74,7 +76,7 @@ pub fn with_domain_before(text: &str) -> (&str, &str) {
 impl MachineId {
     /// The id that an imported key has if its source names no machine.
     pub fn none() -> Self {
-        Self("NO-MACHINE".to_owned())
+        Self(SmolStr::new_inline("NO-MACHINE"))
     }
 
     /// Reads a machine name as people write it. `CORP\PC-1` becomes `PC-1.CORP`, and the spaces in the name
@@ -220,7 +222,7 @@ impl VolumeId {
             return guid.to_string();
         }
         // Paths of other systems are case-sensitive.
-        if lower == "unknown" || GRAPH_VOLUMES.contains(&lower.as_str()) { lower } else { self.0.clone() }
+        if lower == "unknown" || GRAPH_VOLUMES.contains(&lower.as_str()) { lower } else { self.0.to_string() }
     }
 }
 

@@ -2,11 +2,15 @@
 //!
 //! An id is validated when it is made. Parsing and deserialisation go through the same constructor, so a
 //! value of one of these types is well formed wherever it came from.
+//!
+//! Rows are full of names, and are decoded and copied all the time. So a name is a [`SmolStr`], which needs no allocation if it is
+//! short, and is shared by its copies if it is long.
 
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::digest::Canonical;
@@ -41,6 +45,9 @@ impl Invalid {
 /// (Unicode category Cf, such as marks that turn the direction of writing) are refused. The two joiners are
 /// allowed: Persian, languages of India and emoji are written with them.
 pub fn is_plain(text: &str) -> bool {
+    if text.is_ascii() {
+        return !text.bytes().any(|byte| byte.is_ascii_control());
+    }
     !text.chars().any(|letter| {
         letter.is_control()
             || matches!(letter,
@@ -52,27 +59,64 @@ pub fn is_plain(text: &str) -> bool {
     })
 }
 
+/// Deserialises a text, and lets `read` make the value from it without copying the text first.
+fn deserialize_text<'de, D: Deserializer<'de>, T>(
+    from: D,
+    read: fn(&str) -> Result<T, Invalid>,
+) -> Result<T, D::Error> {
+    struct Text<T>(fn(&str) -> Result<T, Invalid>);
+
+    impl<T> de::Visitor<'_> for Text<T> {
+        type Value = T;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a string")
+        }
+
+        fn visit_str<E: de::Error>(self, text: &str) -> Result<T, E> {
+            self.0(text).map_err(E::custom)
+        }
+    }
+
+    from.deserialize_str(Text(read))
+}
+
 /// Declares an id that is a validated text. Serde goes through the same check as parsing.
 macro_rules! string_id {
     ($(#[$doc:meta])* $name:ident, $field:literal, $check:expr) => {
         $(#[$doc])*
-        #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[serde(try_from = "String")]
-        pub struct $name(String);
+        #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $name(SmolStr);
 
         impl $name {
             /// The id as text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
+
+            fn checked(text: &str) -> Result<Self, Invalid> {
+                let check: fn(&str) -> Result<(), String> = $check;
+                check(text).map_err(|expected| Invalid::new($field, expected))?;
+                Ok(Self(text.into()))
+            }
+        }
+
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+                to.serialize_str(&self.0)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+                deserialize_text(from, Self::checked)
+            }
         }
 
         impl TryFrom<String> for $name {
             type Error = Invalid;
             fn try_from(text: String) -> Result<Self, Invalid> {
-                let check: fn(&str) -> Result<(), String> = $check;
-                check(&text).map_err(|expected| Invalid::new($field, expected))?;
-                Ok(Self(text))
+                Self::checked(&text)
             }
         }
 
@@ -82,13 +126,13 @@ macro_rules! string_id {
             /// everybody.
             fn from_str(text: &str) -> Result<Self, Invalid> {
                 check_is_none($field, text)?;
-                Self::try_from(composed(text))
+                if text.is_ascii() { Self::checked(text) } else { Self::checked(&composed(text)) }
             }
         }
 
         impl From<$name> for String {
             fn from(id: $name) -> String {
-                id.0
+                id.0.into()
             }
         }
 

@@ -14,17 +14,15 @@ pub struct Timestamp(pub u64);
 impl fmt::Display for Timestamp {
     /// RFC 3339 in UTC with milliseconds.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        use time::macros::format_description;
-        const FORMAT: &[time::format_description::BorrowedFormatItem<'_>] =
-            format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
-        let text = time::OffsetDateTime::from_unix_timestamp_nanos(i128::from(self.0) * 1_000_000)
-            .ok()
-            .and_then(|at| at.format(FORMAT).ok());
-        match text {
-            Some(text) => f.write_str(&text),
+        let seconds = i64::try_from(self.0 / 1_000).ok();
+        let Some(at) = seconds.and_then(|seconds| time::UtcDateTime::from_unix_timestamp(seconds).ok())
+        else {
             // Years after 9999 have no RFC 3339 form, and printing must not fail.
-            None => write!(f, "@{}ms", self.0),
-        }
+            return write!(f, "@{}ms", self.0);
+        };
+        let ((year, month, day), (hour, minute, second)) = (at.to_calendar_date(), at.as_hms());
+        let (month, millisecond) = (u8::from(month), self.0 % 1_000);
+        write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millisecond:03}Z")
     }
 }
 

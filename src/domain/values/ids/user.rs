@@ -3,11 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smol_str::SmolStr;
 
-use super::{Invalid, is_plain};
+use super::{Invalid, deserialize_text, is_plain};
 use crate::values::secrets::check_is_none;
-use crate::values::typed::{composed, letters, lower};
+use crate::values::typed::{composed, is_same_in_lower_case, letters, lower};
 
 /// Longest domain or account name of a user, in bytes (an Active Directory account name has at most 20, the
 /// local part of a user principal name 64).
@@ -20,23 +21,16 @@ const SID_DOMAIN: &str = "SID";
 const ENTRA_SID: &str = "S-1-12-1-";
 
 /// A user of a machine, `DOMAIN\NAME`. Stored as written, compared without regard to case, as Windows does.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Clone)]
 pub struct UserName {
-    pub(super) domain: String,
-    pub(super) name: String,
+    /// `DOMAIN\NAME`. Neither part has a backslash.
+    text: SmolStr,
+    domain_bytes: usize,
 }
 
 impl PartialEq for UserName {
     fn eq(&self, other: &Self) -> bool {
-        let is_ascii = |user: &Self| user.domain.is_ascii() && user.name.is_ascii();
-        // The fast path: every user of a report is compared with every known one, and nearly all names are
-        // ASCII. Both must be: the lower case of some other letters is an ASCII letter.
-        if is_ascii(self) && is_ascii(other) {
-            return self.domain.eq_ignore_ascii_case(&other.domain)
-                && self.name.eq_ignore_ascii_case(&other.name);
-        }
-        self.folded() == other.folded()
+        is_same_in_lower_case(&self.text, &other.text)
     }
 }
 
@@ -50,65 +44,70 @@ impl PartialOrd for UserName {
 
 impl Ord for UserName {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        self.folded().cmp(&other.folded())
+        if !(self.text.is_ascii() && other.text.is_ascii()) {
+            return self.folded().cmp(&other.folded());
+        }
+        let [one, other] = [self, other].map(|user| user.text.bytes().map(|byte| byte.to_ascii_lowercase()));
+        one.cmp(other)
     }
 }
 
 impl UserName {
     /// What stands for a forgotten person in the stored rows of imports. The domain is reserved (RFC 2606).
     pub(crate) fn forgotten() -> Self {
-        Self { domain: "forgotten.invalid".to_owned(), name: "somebody".to_owned() }
+        Self::unchecked("forgotten.invalid", "somebody")
+    }
+
+    pub(super) fn unchecked(domain: &str, name: &str) -> Self {
+        Self { text: SmolStr::from_iter([domain, r"\", name]), domain_bytes: domain.len() }
     }
 
     /// The domain.
     pub fn domain(&self) -> &str {
-        &self.domain
+        &self.text[..self.domain_bytes]
     }
 
     /// The account name, without the domain.
     pub fn name(&self) -> &str {
-        &self.name
+        &self.text[self.domain_bytes + 1..]
     }
 
     /// The form by which users are compared and indexed: both parts in lower case.
     pub fn folded(&self) -> String {
-        lower(&self.text())
-    }
-
-    fn text(&self) -> String {
-        [&self.domain, r"\", &self.name].concat()
+        lower(&self.text)
     }
 
     /// The same name in another domain.
     pub fn in_domain(&self, domain: &str) -> Option<Self> {
-        Self::of_parts(domain, &self.name)
+        Self::of_parts(domain, self.name())
     }
 
     /// Whether the name has a space. Releases below
     /// [`FeatureLevel::NAMES`](crate::state::features::FeatureLevel::NAMES) cannot read such a name.
     pub fn has_space(&self) -> bool {
-        self.domain.contains(' ') || self.name.contains(' ')
+        self.text.contains(' ')
     }
 
     /// Whether this is a Windows security identifier.
     pub fn is_sid(&self) -> bool {
-        self.domain.eq_ignore_ascii_case(SID_DOMAIN) && is_sid(&self.name)
+        self.domain().eq_ignore_ascii_case(SID_DOMAIN) && is_sid(self.name())
     }
 
     /// The part that this SID shares with all others of its domain. A person may have one SID in each of several.
     pub(crate) fn sid_domain(&self) -> &str {
-        match self.name.strip_prefix(ENTRA_SID) {
+        match self.name().strip_prefix(ENTRA_SID) {
             Some(_) => ENTRA_SID,
-            None => self.name.rsplit_once('-').map_or("", |(domain, _)| domain),
+            None => self.name().rsplit_once('-').map_or("", |(domain, _)| domain),
         }
     }
 
     /// Whether `text` can be the name of a domain.
     pub fn is_domain(text: &str) -> bool {
         (1..=USER_PART_MAX_BYTES).contains(&text.len())
-            && is_plain(text)
-            && text.trim() == text
-            && !text.chars().any(|c| (c.is_whitespace() && c != ' ') || c == '\\')
+            && (text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\')
+                || (is_plain(text)
+                    && text.trim() == text
+                    && !text.chars().any(|c| (c.is_whitespace() && c != ' ') || c == '\\')))
     }
 
     /// Reads a user as people and systems write one: `DOMAIN\name`, `DOMAIN/name`, `name@domain` or a SID.
@@ -131,20 +130,27 @@ impl UserName {
     /// Whether this is a system account, or a placeholder for an unknown user in a table.
     fn is_nobody(&self) -> bool {
         const NOBODY: [&str; 6] = ["", "a", "na", "none", "null", "unknown"];
-        let (domain, name) = (letters(&self.domain), letters(&self.name));
+        let (domain, name) = (letters(self.domain()), letters(self.name()));
         // `N/A` is read as the user A of the domain N.
         let is_placeholder =
-            NOBODY.contains(&name.as_str()) && (self.domain == LOCAL_DOMAIN || domain == "n");
+            NOBODY.contains(&name.as_str()) && (self.domain() == LOCAL_DOMAIN || domain == "n");
         name.is_empty()
             || is_placeholder
-            || self.name.ends_with('$')
-            || self.domain.to_uppercase().starts_with("NT ")
+            || self.name().ends_with('$')
+            || self.domain().to_uppercase().starts_with("NT ")
     }
 
     fn of_parts(domain: &str, name: &str) -> Option<Self> {
         // The same characters are allowed in both parts.
         let is_valid = Self::is_domain(domain) && Self::is_domain(name);
-        is_valid.then(|| Self { domain: domain.to_owned(), name: name.to_owned() })
+        is_valid.then(|| Self::unchecked(domain, name))
+    }
+
+    /// Reads the stored form, `DOMAIN\NAME`, and no other.
+    fn stored(text: &str) -> Result<Self, Invalid> {
+        let domain_bytes = text.bytes().position(|byte| byte == b'\\');
+        let is_valid = |at: &usize| Self::is_domain(&text[..*at]) && Self::is_domain(&text[at + 1..]);
+        Ok(Self { domain_bytes: domain_bytes.filter(is_valid).ok_or_else(not_a_user)?, text: text.into() })
     }
 }
 
@@ -173,8 +179,7 @@ impl TryFrom<String> for UserName {
     type Error = Invalid;
     /// Reads the stored form, `DOMAIN\NAME`, and no other.
     fn try_from(text: String) -> Result<Self, Invalid> {
-        let parts = text.split_once('\\');
-        parts.and_then(|(domain, name)| Self::of_parts(domain, name)).ok_or_else(not_a_user)
+        Self::stored(&text)
     }
 }
 
@@ -186,13 +191,25 @@ impl From<UserName> for String {
 
 impl fmt::Display for UserName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text())
+        f.write_str(&self.text)
     }
 }
 
 impl Serialize for UserName {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&self.text())
+        to.serialize_str(&self.text)
+    }
+}
+
+impl<'de> Deserialize<'de> for UserName {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        deserialize_text(from, Self::stored)
+    }
+}
+
+impl fmt::Debug for UserName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UserName").field("domain", &self.domain()).field("name", &self.name()).finish()
     }
 }
 
@@ -210,6 +227,7 @@ mod tests {
             ("CORP\\\u{212a}im", r"corp\kim"),
         ] {
             assert_eq!(user(one), user(other));
+            assert!(user(one).cmp(&user(other)).is_eq());
             assert_eq!(user(one).folded(), user(other).folded());
         }
         for (one, other) in
@@ -217,6 +235,7 @@ mod tests {
         {
             assert_ne!(user(one), user(other));
             assert_ne!(user(one).folded(), user(other).folded());
+            assert_eq!(user(one).cmp(&user(other)), user(one).folded().cmp(&user(other).folded()));
         }
     }
 }
