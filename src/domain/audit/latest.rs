@@ -18,7 +18,7 @@ use crate::values::ids::{Identity, RequestId, Timestamp};
 
 /// One link of the audit chain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditRecord {
+pub struct AuditRecord<E = Event> {
     /// Counts from 1 without gaps.
     pub sequence: u64,
     /// Hash of the record before (zeros for the first).
@@ -32,7 +32,7 @@ pub struct AuditRecord {
     /// The log entry that holds the command.
     pub position: LogPosition,
     /// What happened.
-    pub event: Event,
+    pub event: E,
 }
 
 /// What an audit record is about.
@@ -142,6 +142,20 @@ pub enum AddedEvent {
         /// Any machine.
         machine: crate::values::ids::MachineId,
     },
+}
+
+impl<E> AuditRecord<E> {
+    /// Takes the event out of the record.
+    pub(super) fn split(self) -> (AuditRecord<()>, E) {
+        let Self { sequence, previous, at, by, source, position, event } = self;
+        (AuditRecord { sequence, previous, at, by, source, position, event: () }, event)
+    }
+
+    /// The same record with another event.
+    pub(super) fn with_event(self, event: Event) -> AuditRecord {
+        let Self { sequence, previous, at, by, source, position, .. } = self;
+        AuditRecord { sequence, previous, at, by, source, position, event }
+    }
 }
 
 impl AuditRecord {

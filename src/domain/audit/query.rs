@@ -3,19 +3,33 @@
 //! Records never change, so pages that are read at different times fit together. No view of the store is held
 //! between them. The oldest records can expire meanwhile: see [`Window::is_overtaken`].
 
+use memchr::memmem;
+
 use super::facts::{AnsweredBy, AuditOutcome};
 use super::kind::EventKind;
 use super::latest::{AddedEvent, AuditRecord, Event};
 use super::whereabouts::machines_of_key;
 use super::{AuditEvent, lookup};
 use crate::keys::prefix::KeyIdPrefix;
+use crate::state::growth::Undecoded;
 use crate::state::rows::number_key;
-use crate::state::{Rows, StateError};
+use crate::state::{Row, Rows, StateError, Table};
 use crate::values::ids::{Identity, MachineId, Timestamp, UserName};
 use crate::values::typed::lower;
 
 /// Most records read for one page.
 pub const PAGE_RECORDS_MAX: u64 = 256;
+
+/// An audit record whose event may still be encoded.
+type StoredRecord = AuditRecord<Undecoded<AuditEvent, AddedEvent>>;
+
+impl Row for StoredRecord {
+    const TABLE: Table = Table::Audit;
+
+    fn key(&self) -> Vec<u8> {
+        number_key(self.sequence)
+    }
+}
 
 /// Selects the records that match everything that is given.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,6 +64,42 @@ impl Filter {
     /// Whether `record` matches by what it says itself.
     pub(crate) fn selects(&self, record: &AuditRecord) -> bool {
         self.admits(record) && self.is_named_in(&record.event)
+    }
+
+    /// Decodes a `stored` record, and returns it if the filter [finds](Filter::finds) it.
+    ///
+    /// The record of an import lists hundreds of computers and users, and such records are most of a trail's bytes. So one is
+    /// decoded only if it passes the other conditions, and its bytes contain the names that are asked for.
+    fn pick<S: Rows>(&self, rows: &S, stored: StoredRecord) -> Result<Option<AuditRecord>, StateError> {
+        let (head, event) = stored.split();
+        if let Some(list) = event.fields_of("UsersImported") {
+            let without_list = Event::Added(AddedEvent::UsersImported { import: None, machines: Vec::new() });
+            if !(self.admits(&head.clone().with_event(without_list)) && self.may_be_named_in(list)) {
+                return Ok(None);
+            }
+        }
+        let record = head.with_event(event.decode()?);
+        Ok(self.finds(rows, &record)?.then_some(record))
+    }
+
+    /// `false` if `encoded`, which has names as UTF-8, certainly lacks the computer or the user that is asked for.
+    fn may_be_named_in(&self, encoded: &[u8]) -> bool {
+        let user = self.user.as_ref().map(UserName::name).or(self.user_name.as_deref());
+        if self.machines.is_empty() && user.is_none() {
+            return true;
+        }
+        // Only these two letters outside ASCII have an ASCII letter in their lower case.
+        if ["\u{130}", "\u{212a}"].iter().any(|letter| memmem::find(encoded, letter.as_bytes()).is_some()) {
+            return true;
+        }
+        let text = encoded.to_ascii_lowercase();
+        let may_have = |name: &str| {
+            lower(name)
+                .split(|letter: char| !letter.is_ascii())
+                .all(|part| memmem::find(&text, part.as_bytes()).is_some())
+        };
+        user.is_none_or(may_have)
+            && (self.machines.is_empty() || self.machines.iter().any(|name| may_have(name)))
     }
 
     /// As [`Filter::selects`], but a request for a key is about every machine that the key has belonged to.
@@ -182,9 +232,9 @@ impl Window {
         // By number, not by count: a missing record makes a page shorter and does not shift the next one.
         let wanted = usize::try_from(last - from).unwrap_or(usize::MAX);
         let mut page = Vec::new();
-        for record in rows.rows::<AuditRecord>(&[], Some(&number_key(from)), wanted)? {
-            if record.sequence <= last && filter.finds(rows, &record)? {
-                page.push(record);
+        for stored in rows.rows::<StoredRecord>(&[], Some(&number_key(from)), wanted)? {
+            if stored.sequence <= last {
+                page.extend(filter.pick(rows, stored)?);
             }
         }
         if newest_first {
@@ -222,6 +272,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::access::approvals::request::{Listed, UserChange};
     use crate::audit::tests::{chain, events, every_event, record_of, reveal};
     use crate::audit::{AuditEvent, AuditRecord, ChainHead};
     use crate::state::State as _;
@@ -276,6 +327,60 @@ mod tests {
             let window = Window { after: 0, to: records.len() as u64 + 1 }.within(&rows, &filter).unwrap();
             records.retain(|record| filter.matches(record));
             prop_assert_eq!(read(&rows, window, &filter, false), records);
+        }
+    }
+
+    #[test]
+    fn only_two_letters_outside_ascii_have_an_ascii_lower_case() {
+        let letters =
+            ('\u{80}'..=char::MAX).filter(|letter| letter.to_lowercase().any(|lower| lower.is_ascii()));
+        assert_eq!(String::from_iter(letters), "\u{130}\u{212a}");
+    }
+
+    #[test]
+    fn the_bytes_of_an_import_are_skipped_only_if_the_filter_would_not_find_it() {
+        let listed = |(machine, user): (&str, &str)| Listed {
+            machine: machine.parse().unwrap(),
+            users: UserChange { added: [user.parse().unwrap()].into(), ..UserChange::default() },
+        };
+        let lists = [
+            [("PC-1", r"CORP\Ada"), ("Büro-2", r"CORP\JÖRG")],
+            [("\u{212a}iosk", r"LAB\bob"), ("pc-3", r"LAB\eve")],
+        ];
+        let machine =
+            |name: &str| Filter { machines: vec!["other".into(), name.into()], ..Filter::default() };
+        let name = |name: &str| Filter { user_name: Some(name.into()), ..Filter::default() };
+        let user = |user: &str| Filter { user: Some(user.parse().unwrap()), ..Filter::default() };
+        let kind = |kind| Filter { kinds: vec![kind], ..Filter::default() };
+        let part = |filter| Filter { is_partial: true, ..filter };
+        for (filter, expected) in [
+            (Filter::default(), [true, true]),
+            (machine("pc-1"), [true, false]),
+            (machine("BÜRO-2"), [true, false]),
+            (machine("kiosk"), [false, true]),
+            (machine("pc-"), [false, false]),
+            (part(machine("C-")), [true, true]),
+            (name("jörg"), [true, false]),
+            (part(name(r"rp\ad")), [true, false]),
+            (user(r"corp\ada"), [true, false]),
+            (user(r"LAB\ada"), [false, false]),
+            (kind(EventKind::Machines), [true, true]),
+            (kind(EventKind::KeysShown), [false, false]),
+        ] {
+            let is_found = |list: [(&str, &str); 2]| {
+                let event = AddedEvent::UsersImported { import: None, machines: list.map(listed).into() };
+                let released = record_of(&mut ChainHead::default(), AuditEvent::ClusterInitialized);
+                let record = released.to_latest().with_event(Event::Added(event));
+                let config = bincode::config::standard();
+                let bytes = bincode::serde::encode_to_vec(&record, config).unwrap();
+                let (stored, _): (StoredRecord, _) =
+                    bincode::serde::decode_from_slice(&bytes, config).unwrap();
+                assert!(stored.event.fields_of("UsersImported").is_some());
+                let picked = filter.pick(&Memory::new(), stored).unwrap();
+                assert_eq!(picked, filter.selects(&record).then_some(record), "{filter:?}");
+                picked.is_some()
+            };
+            assert_eq!(lists.map(is_found), expected, "{filter:?}");
         }
     }
 

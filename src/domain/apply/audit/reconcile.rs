@@ -114,7 +114,7 @@ fn apply_reveal<S: State>(
     // A reveal of a replaced cluster can arrive twice: from one node's journal, and from another node's audit trail.
     if let Some(Reply::Reconciled { audit_sequence: Some(sequence) }) = remembered
         && !is_of_this_cluster
-        && let Some(AuditRecord { event, .. }) = context.state.row(&number_key(sequence))?
+        && let Some(AuditRecord { event, .. }) = context.state.row::<AuditRecord>(&number_key(sequence))?
         && let Some(AuditEvent::RevealReconciled { reveal: recorded, .. }) = event.released()
         && **recorded == *reveal
     {

@@ -24,4 +24,5 @@ mod variants;
 pub(crate) use self::rows::Cascading;
 pub use self::rows::{AddedRow, Hosted, NEW_TABLES_FROM};
 pub use self::settings::{AddedSettings, Document, WithSettings};
+pub(crate) use self::variants::Undecoded;
 pub use self::variants::{Grown, WithFields};

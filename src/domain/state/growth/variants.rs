@@ -6,8 +6,10 @@ use std::marker::PhantomData;
 use serde::de::value::EnumAccessDeserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, EnumAccess, IntoDeserializer, VariantAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_bytes::ByteBuf;
 
 use super::by_name::ByName;
+use crate::state::{StateError, message_pack};
 
 // The highest numbers that bincode stores in one byte.
 const ADDED: Reserved = Reserved { number: 250, name: "Added" };
@@ -87,6 +89,52 @@ impl<'de, R: Deserialize<'de>, F: DeserializeOwned> Deserialize<'de> for WithFie
         Ok(match WITH_FIELDS.read(deserializer)? {
             Grown::Released(value) => Self { value, fields: None },
             Grown::Added((ByName(fields), value)) => Self { value, fields: Some(fields) },
+        })
+    }
+}
+
+/// A stored [`Grown`] whose added variant is not decoded yet, for a reader that skips most of them.
+pub(crate) enum Undecoded<R, A> {
+    /// A released variant, or any variant that was read from JSON.
+    Decoded(Grown<R, A>),
+    /// The MessagePack of an added variant.
+    Added(ByteBuf),
+}
+
+impl<R, A: DeserializeOwned> Undecoded<R, A> {
+    /// The MessagePack of its fields, if it is the added variant `name` and is still encoded.
+    pub fn fields_of(&self, name: &str) -> Option<&[u8]> {
+        let Self::Added(bytes) = self else { return None };
+        message_pack::variant(bytes).filter(|(variant, _)| *variant == name).map(|(_, fields)| fields)
+    }
+
+    pub fn decode(self) -> Result<Grown<R, A>, StateError> {
+        match self {
+            Self::Decoded(value) => Ok(value),
+            Self::Added(bytes) => {
+                message_pack::decode(&bytes).map(Grown::Added).map_err(|error| StateError(error.into()))
+            }
+        }
+    }
+}
+
+impl<R: Serialize, A: Serialize> Serialize for Undecoded<R, A> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Decoded(value) => value.serialize(serializer),
+            Self::Added(bytes) => ADDED.write(serializer, bytes),
+        }
+    }
+}
+
+impl<'de, R: Deserialize<'de>, A: DeserializeOwned> Deserialize<'de> for Undecoded<R, A> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        if deserializer.is_human_readable() {
+            return Grown::deserialize(deserializer).map(Self::Decoded);
+        }
+        Ok(match ADDED.read(deserializer)? {
+            Grown::Released(released) => Self::Decoded(Grown::Released(released)),
+            Grown::Added(bytes) => Self::Added(bytes),
         })
     }
 }

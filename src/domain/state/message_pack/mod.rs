@@ -19,6 +19,15 @@ pub fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, Error> {
     T::deserialize(&mut Reader { rest: bytes, depth: 0 })
 }
 
+/// The name and the encoded content of the variant at the start of `bytes`; `None` unless it is a variant with content.
+pub fn variant(bytes: &[u8]) -> Option<(&str, &[u8])> {
+    let mut reader = Reader { rest: bytes, depth: 0 };
+    match (reader.token().ok()?, reader.token().ok()?) {
+        (Token::Map(1), Token::Text(name)) => Some((name, reader.rest)),
+        _ => None,
+    }
+}
+
 struct Reader<'de> {
     rest: &'de [u8],
     /// How many arrays and maps are open.
