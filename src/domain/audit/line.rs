@@ -14,24 +14,29 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::latest::{AuditRecord, Event};
+use super::latest::{AddedEvent, AuditRecord, Event};
+use crate::access::approvals::request::Listed;
 use crate::access::credentials::source::{Source, Subject};
 pub use crate::released::audit::{StatedRecord, parse, render};
 use crate::state::LogPosition;
-use crate::values::ids::{Identity, Invalid};
+use crate::values::ids::{Identity, Invalid, RequestId};
 use crate::values::json;
 
 /// Longest line, in bytes: tens of times the length of a reveal with the longest reason.
 pub const LINE_MAX_BYTES: usize = 256 * 1024;
+/// Enough for most lines, so that their buffer need not grow.
+const USUAL_LINE_BYTES: usize = 1_024;
 /// The `type` of a record among the lines of an export.
 pub const RECORD_TYPE: &str = "record";
+/// The name of [`AddedEvent::UsersImported`] in a line.
+const USERS_IMPORTED: &str = "users-imported";
 /// The text between the other fields of a line and the digits of its hash.
 const HASH_FIELD: &str = ",\"hash\":\"";
 
 /// The fields of a line, in the order in which they are written.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RecordLine {
+struct RecordLine<D = BTreeMap<String, Value>> {
     r#type: String,
     seq: u64,
     time: String,
@@ -54,11 +59,24 @@ struct RecordLine {
     term: u64,
     index: u64,
     /// The fields of the event, by name.
-    details: BTreeMap<String, Value>,
+    details: D,
     previous_hash: String,
     /// Added by [`with_hash`], because it may depend on the text of all other fields.
     #[serde(skip_serializing)]
     hash: String,
+}
+
+/// The fields of an event, in alphabetical order.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Details<'a> {
+    Sorted(BTreeMap<String, Value>),
+    /// The fields of this event, and those within them, are declared in that order. It is the most common and the longest event,
+    /// so it is written without a copy.
+    UsersImported {
+        import: &'a Option<RequestId>,
+        machines: &'a [Listed],
+    },
 }
 
 /// The fields that the lines of all releases have, and that tie a record to the chain.
@@ -110,7 +128,15 @@ fn with_hash(text: &str, hash: &[u8; 32]) -> String {
 fn text_before_hash(record: &AuditRecord) -> String {
     let AuditRecord { sequence, previous, at, by, source, position, event } = record;
     let facts = event.facts();
-    let (event, details) = event_parts(event);
+    let (event, details) = match event {
+        Event::Added(AddedEvent::UsersImported { import, machines }) => {
+            (USERS_IMPORTED.to_owned(), Details::UsersImported { import, machines })
+        }
+        event => {
+            let (name, fields) = event_parts(event);
+            (name, Details::Sorted(fields))
+        }
+    };
     let (actor, came_in) = (facts.actor.unwrap_or(by), facts.came_in.unwrap_or(source));
     let by_another = actor != by || came_in != source;
     let recorded =
@@ -135,11 +161,11 @@ fn text_before_hash(record: &AuditRecord) -> String {
         previous_hash: HEXLOWER.encode(previous),
         hash: String::new(),
     };
-    let mut text =
-        serde_json::to_string(&fields).expect("text, numbers and maps with text as keys, and no I/O");
+    let mut text = Vec::with_capacity(USUAL_LINE_BYTES);
+    serde_json::to_writer(&mut text, &fields).expect("text, numbers and maps with text as keys, and no I/O");
     // The closing brace.
     text.pop();
-    text
+    String::from_utf8(text).expect("JSON is text")
 }
 
 /// Reads the place of a record from a line, also if a later release wrote it.
@@ -258,6 +284,7 @@ pub(crate) fn camel(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::access::approvals::request::UserChange;
     use crate::audit::tests::{chain, every_event, reveal};
     use crate::audit::{AuditEvent, record_hash};
     use crate::values::ids::Timestamp;
@@ -269,6 +296,30 @@ mod tests {
             record.at = Timestamp(at);
             let stated = parse(&render(&record)).unwrap();
             assert!(stated.genuine && stated.record.at == Timestamp(at), "{at}");
+        }
+    }
+
+    #[test]
+    fn the_users_of_an_import_are_written_like_the_fields_of_any_event() {
+        let names = |name: &str| [name.parse().unwrap()].into();
+        let users = UserChange {
+            added: names(r"CORP\ada"),
+            ended: names("bén@corp.example"),
+            other: ["\"a\"".into()].into(),
+        };
+        let machines =
+            [users, UserChange::default()].map(|users| Listed { machine: "PC-1".parse().unwrap(), users });
+        for import in [None, Some(RequestId::of_import("trace"))] {
+            let event = Event::Added(AddedEvent::UsersImported { import, machines: machines.to_vec() });
+            let (name, fields) = event_parts(&event);
+            assert_eq!(
+                (name.as_str(), serde_json::to_string(&fields).unwrap()),
+                (
+                    USERS_IMPORTED,
+                    serde_json::to_string(&Details::UsersImported { import: &import, machines: &machines })
+                        .unwrap()
+                )
+            );
         }
     }
 
