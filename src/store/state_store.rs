@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use strongroom_domain::command::Reply;
 use strongroom_domain::latest::{Answer, Command};
 use strongroom_domain::reports::kept::ChangedRows;
+use strongroom_domain::state::cache::Cached;
 use strongroom_domain::state::{LogPosition, Table};
 use strongroom_util::mutex::lock;
 use strongroom_util::opaque::OpaqueArc;
@@ -287,9 +288,9 @@ impl StateStore {
         match payload {
             Payload::Blank => {}
             Payload::Commands(commands) => {
+                let mut state = Cached::new(&mut transaction);
                 for bytes in commands {
-                    let command = decode_command(position, bytes)?;
-                    replies.push(command.apply(&mut transaction, position)?);
+                    replies.push(decode_command(position, bytes)?.apply_cached(&mut state, position)?);
                 }
             }
             Payload::Membership(bytes) => applied.membership = Some((position, bytes.to_vec())),

@@ -23,6 +23,8 @@ mod requests;
 mod salvage;
 pub mod unapplied;
 
+use std::sync::Arc;
+
 pub use self::access::enrolment::computers::CERTIFICATE_NAME_MAX_BYTES;
 pub use self::access::people::PEOPLE_PER_ENTRY_MAX;
 pub use self::access::revocation::check_list_fits;
@@ -89,11 +91,20 @@ impl Command {
     /// [`StateError`] if the storage fails or a row is missing. The replica must stop, and drop what this call
     /// wrote.
     pub fn apply<S: State>(&self, state: &mut S, position: LogPosition) -> Result<Answer, StateError> {
-        let mut cached = Cached::new(state);
-        let state = &mut Cascading(&mut cached);
+        self.apply_cached(&mut Cached::new(state), position)
+    }
+
+    /// As [`Command::apply`]. The commands of one entry share their cache, so they decode the policy and the keyring only once.
+    #[doc(hidden)]
+    pub fn apply_cached<S: State>(
+        &self,
+        state: &mut Cached<&mut S>,
+        position: LogPosition,
+    ) -> Result<Answer, StateError> {
+        let state = &mut Cascading(state);
         let mut pending_import_denial = None;
         let outcome = ApplyContext::begin(state, position, self).and_then(|(mut context, cluster)| {
-            let outcome = context.dispatch(cluster.as_ref());
+            let outcome = context.dispatch(cluster.as_deref());
             machines::changes::count(&mut context)?;
             control::users::audit(&mut context);
             pending_import_denial = context.imported.waits;
@@ -134,8 +145,8 @@ impl<'a, S: State> ApplyContext<'a, S> {
         state: &'a mut S,
         position: LogPosition,
         command: &'a Command,
-    ) -> Result<(Self, Option<ClusterRecord>), ApplyError> {
-        let cluster: Option<ClusterRecord> = state.row(ONLY_ROW)?;
+    ) -> Result<(Self, Option<Arc<ClusterRecord>>), ApplyError> {
+        let cluster = state.shared::<ClusterRecord>(ONLY_ROW)?;
         #[cfg(test)]
         crate::tests::pinned::recorder::record(position, command, cluster.is_none());
         let cluster_name = match (&cluster, command.action.released()) {

@@ -10,7 +10,12 @@ use crate::values::typed::lower;
 
 /// The machine with this id.
 pub fn machine<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineRecord>, StateError> {
-    rows.row(&id.row_key())
+    rows.row(id.as_str().as_bytes())
+}
+
+/// Whether a machine has this id.
+pub(crate) fn is_known<S: Rows>(rows: &S, id: &MachineId) -> Result<bool, StateError> {
+    Ok(rows.shared::<MachineRecord>(id.as_str().as_bytes())?.is_some())
 }
 
 /// The first `limit` domains that users of machines have, in alphabetical order. This reads one row for each.
@@ -28,7 +33,7 @@ pub fn user_domains<S: Rows>(rows: &S, limit: usize) -> Result<Vec<String>, Stat
 
 /// The last contact of a machine.
 pub fn last_contact<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<LastContact>, StateError> {
-    rows.row(&machine.row_key())
+    rows.row(machine.as_str().as_bytes())
 }
 
 /// The digest and the times of a machine's last report, without the report itself.
@@ -70,5 +75,5 @@ pub(crate) fn changes_until<S: Rows>(
 
 /// What imports say about a machine.
 pub fn inventory<S: Rows>(rows: &S, machine: &MachineId) -> Result<Option<InventoryRecord>, StateError> {
-    rows.row(&machine.row_key())
+    rows.row(machine.as_str().as_bytes())
 }

@@ -1,22 +1,29 @@
-//! Keeps decoded rows for the length of one command or request.
+//! Keeps decoded rows for the length of one log entry or request.
 //!
 //! The steps of a command each look up what they need: an imported key reads its computer to find it, to assign its user and to update
 //! the index. Through [`Cached`], the store is asked and the row is decoded only the first time, and no step has to pass rows to the next.
 
 use std::any::Any;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
-use super::{Row, Rows, State, StateError, Table};
+use hashbrown::HashMap;
+use smallvec::SmallVec;
+
+use super::{Row, Rows, State, StateError};
 
 /// Most rows and ranges that are kept. The cache then starts again, so a command that scans a table does not hold all of it.
 const ENTRIES_MAX: usize = 16_384;
 /// Most rows of a range that is kept. Ranges that are read repeatedly are short, such as the keys of one computer.
 const RANGE_ROWS_MAX: usize = 16;
+/// Enough entries for a command about one computer.
+const USUAL_ENTRIES: usize = 28;
 
 /// A decoded row of any type.
-type Kept = Box<dyn Any + Send>;
+type Kept = Arc<dyn Any + Send + Sync>;
+/// A key or a prefix within a table, and the number of that table.
+type Key = SmallVec<[u8; 40]>;
 
 /// How a type of row gets into the cache and out again. [`Row`] cannot demand `Clone` for that, because it is released.
 pub struct Caching<R> {
@@ -24,10 +31,10 @@ pub struct Caching<R> {
     recall: fn(&Kept) -> Option<R>,
 }
 
-impl<R: Clone + Send + 'static> Caching<R> {
+impl<R: Clone + Send + Sync + 'static> Caching<R> {
     /// The value for [`Row::CACHING`].
     pub const BY_CLONE: Option<Self> =
-        Some(Self { keep: |row| Box::new(row.clone()), recall: |kept| kept.downcast_ref().cloned() });
+        Some(Self { keep: |row| Arc::new(row.clone()), recall: |kept| kept.downcast_ref().cloned() });
 }
 
 /// Rows or a state that reads and decodes each row at most once.
@@ -37,62 +44,100 @@ pub struct Cached<S> {
     entries: RefCell<Entries>,
 }
 
-#[derive(Default)]
+/// Nothing iterates over these maps, so their order cannot make replicas differ.
 struct Entries {
-    tables: BTreeMap<Table, TableEntries>,
-    count: usize,
-}
-
-#[derive(Default)]
-struct TableEntries {
-    /// By key; `None` if the row is known to be absent.
-    rows: BTreeMap<Vec<u8>, Option<Kept>>,
-    /// By prefix: all rows that have it.
-    ranges: BTreeMap<Vec<u8>, Vec<Kept>>,
+    /// `None` if the row is known to be absent.
+    rows: HashMap<Key, Option<Kept>>,
+    /// All rows that have a prefix, and the count in `writes` of their table when they were read.
+    ranges: HashMap<Key, (u32, Vec<Kept>)>,
+    /// How often each table was written. A write outdates all ranges of its table.
+    writes: [u32; 256],
 }
 
 impl<S> Cached<S> {
     /// An empty cache over `inner`, which must not change by any other way.
     pub fn new(inner: S) -> Self {
-        Self { inner, entries: RefCell::default() }
-    }
-
-    fn keep(&self, table: Table, insert: impl FnOnce(&mut TableEntries)) {
-        let mut entries = self.entries.borrow_mut();
-        if entries.count == ENTRIES_MAX {
-            *entries = Entries::default();
-        }
-        entries.count += 1;
-        insert(entries.tables.entry(table).or_default());
-    }
-
-    fn recall<T>(&self, table: Table, find: impl FnOnce(&TableEntries) -> Option<T>) -> Option<T> {
-        find(self.entries.borrow().tables.get(&table)?)
+        let entries =
+            Entries { rows: HashMap::with_capacity(USUAL_ENTRIES), ranges: HashMap::new(), writes: [0; 256] };
+        Self { inner, entries: entries.into() }
     }
 
     /// Notes that the row under `key` is now `row`. A row that nobody has read, such as a new audit record, is not kept.
     fn replace<R: Row>(&mut self, key: &[u8], row: Option<&R>) {
-        let Some(entries) = self.entries.get_mut().tables.get_mut(&R::TABLE) else { return };
-        entries.ranges.clear();
-        match (entries.rows.get_mut(key), R::CACHING) {
-            (Some(entry), Some(Caching { keep, .. })) => *entry = row.map(keep),
-            _ => drop(entries.rows.remove(key)),
+        if let Some(entry) = self.entries.get_mut().written(R::TABLE as u8, key, R::CACHING.is_some())
+            && let Some(Caching { keep, .. }) = R::CACHING
+        {
+            *entry = row.map(keep);
         }
     }
+}
+
+impl Entries {
+    fn row(&self, table: u8, key: &[u8]) -> Option<&Option<Kept>> {
+        self.rows.get(&key_of(table, key))
+    }
+
+    fn range(&self, table: u8, prefix: &[u8]) -> Option<&[Kept]> {
+        let (writes, rows) = self.ranges.get(&key_of(table, prefix))?;
+        (*writes == self.writes[usize::from(table)]).then_some(rows)
+    }
+
+    fn keep_row(&mut self, table: u8, key: &[u8], row: Option<Kept>) {
+        self.make_room();
+        self.rows.insert(key_of(table, key), row);
+    }
+
+    fn keep_range(&mut self, table: u8, prefix: &[u8], rows: Vec<Kept>) {
+        self.make_room();
+        self.ranges.insert(key_of(table, prefix), (self.writes[usize::from(table)], rows));
+    }
+
+    /// Notes a write. Returns the entry of the row if it has one, unless the new row cannot be kept.
+    fn written(&mut self, table: u8, key: &[u8], can_be_kept: bool) -> Option<&mut Option<Kept>> {
+        self.writes[usize::from(table)] += 1;
+        let key = key_of(table, key);
+        if !can_be_kept {
+            self.rows.remove(&key);
+        }
+        self.rows.get_mut(&key)
+    }
+
+    fn make_room(&mut self) {
+        if self.rows.len() + self.ranges.len() >= ENTRIES_MAX {
+            self.rows.clear();
+            self.ranges.clear();
+        }
+    }
+}
+
+fn key_of(table: u8, key: &[u8]) -> Key {
+    let mut whole = Key::from_slice(key);
+    whole.push(table);
+    whole
 }
 
 impl<S: Deref<Target: Rows>> Rows for Cached<S> {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
         let Some(Caching { keep, recall }) = R::CACHING else { return self.inner.row(key) };
-        let known = self.recall(R::TABLE, |entries| match entries.rows.get(key)? {
-            Some(kept) => recall(kept).map(Some),
-            None => Some(None),
-        });
-        if let Some(row) = known {
-            return Ok(row);
+        // One table may be read as two types, so the kept row may be of another.
+        match self.entries.borrow().row(R::TABLE as u8, key).map(|entry| entry.as_ref().map(recall)) {
+            Some(None) => return Ok(None),
+            Some(Some(Some(row))) => return Ok(Some(row)),
+            Some(Some(None)) | None => {}
         }
         let row = self.inner.row(key)?;
-        self.keep(R::TABLE, |entries| drop(entries.rows.insert(key.to_vec(), row.as_ref().map(keep))));
+        self.entries.borrow_mut().keep_row(R::TABLE as u8, key, row.as_ref().map(keep));
+        Ok(row)
+    }
+
+    fn shared<R: Row + Send + Sync + 'static>(&self, key: &[u8]) -> Result<Option<Arc<R>>, StateError> {
+        match self.entries.borrow().row(R::TABLE as u8, key).map(|entry| entry.clone().map(Kept::downcast)) {
+            Some(None) => return Ok(None),
+            Some(Some(Ok(row))) => return Ok(Some(row)),
+            Some(Some(Err(_))) | None => {}
+        }
+        let row = self.inner.shared::<R>(key)?;
+        self.entries.borrow_mut().keep_row(R::TABLE as u8, key, row.clone().map(|row| row as Kept));
         Ok(row)
     }
 
@@ -100,17 +145,15 @@ impl<S: Deref<Target: Rows>> Rows for Cached<S> {
         let Some(Caching { keep, recall }) = R::CACHING.filter(|_| after.is_none()) else {
             return self.inner.rows(prefix, after, limit);
         };
-        let known = self
-            .recall(R::TABLE, |entries| entries.ranges.get(prefix)?.iter().take(limit).map(recall).collect());
-        if let Some(rows) = known {
+        if let Some(known) = self.entries.borrow().range(R::TABLE as u8, prefix)
+            && let Some(rows) = known.iter().take(limit).map(recall).collect()
+        {
             return Ok(rows);
         }
         let rows = self.inner.rows(prefix, None, limit)?;
         // A range that has reached its limit may have more rows.
         if rows.len() < limit.min(RANGE_ROWS_MAX) {
-            self.keep(R::TABLE, |entries| {
-                drop(entries.ranges.insert(prefix.to_vec(), rows.iter().map(keep).collect()))
-            });
+            self.entries.borrow_mut().keep_range(R::TABLE as u8, prefix, rows.iter().map(keep).collect());
         }
         Ok(rows)
     }
@@ -168,7 +211,10 @@ mod tests {
             [read(&cached, b"PC-1"), read(&cached, b"PC-2")],
             [Some(machine("PC-1", 2)), Some(machine("PC-2", 3))]
         );
+        let shared = |cached: &Cached<_>| cached.shared::<MachineRecord>(b"PC-1").unwrap();
+        assert_eq!(rows_read(|| assert_eq!(shared(&cached).as_deref(), Some(&machine("PC-1", 2)))), 0);
         cached.delete::<MachineRecord>(b"PC-1");
+        assert_eq!(shared(&cached), None);
         assert_eq!(read(&cached, b"PC-1"), None);
     }
 

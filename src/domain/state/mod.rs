@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`rows`] | the macro that declares a row, and helpers for row keys |
 //! | [`features`] | the feature level: which commands every member can apply |
-//! | `cache` | decoded rows, for the length of one command |
+//! | `cache` | decoded rows, for the length of one log entry or request |
 //! | `decision` | when the cluster last decided about a subject |
 //! | `growth` | how a stored type gains fields and variants |
 //! | [`memory`] | a state in memory, for tests |
@@ -21,6 +21,8 @@ pub mod growth;
 pub mod memory;
 pub(crate) mod message_pack;
 pub mod rows;
+
+use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -49,6 +51,12 @@ pub trait Rows {
     /// # Errors
     /// [`StateError`] if the storage fails or the row does not decode.
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError>;
+
+    /// As [`Rows::row`], for a caller that only looks at the row. A [cache](cache::Cached) then need not copy it.
+    #[doc(hidden)]
+    fn shared<R: Row + Send + Sync + 'static>(&self, key: &[u8]) -> Result<Option<Arc<R>>, StateError> {
+        Ok(self.row(key)?.map(Arc::new))
+    }
 
     /// The row under `key`, which must be there because another row refers to it.
     ///

@@ -31,11 +31,11 @@ impl Computer {
         if self.usage.installations.is_empty() {
             return;
         }
+        // Finding the primary users takes longer than the rest, and is needed only if a sign-in is old enough to expire.
+        let is_needed = self.current().any(|assignment| self.may_have_expired(assignment, at));
+        let installations = self.usage.installations.iter().filter(|_| is_needed);
         let uses = BTreeMap::from_iter(
-            self.usage
-                .installations
-                .iter()
-                .map(|installation| (installation.device, self.use_of(installation))),
+            installations.map(|installation| (installation.device, self.use_of(installation))),
         );
         self.end_due(at, |computer, assignment| match assignment.source {
             AssignedBy::Device(device) => computer.end_of_sign_in(assignment, uses.get(&device)?),
@@ -57,6 +57,13 @@ impl Computer {
             self.assignments.iter().map(|assignment| assignment.end.or_else(|| due(assignment))),
         );
         self.released.assignments.iter_mut().zip(ends).for_each(|(assignment, end)| assignment.end = end);
+    }
+
+    /// `false` unless `assignment` is from a sign-in whose [end](Self::end_of_sign_in) can be at or before `at`.
+    fn may_have_expired(&self, assignment: &Assignment, at: Timestamp) -> bool {
+        let AssignedBy::Device(device) = assignment.source else { return false };
+        let last = self.account_of(assignment).map_or(assignment.last, |account| account.last);
+        after(last, self.rules.lapse_days) <= at || self.replaced_since(device).is_some()
     }
 
     fn end_of_sign_in(&self, assignment: &Assignment, drives: &DriveUse) -> Option<End> {

@@ -43,7 +43,7 @@ impl MachineLabel {
         }
         if !is_new {
             let id = named.clone().id();
-            let stored = lookup::access(rows, &id)?.and_then(|access| access.serial);
+            let stored = lookup::shared_access(rows, &id)?.and_then(|access| access.serial.clone());
             let listed = || {
                 Ok::<_, StateError>(Usage::read(rows, &id.row_key())?.and_then(|usage| usage.listed_serial))
             };

@@ -41,7 +41,7 @@ use crate::state::rows::row;
 use crate::state::{Rows, StateError};
 use crate::values::digest::Canonical;
 use crate::values::ids::{Identity, MachineId, Role};
-use crate::values::typed::lower;
+use crate::values::typed::{is_same_in_lower_case, lower};
 
 /// Most computers that a search for one name finds.
 pub const CALLED_MAX: usize = 64;
@@ -133,7 +133,7 @@ impl MachineId {
 
     /// Whether both ids have the same host name, ignoring case and domain.
     pub fn has_host_of(&self, other: &Self) -> bool {
-        lower(self.parts().0) == lower(other.parts().0)
+        is_same_in_lower_case(self.parts().0, other.parts().0)
     }
 
     /// The index row that finds the computer under other spellings of its id; `None` if it needs none.
@@ -149,7 +149,7 @@ impl MachineId {
             if legacy::NO_NAMES_WITH_SPACES.holds_at(level) { name.parse() } else { Self::called(name) };
         let name = name.ok()?;
         let (host, id_host) = (name.parts().0, self.parts().0);
-        (lower(host) != lower(id_host)).then(|| self.index_row(host, true))
+        (!is_same_in_lower_case(host, id_host)).then(|| self.index_row(host, true))
     }
 
     fn index_row(&self, host: &str, is_told: bool) -> MachineName {
@@ -184,6 +184,9 @@ impl MachineName {
 }
 
 fn parts(name: &str) -> (&str, &str) {
+    if !name.bytes().any(|byte| matches!(byte, b'.' | b'$')) {
+        return (name, "");
+    }
     // A fully qualified name may end in a dot, and a computer's account name ends in a dollar sign.
     let whole = Some(name.trim_end_matches(['.', '$'])).filter(|whole| !whole.is_empty()).unwrap_or(name);
     let Some((host, domain)) = whole.split_once('.') else { return (whole, "") };
@@ -205,7 +208,7 @@ pub fn domain_by<'a>(by: &'a Identity, stated: &'a str) -> &'a str {
 pub fn resolve<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<NamedMachine, StateError> {
     let (host, name_domain) = name.parts();
     let domain = if name_domain.is_empty() { real_domain(domain) } else { name_domain };
-    if (domain.is_empty() || !name_domain.is_empty()) && machines::lookup::machine(rows, name)?.is_some() {
+    if (domain.is_empty() || !name_domain.is_empty()) && machines::lookup::is_known(rows, name)? {
         return Ok(NamedMachine::Known(name.clone()));
     }
     choose_among(rows, name, domain, &machines_of_host(rows, host)?)
@@ -225,7 +228,7 @@ pub fn sealed_for<S: Rows>(rows: &S, name: &MachineId, domain: &str) -> Result<M
 pub fn duplicate_of<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineId>, StateError> {
     let mut others = machines_of_host(rows, id.parts().0)?;
     // A computer that was found only because this name is its serial number is a different computer.
-    others.retain(|other| other != id && lower(other.parts().0) == lower(id.parts().0));
+    others.retain(|other| other != id && other.has_host_of(id));
     if others.is_empty() {
         return Ok(None);
     }
@@ -260,7 +263,7 @@ fn choose_among<S: Rows>(
     let by_domain = |is_match: &dyn Fn(&str) -> bool| {
         domains.iter().position(|candidate_domain| !candidate_domain.is_empty() && is_match(candidate_domain))
     };
-    let same = match by_domain(&|candidate_domain| lower(candidate_domain) == lower(domain)) {
+    let same = match by_domain(&|candidate_domain| is_same_in_lower_case(candidate_domain, domain)) {
         Some(index) => Some(index),
         None => {
             let stated = policy::in_force(rows)?.domains.clone();
@@ -355,7 +358,7 @@ pub fn speaks_for<S: Rows>(
             let domains_match = agent_domain.is_empty()
                 || domain.is_empty()
                 || is_same_domain(&policy::in_force(rows)?.domains, agent_domain, domain);
-            lower(agent_host) == lower(host)
+            is_same_in_lower_case(agent_host, host)
                 && domains_match
                 && machines::lookup::machine(rows, machine)?.is_none()
         }
@@ -367,7 +370,7 @@ pub(crate) fn machines_of_host<S: Rows>(rows: &S, host: &str) -> Result<Vec<Mach
     let named: Vec<MachineName> = rows.rows(&MachineName::prefix(host, false), None, CALLED_MAX)?;
     let mut ids: Vec<MachineId> = named.into_iter().map(|row| row.machine).collect();
     if let Some(id) = unindexed_id(&host.to_ascii_uppercase())
-        && machines::lookup::machine(rows, &id)?.is_some()
+        && machines::lookup::is_known(rows, &id)?
     {
         ids.insert(0, id);
     }
@@ -417,14 +420,18 @@ pub fn reported_names<S: Rows>(rows: &S, id: &MachineId) -> Result<Vec<MachineNa
 
 /// The domain, or an empty text if it is a placeholder such as `WORKGROUP`.
 pub fn real_domain(domain: &str) -> &str {
-    if PLACEHOLDER_DOMAINS.contains(&lower(domain).as_str()) { "" } else { domain }
+    if PLACEHOLDER_DOMAINS.iter().any(|placeholder| is_same_in_lower_case(placeholder, domain)) {
+        ""
+    } else {
+        domain
+    }
 }
 
 /// Whether both names mean the same domain. A short name, such as `CORP`, matches the first label of a long one, and
 /// `stated` has the further names that the policy declares to be the same.
 pub fn is_same_domain(stated: &Domains, one: &str, other: &str) -> bool {
     let is_short = one.contains('.') != other.contains('.');
-    lower(one) == lower(other)
+    is_same_in_lower_case(one, other)
         || (is_short && lower(&short_domain(one)) == lower(&short_domain(other)))
         || stated.are_one(one, other)
 }

@@ -1,5 +1,7 @@
 //! The single-row reads that the lower layers of `access` need. [`crate::access::lookup`] has the others.
 
+use std::sync::Arc;
+
 use super::machine_access::MachineAccess;
 use crate::keys::{KeyRecord, lookup};
 use crate::state::{Rows, StateError};
@@ -13,5 +15,13 @@ pub(crate) fn made_at<R: Rows>(rows: &R, key: &KeyRecord) -> Result<Timestamp, S
 /// A computer's row exactly as it is stored. In contrast, [`MachineAccess::read`] also converts the rows of older
 /// feature levels, and ends expired assignments.
 pub fn access<S: Rows>(rows: &S, id: &MachineId) -> Result<Option<MachineAccess>, StateError> {
-    rows.row(&id.row_key())
+    rows.row(id.as_str().as_bytes())
+}
+
+/// As [`access`], for a caller that only looks at the row.
+pub(crate) fn shared_access<S: Rows>(
+    rows: &S,
+    id: &MachineId,
+) -> Result<Option<Arc<MachineAccess>>, StateError> {
+    rows.shared(id.as_str().as_bytes())
 }

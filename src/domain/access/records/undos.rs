@@ -40,7 +40,7 @@ pub fn unit_awaits_undo<R: Rows>(rows: &R, machine: &MachineId) -> Result<bool, 
 
 /// Whether `import` is still in effect. A lost undo does not count here.
 pub(crate) fn is_in_effect<R: Rows>(rows: &R, import: RequestId) -> Result<bool, StateError> {
-    Ok(rows.row::<ImportLog>(&import.row_key())?.is_none_or(|log| log.undone_at.is_none()))
+    Ok(rows.shared::<ImportLog>(import.0.as_bytes())?.is_none_or(|log| log.undone_at.is_none()))
 }
 
 /// Those of `imports` that are undone. A lost undo does not count here.

@@ -32,6 +32,7 @@ use crate::access::computer::Computer;
 use crate::access::names::{MachineName, reported_names};
 use crate::access::records::assignments::EndCause;
 use crate::access::records::labels::NAMES_MAX;
+use crate::access::records::lookup::shared_access;
 use crate::access::records::releases;
 use crate::access::records::usage::Usage;
 use crate::access::updates::agent::drives::{ObsoleteKeys, locked_in};
@@ -353,8 +354,10 @@ pub(crate) fn indexed_users<R: Rows>(
     rows: &R,
     machine: &MachineRecord,
 ) -> Result<BTreeMap<String, UserName>, StateError> {
-    let stored = if legacy::RIGHTS_BY_NAME.holds(rows)? { None } else { lookup::access(rows, &machine.id)? };
-    Ok(BTreeMap::from_iter(machine.user_names(stored.as_ref()).into_iter().map(|user| (user.folded(), user))))
+    let stored = if legacy::RIGHTS_BY_NAME.holds(rows)? { None } else { shared_access(rows, &machine.id)? };
+    Ok(BTreeMap::from_iter(
+        machine.user_names(stored.as_deref()).into_iter().map(|user| (user.folded(), user)),
+    ))
 }
 
 /// The record of the computer `id`, which is empty if the computer is unknown.

@@ -3,8 +3,12 @@
 //! The added fields of a row are a row of their own, under the same key. So code that rewrites the released row cannot
 //! lose them, and tools that read it need not know them.
 
+use std::ops::Deref;
+use std::sync::Arc;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::by_name::ByName;
 use crate::state::cache::Caching;
@@ -32,7 +36,7 @@ type HostRow = crate::state::features::ReviewRecord;
 /// The added fields of a released row, or a row of a new table.
 ///
 /// Reading fails with a [`StateError`] if the storage fails, or if a later release wrote the row.
-pub trait AddedRow: Serialize + DeserializeOwned + Clone + Send + 'static {
+pub trait AddedRow: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
     /// The number of the released table, or a new one from [`NEW_TABLES_FROM`] on. Only one type has each number.
     const TABLE: u8;
 
@@ -49,6 +53,11 @@ pub trait AddedRow: Serialize + DeserializeOwned + Clone + Send + 'static {
     /// As [`Rows::row`].
     fn read<R: Rows>(rows: &R, key: &[u8]) -> Result<Option<Self>, StateError> {
         Ok(rows.row(&hosted_key(Self::TABLE, key))?.map(|hosted: Hosted<Self>| hosted.row.0))
+    }
+
+    /// As [`Rows::shared`].
+    fn shared<R: Rows>(rows: &R, key: &[u8]) -> Result<Option<Arc<Hosted<Self>>>, StateError> {
+        rows.shared(&hosted_key(Self::TABLE, key))
     }
 
     /// As [`Rows::rows`].
@@ -80,7 +89,7 @@ pub trait AddedRow: Serialize + DeserializeOwned + Clone + Send + 'static {
             "add table {} to GROWN_TABLES, or these fields outlive their row",
             Self::TABLE
         );
-        state.put(&Hosted { key: key.to_vec(), row: ByName(self) });
+        state.put(&Hosted::new(key, self));
     }
 
     /// As [`State::delete`]. Added fields are also deleted with their released row.
@@ -99,9 +108,22 @@ pub struct Hosted<A> {
 }
 
 impl<A> Hosted<A> {
+    /// `row` under `key`.
+    pub fn new(key: &[u8], row: A) -> Self {
+        Self { key: key.to_vec(), row: ByName(row) }
+    }
+
     /// The row.
     pub fn into_row(self) -> A {
         self.row.0
+    }
+}
+
+impl<A> Deref for Hosted<A> {
+    type Target = A;
+
+    fn deref(&self) -> &A {
+        &self.row.0
     }
 }
 
@@ -110,7 +132,7 @@ impl<A: AddedRow> Row for Hosted<A> {
     const CACHING: Option<Caching<Self>> = Caching::BY_CLONE;
 
     fn key(&self) -> Vec<u8> {
-        hosted_key(A::TABLE, &self.key)
+        hosted_key(A::TABLE, &self.key).into_vec()
     }
 
     fn machine(&self) -> Option<&MachineId> {
@@ -118,8 +140,10 @@ impl<A: AddedRow> Row for Hosted<A> {
     }
 }
 
-fn hosted_key(table: u8, key: &[u8]) -> Vec<u8> {
-    [&[table], key].concat()
+fn hosted_key(table: u8, key: &[u8]) -> SmallVec<[u8; 64]> {
+    let mut whole = SmallVec::from_slice(&[table]);
+    whole.extend_from_slice(key);
+    whole
 }
 
 /// A state that deletes the added fields of a row with that row. Apply writes only through this.
@@ -128,6 +152,10 @@ pub struct Cascading<'a, S>(pub &'a mut S);
 impl<S: Rows> Rows for Cascading<'_, S> {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
         self.0.row(key)
+    }
+
+    fn shared<R: Row + Send + Sync + 'static>(&self, key: &[u8]) -> Result<Option<Arc<R>>, StateError> {
+        self.0.shared(key)
     }
 
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {

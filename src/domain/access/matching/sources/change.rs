@@ -171,7 +171,11 @@ impl SourceLink {
     fn change_of_machine<R: Rows>(&self, rows: &R) -> Result<Option<LinkChange>, StateError> {
         let (holder, placed) = (self.holder_of_id(rows)?, self.label.place(rows)?);
         let (is_known, id) = (!matches!(placed, NamedMachine::New(_)), placed.id());
-        let former = lookup::access(rows, &id)?.map_or(0, |access| access.former_ids.len());
+        // The usual case in a repeated import. None of the changes below concerns a computer that has the GUID already.
+        if holder.as_ref() == Some(&id) && !self.source.is_source_number() {
+            return Ok(None);
+        }
+        let former = lookup::shared_access(rows, &id)?.map_or(0, |access| access.former_ids.len());
         let takes_id =
             is_known && former < FORMER_IDS_MAX && source_ids_of(rows, &id)?.len() < SOURCE_IDS_MAX;
         let Some(holder) = holder else { return Ok(takes_id.then_some(LinkChange::Id(None))) };

@@ -8,11 +8,12 @@ use crate::access::records::key_past::KeyPast;
 use crate::access::records::listings::{DeviceFact, Listing, Stated, Tie};
 use crate::access::records::usage::Usage;
 use crate::access::records::witnesses::imports_supporting_id;
+use crate::keys::KeyRecord;
 use crate::keys::sources::ImportLog;
+use crate::machines::MachineRecord;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, RequestId, Timestamp};
-use crate::{keys, machines};
 
 /// Most facts of one row: one about its key or its owner, one about its computer, and one about another computer that
 /// has its name.
@@ -23,14 +24,16 @@ impl DeviceFact {
     pub(crate) fn is_news<R: Rows>(&self, rows: &R, import: RequestId) -> Result<bool, StateError> {
         Ok(match self {
             Self::Listed(machine, listing) => {
-                let Some(machine) = machines::lookup::machine(rows, machine)? else { return Ok(false) };
+                let Some(machine) = rows.shared::<MachineRecord>(&machine.row_key())? else {
+                    return Ok(false);
+                };
                 let computer = Computer::read(rows, &machine, Timestamp(0))?;
                 computer.listings_with(rows, Stated::by(import, listing.clone()))? != computer.usage.listings
             }
             Self::Key(id, device) => {
                 let past = KeyPast::of(rows, *id)?;
                 past.devices_with(rows, Stated::by(import, *device))? != past.devices
-                    && keys::lookup::key(rows, *id)?.is_some()
+                    && rows.shared::<KeyRecord>(id.0.as_bytes())?.is_some()
             }
         })
     }
@@ -50,7 +53,7 @@ impl Stated<Listing> {
         }
         for import in self.imports.iter().filter(|&&import| import != current || self.fact.users != row.users)
         {
-            let log = rows.row::<ImportLog>(&import.row_key())?;
+            let log = rows.shared::<ImportLog>(import.0.as_bytes())?;
             if log.is_some_and(|log| log.undone_at.is_none() && row.seen_at < Some(log.began_at)) {
                 return Ok(true);
             }
@@ -101,7 +104,7 @@ impl SourceLink {
         import: RequestId,
         machine: &MachineId,
     ) -> Result<bool, StateError> {
-        let Some(usage) = Usage::read(rows, &machine.row_key())? else { return Ok(false) };
+        let Some(usage) = Usage::shared(rows, &machine.row_key())? else { return Ok(false) };
         Ok(match usage.renames.guess_of_label(&self.source) {
             Some(guess) => guess.said_by.may_lack(import) && guess.used_by.may_lack(import),
             None => {

@@ -150,16 +150,16 @@ pub(crate) fn stated_ids_of<R: Rows>(
     rows: &R,
     machine: &MachineId,
 ) -> Result<BTreeMap<MachineId, Vec<RequestId>>, StateError> {
-    Ok(Usage::read(rows, &machine.row_key())?.map(|usage| usage.source_imports).unwrap_or_default())
+    Ok(Usage::shared(rows, &machine.row_key())?.map(|usage| usage.source_imports.clone()).unwrap_or_default())
 }
 
 /// [`Usage::renames`] of `machine`.
 pub(crate) fn renames_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Renames, StateError> {
-    Ok(Usage::read(rows, &machine.row_key())?.map(|usage| usage.renames).unwrap_or_default())
+    Ok(Usage::shared(rows, &machine.row_key())?.map(|usage| usage.renames.clone()).unwrap_or_default())
 }
 
 /// The source IDs among the former ids of `machine`, the oldest first.
 pub(crate) fn source_ids_of<R: Rows>(rows: &R, machine: &MachineId) -> Result<Vec<MachineId>, StateError> {
-    let former = lookup::access(rows, machine)?.map(|access| access.former_ids).unwrap_or_default();
-    Ok(former.into_iter().filter(MachineId::is_source_id).collect())
+    let access = lookup::shared_access(rows, machine)?;
+    Ok(access.iter().flat_map(|access| &access.former_ids).filter(|id| id.is_source_id()).cloned().collect())
 }

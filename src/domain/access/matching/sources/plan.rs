@@ -2,6 +2,7 @@
 //! learns from the row.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::{LinkChange, RowDetails, SourceLink, is_withheld};
 use crate::access::computer::listings::Listings;
@@ -12,7 +13,7 @@ use crate::access::records::machine_access::MachineAccess;
 use crate::access::records::undos::undone_among;
 use crate::access::records::usage::Usage;
 use crate::keys::sources::KeySources;
-use crate::state::growth::AddedRow as _;
+use crate::state::growth::{AddedRow as _, Hosted};
 use crate::state::{Rows, StateError};
 use crate::values::ids::{MachineId, RequestId};
 
@@ -43,8 +44,8 @@ pub struct LinkPlan {
 
 /// The stored rows of a computer that the row may belong to. They are empty if the computer is new.
 pub(super) struct Candidate {
-    access: MachineAccess,
-    usage: Usage,
+    access: Arc<MachineAccess>,
+    usage: Arc<Hosted<Usage>>,
     /// Of the imports that have listed Entra devices for the computer, those that were undone.
     undone: BTreeSet<RequestId>,
 }
@@ -210,10 +211,11 @@ impl SourceLink {
 
 impl Candidate {
     pub fn read<R: Rows>(rows: &R, id: MachineId) -> Result<Self, StateError> {
-        let usage = Usage::read(rows, &id.row_key())?.unwrap_or_else(|| Usage::none(id.clone()));
+        let usage = Usage::shared(rows, &id.row_key())?;
+        let usage = usage.unwrap_or_else(|| Hosted::new(&id.row_key(), Usage::none(id.clone())).into());
         let undone = undone_among(rows, usage.listings.iter().flat_map(|listing| &listing.imports))?;
         Ok(Self {
-            access: lookup::access(rows, &id)?.unwrap_or_else(|| MachineAccess::none(id)),
+            access: lookup::shared_access(rows, &id)?.unwrap_or_else(|| MachineAccess::none(id).into()),
             usage,
             undone,
         })

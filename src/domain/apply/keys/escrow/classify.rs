@@ -154,7 +154,10 @@ pub(super) fn sealed_with_old_key<S: State>(
     context: &ApplyContext<'_, S>,
     escrow: &Escrow,
 ) -> Result<Option<Reply>, ApplyError> {
-    let current = context.state.required::<KeyringRecord>(ONLY_ROW)?.current_key_version;
+    let current = match context.state.shared::<KeyringRecord>(ONLY_ROW)? {
+        Some(keyring) => keyring.current_key_version,
+        None => return Err(StateError("an initialised cluster has no keyring".into()).into()),
+    };
     let versions = [Some(&escrow.sealed), escrow.sealed_package.as_ref()]
         .map(|sealed| sealed.map(|sealed| sealed.key_version));
     let mut versions = versions.into_iter().flatten();
