@@ -1,5 +1,7 @@
 //! The changed rows that a census depends on, as the store notes them.
 
+use std::collections::BTreeSet;
+
 use crate::compliance::latest::AgentRecord;
 use crate::state::Table;
 use crate::state::growth::AddedRow as _;
@@ -30,6 +32,8 @@ pub struct ChangedRows {
     /// Each id ends in a zero byte.
     machines: Vec<u8>,
     keys: Vec<u8>,
+    /// The keys whose row in [`Table::MachineKey`] has changed.
+    placed_keys: Vec<u8>,
 }
 
 impl ChangedRows {
@@ -45,10 +49,13 @@ impl ChangedRows {
         if let Some(key) = of_agent.or(is_in(&BY_MACHINE).then_some(key)) {
             self.machines.extend_from_slice(&key[..memchr::memchr(0, key).unwrap_or(key.len())]);
             self.machines.push(0);
+            if let Some(id) = key.last_chunk::<16>().filter(|_| table == Table::MachineKey as u8) {
+                self.placed_keys.extend_from_slice(id);
+            }
         } else if is_in(&BY_KEY) {
             self.keys.extend_from_slice(key);
         }
-        if self.machines.len() + self.keys.len() > NOTED_BYTES_MAX {
+        if self.machines.len() + self.keys.len() + self.placed_keys.len() > NOTED_BYTES_MAX {
             *self = Self::default();
         }
     }
@@ -58,8 +65,10 @@ impl ChangedRows {
         self.machines.split(|byte| *byte == 0).filter(|id| !id.is_empty())
     }
 
-    /// The ids of keys.
-    pub(super) fn keys(&self) -> &[[u8; 16]] {
-        self.keys.as_chunks().0
+    /// The ids of the keys whose machines are not among [`machines`](Self::machines) for certain. To find the machine of a key
+    /// takes a read at a random place, and a new key does not need that.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8; 16]> {
+        let placed = BTreeSet::from_iter(self.placed_keys.as_chunks::<16>().0);
+        self.keys.as_chunks().0.iter().filter(move |id| !placed.contains(id))
     }
 }
