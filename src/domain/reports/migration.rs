@@ -5,6 +5,7 @@ use super::row::{Cell, columns};
 use crate::compliance::FindingKind;
 use crate::keys::{KeyRecord, KeyState};
 use crate::values::ids::Role;
+use crate::values::named::named;
 
 columns! {
     /// The columns of the report on a migration.
@@ -12,7 +13,7 @@ columns! {
     "machine" Text = judged.machine_cell(),
     "computer_name" Text = judged.described(|known| &known.name),
     "domain" Text = judged.described(|known| &known.domain),
-    "migration" Text = Cell::Text(progress.word.to_owned()),
+    "migration" Text = Cell::Text(progress.stage.to_string()),
     "imported_keys" Number = Cell::Number(progress.imported),
     "proved_keys" Number = Cell::Number(progress.proved),
     "findings" List = judged.findings_cell(),
@@ -20,8 +21,21 @@ columns! {
     "last_contact" Time = Cell::time(judged.state_at.last_contact),
 }
 
+/// How far a machine with imported keys has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MigrationStage {
+    /// Its agent has not checked in yet.
+    Waiting,
+    /// Its agent has checked in, but has not sent all its keys.
+    Partly,
+    /// It no longer depends on the imported keys.
+    Proved,
+}
+
+named!(MigrationStage, "state": Waiting = "waiting", Partly = "partly", Proved = "proved",);
+
 pub(super) struct Progress {
-    word: &'static str,
+    pub stage: MigrationStage,
     imported: u64,
     /// Current keys whose secrets an authoritative device has sent.
     proved: u64,
@@ -29,6 +43,11 @@ pub(super) struct Progress {
 
 /// The row of a machine that has imported keys.
 pub(super) fn row(judged: &JudgedMachine<'_>) -> Option<Vec<Cell>> {
+    progress(judged).map(|progress| machine_row(judged, &progress))
+}
+
+/// `None` if the machine has no imported keys.
+pub(super) fn progress(judged: &JudgedMachine<'_>) -> Option<Progress> {
     let (access, keys) =
         (judged.bundle.access.as_ref(), || judged.bundle.keys.iter().map(|known| &known.key));
     let imported =
@@ -49,10 +68,10 @@ pub(super) fn row(judged: &JudgedMachine<'_>) -> Option<Vec<Cell>> {
         let listed = volume.recovery_keys.as_deref().unwrap_or_default();
         !listed.is_empty() && !keys().filter(is_proved).any(|key| listed.contains(&key.id))
     });
-    let word = match judged.state_at.last_contact {
-        None => "waiting",
-        Some(_) if proved == 0 || is_in_doubt || has_unproved_volume => "partly",
-        Some(_) => "proved",
+    let stage = match judged.state_at.last_contact {
+        None => MigrationStage::Waiting,
+        Some(_) if proved == 0 || is_in_doubt || has_unproved_volume => MigrationStage::Partly,
+        Some(_) => MigrationStage::Proved,
     };
-    (imported > 0).then(|| machine_row(judged, &Progress { word, imported, proved }))
+    (imported > 0).then_some(Progress { stage, imported, proved })
 }

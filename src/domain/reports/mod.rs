@@ -46,6 +46,8 @@ pub use self::bundle::{Bundle, without_secrets};
 use self::enterprise::Overview;
 use self::judged::JudgedMachine;
 use self::latest::FindingKind;
+#[doc(hidden)]
+pub use self::migration::MigrationStage;
 pub use self::query::{MachineFilter, MachinePattern, MachineQuery, RecoveryFilter, ReportKind};
 pub use self::recovery::AuditedRequest;
 pub use self::row::{Cell, Column, ColumnKind, LIST_SEPARATOR};

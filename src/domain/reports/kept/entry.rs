@@ -15,7 +15,7 @@ use crate::reports::findings::{FINDINGS, findings};
 use crate::reports::judged::{JudgedMachine, description};
 use crate::reports::latest::Bundle;
 use crate::reports::search::names::search_lines;
-use crate::reports::{Cell, Column, MachineQuery};
+use crate::reports::{Cell, Column, MachineQuery, migration};
 use crate::values::ids::Timestamp;
 use crate::values::tally::DAY_MS;
 
@@ -26,6 +26,8 @@ pub(super) type Day = u32;
 pub(super) const KEPT_DAYS: Day = (HISTORY_MAX_DAYS + TREND_WEEKS * 7) as Day;
 /// The columns that filters read, in the order that they have in reports.
 pub(super) const IDENTITY: [&str; 4] = ["machine", "computer_name", "domain", "users"];
+/// Enough for most texts of a machine, so that their buffer need not grow.
+const USUAL_TEXT_BYTES: usize = 256;
 /// Ends a cell. No stored text has control characters.
 const CELL_END: u8 = 0x1f;
 
@@ -126,8 +128,9 @@ impl NewEntry {
         let mut texts = <[Vec<u8>; TEXT_KINDS]>::default();
         texts[TextKind::Identity as usize] = joined([id, name, domain, users_cell(bundle)]);
         texts[TextKind::Times as usize] = times(bundle, query.at, &policy);
+        let stage = judged.as_ref().and_then(migration::progress).map(|progress| progress.stage);
         let entry = Self {
-            mark: mark_of(judged.as_ref()),
+            mark: mark_of(judged.as_ref()).with_stage(stage),
             groups: groups.map(|(name, _)| name.clone()).collect(),
             reported_at: judged.as_ref().and_then(|judged| judged.state_at.reported_at).unwrap_or_default(),
             texts,
@@ -197,10 +200,14 @@ fn without_identity(columns: &[Column], rows: Vec<Vec<Cell>>) -> Vec<u8> {
 }
 
 fn joined(cells: impl IntoIterator<Item = Cell>) -> Vec<u8> {
-    let mut text = Vec::new();
+    let mut text = Vec::with_capacity(USUAL_TEXT_BYTES);
     for cell in cells {
         let begin = text.len();
-        write!(text, "{cell}").expect("a vector takes every write");
+        match &cell {
+            Cell::Absent => {}
+            Cell::Text(cell) => text.extend_from_slice(cell.as_bytes()),
+            cell => write!(text, "{cell}").expect("a vector takes every write"),
+        }
         debug_assert!(!text[begin..].contains(&CELL_END), "{cell:?}");
         text.push(CELL_END);
     }

@@ -3,15 +3,17 @@
 use serde::{Deserialize, Serialize};
 
 use crate::compliance::{ReasonKind, Status, Verdict};
-use crate::reports::MachineFilter;
 use crate::reports::census::BY_URGENCY;
 use crate::reports::latest::FindingKind;
+use crate::reports::{MachineFilter, MigrationStage};
 
 const FIRST_STATUS: usize = BY_URGENCY.len();
 const FIRST_REASON: usize = FIRST_STATUS + Status::ALL.len();
 /// The added findings follow the released bits, so that a census which 0.2.0 has saved keeps its meaning. No past day has one.
 const UNUSUAL_RECOVERY: u64 = 1 << (u32::BITS - 1);
 const DEVICE_REFUSED: u64 = UNUSUAL_RECOVERY << 1;
+/// The first of the bits for the stage of a migration. No past day has one either.
+const FIRST_STAGE: u64 = DEVICE_REFUSED << 1;
 const _: () = assert!(FIRST_REASON + ReasonKind::ALL.len() < u32::BITS as usize);
 
 /// The lowest bits are the released findings, the most urgent first. The default is the mark of a machine that does not count.
@@ -22,6 +24,15 @@ impl Mark {
     pub fn of(verdict: &Verdict, findings: impl Iterator<Item = FindingKind>) -> Self {
         let reasons = verdict.reasons.iter().map(|reason| reason_bit(reason.kind));
         Self(any(findings.map(finding_bit).chain(reasons)) | status_bit(verdict.status))
+    }
+
+    /// This mark with the stage of the machine's migration, if it has imported keys.
+    pub fn with_stage(self, stage: Option<MigrationStage>) -> Self {
+        Self(self.0 | stage.map_or(0, stage_bit))
+    }
+
+    pub fn has_stage(self, stage: MigrationStage) -> bool {
+        self.0 & stage_bit(stage) != 0
     }
 
     /// A mark with the bits of all these.
@@ -93,6 +104,10 @@ fn finding_bit(kind: FindingKind) -> u64 {
         FindingKind::UnusualRecovery => UNUSUAL_RECOVERY,
         FindingKind::DeviceRefused => DEVICE_REFUSED,
     }
+}
+
+fn stage_bit(stage: MigrationStage) -> u64 {
+    FIRST_STAGE << stage as usize
 }
 
 fn status_bit(status: Status) -> u64 {

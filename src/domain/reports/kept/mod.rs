@@ -14,6 +14,7 @@
 //! | `totals` | the figures |
 //! | `select`, `list`, `rows` | filters; pages in any order; reports |
 //! | `details` | models and the errors of agents |
+//! | `migration` | the machines at each stage of a migration |
 //! | `changes`, `keeper` | the rows that have changed; the steps that update the census |
 
 mod bloom;
@@ -23,6 +24,7 @@ mod entry;
 mod keeper;
 mod list;
 pub(super) mod mark;
+mod migration;
 mod recheck_times;
 mod rows;
 mod segment;

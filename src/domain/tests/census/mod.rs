@@ -16,7 +16,7 @@ use crate::latest::{self, Bundle};
 use crate::machines::MachineRecord;
 use crate::reports::census::{Census, UNPROTECTED};
 use crate::reports::kept::{CensusKeeper, ChangedRows, KeptCensus};
-use crate::reports::{Cell, MachineFilter, MachineQuery, ReportBuilder, ReportKind, lookup};
+use crate::reports::{Cell, MachineFilter, MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup};
 use crate::state::LogPosition;
 use crate::state::memory::Memory;
 use crate::values::ids::Timestamp;
@@ -90,6 +90,7 @@ fn check_rows<'a>(
     query: &MachineQuery,
     bundles: impl Iterator<Item = &'a Bundle> + Clone,
 ) {
+    check_migration(census, scope, bundles.clone());
     for kind in ReportKind::ALL.into_iter().filter(|kind| KeptCensus::has_report(*kind)) {
         let query = MachineQuery { kind, ..query.clone() };
         let mut fresh = ReportBuilder::new(query.clone(), census.policy().clone());
@@ -108,6 +109,26 @@ fn check_rows<'a>(
             };
             census.rows(scope, &query).read(take).unwrap();
             assert_eq!((kept.concat(), kept.len() as u64), (rows.concat(), fresh.machines()));
+        }
+    }
+}
+
+/// Compares the stages in a census with the migration report on the same `bundles`.
+#[track_caller]
+fn check_migration<'a>(census: &KeptCensus, scope: &Scope, bundles: impl Iterator<Item = &'a Bundle>) {
+    let query = MachineQuery { kind: ReportKind::Migration, ..MachineQuery::of_all(None, census.at) };
+    let [machine, migration] = ["machine", "migration"].map(|name| query.kind.column(name).unwrap());
+    let mut fresh = ReportBuilder::new(query.clone(), census.policy().clone());
+    let rows = Vec::from_iter(bundles.flat_map(|bundle| fresh.add_machine(bundle)));
+    let selection = census.select(None, scope, &query.filter);
+    for stage in MigrationStage::ALL {
+        let at_stage = rows.iter().filter(|row| row[migration].to_string() == stage.as_str());
+        let expected = Vec::from_iter(at_stage.map(|row| row[machine].to_string()));
+        assert_eq!(selection.count_stages().get(&stage).copied().unwrap_or(0), expected.len() as u64);
+        let listed = |after| Vec::from_iter(selection.at_stages(&[stage], after).map(String::from));
+        assert_eq!(listed(""), expected);
+        if let Some(middle) = expected.get(expected.len() / 2) {
+            assert_eq!(listed(middle), expected[expected.len() / 2 + 1..]);
         }
     }
 }

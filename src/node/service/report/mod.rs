@@ -11,6 +11,7 @@
 //! Records never change, so the pages belong to one state.
 
 pub mod census;
+pub mod migration;
 pub mod preview;
 mod query;
 mod send;
@@ -128,20 +129,14 @@ impl Service {
             }
             (_, Some(machine)) => self.one_machine(query.members.clone(), machine.clone()).await,
             (kind, None) => {
-                if query.is_of_now && KeptCensus::has_report(kind) && !query.members.has_partial_groups() {
-                    let census = self.census(Effort::Report).await?;
-                    if census.is_current
-                        && !(census.has_too_many_combinations() && query.members.is_limited())
-                    {
-                        let (policy, policy_version, position) =
-                            (census.policy().clone(), census.policy_version(), census.position);
-                        return Ok(ReportSource {
-                            data: SourceData::Census(census),
-                            policy,
-                            policy_version,
-                            position,
-                        });
-                    }
+                if query.is_of_now
+                    && KeptCensus::has_report(kind)
+                    && let Some(census) = self.exact_census(&query.members).await?
+                {
+                    let (policy, policy_version, position) =
+                        (census.policy().clone(), census.policy_version(), census.position);
+                    let data = SourceData::Census(census);
+                    return Ok(ReportSource { data, policy, policy_version, position });
                 }
                 let as_of = query.machines.as_of.then_some(query.machines.at);
                 let (sink, position) =
@@ -156,6 +151,16 @@ impl Service {
                 })
             }
         }
+    }
+
+    /// The census, if it says exactly what a pass over the machines of `members` would.
+    async fn exact_census(&self, members: &Members) -> Result<Option<Arc<KeptCensus>>, ServiceError> {
+        if members.has_partial_groups() {
+            return Ok(None);
+        }
+        let census = self.census(Effort::Report).await?;
+        let lacks_groups = census.has_too_many_combinations() && members.is_limited();
+        Ok((census.is_current && !lacks_groups).then_some(census))
     }
 
     async fn one_machine(&self, members: Members, id: MachineId) -> Result<ReportSource, ServiceError> {

@@ -2,24 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::TryStreamExt as _;
 use strongroom_domain::policy::Operation;
-use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
-use strongroom_protocol::proto::ReportRequest;
-use strongroom_protocol::proto::report_chunk::Part;
+use strongroom_domain::reports::{LIST_SEPARATOR, MigrationStage, ReportKind};
 
 use super::{Overseer, UtcTime};
 use crate::service::ServiceError;
+use crate::service::report::migration::{MigrationPart, MigrationQuery};
 
 /// The value of the column `migration` for a machine that no longer needs the old system.
 pub const PROVED: &str = "proved";
 /// Computers on a page.
 const PAGE_LINES: usize = 50;
 
-#[derive(Default)]
 pub struct Migration {
-    /// The number of machines for each value of the column `migration`.
-    counts: BTreeMap<String, u64>,
+    counts: BTreeMap<MigrationStage, u64>,
     pub lines: Vec<MigrationLine>,
     /// The parameter `after` of the next page.
     pub next: Option<String>,
@@ -44,45 +40,33 @@ impl Migration {
             kind.column("last_contact")?,
         ];
         by.announce_long_answer(Operation::ReadCompliance);
-        let request = ReportRequest { report: kind.to_string(), ..ReportRequest::default() };
-        let mut chunks = by.service().report(&by.caller(Operation::ReadCompliance), request).await?;
-        let mut migration = Self::default();
-        while let Some(chunk) = chunks.try_next().await? {
-            let rows = match chunk.part {
-                Some(Part::Rows(batch)) => batch.rows,
-                Some(Part::Totals(_)) => return Ok(migration),
-                Some(Part::Header(_)) | None => continue,
-            };
-            for row in &rows {
-                let [machine, own, findings, contact] = columns.map(|column| row.cells[column].as_str());
-                *migration.counts.entry(own.to_owned()).or_default() += 1;
-                if machine > after && (own == state || (state.is_empty() && own != PROVED)) {
-                    migration.list(MigrationLine {
-                        machine: machine.to_owned(),
-                        state: own.to_owned(),
-                        findings: findings.split_terminator(LIST_SEPARATOR).filter_map(kind_of).collect(),
-                        last_contact: contact.parse().ok().map(UtcTime),
-                    });
-                }
+        let is_listed = |stage: &MigrationStage| {
+            stage.as_str() == state || (state.is_empty() && *stage != MigrationStage::Proved)
+        };
+        let stages = MigrationStage::ALL.into_iter().filter(is_listed).collect();
+        let query = MigrationQuery { stages, after: after.to_owned(), limit: PAGE_LINES + 1 };
+        let MigrationPart { counts, rows } =
+            by.service().migration(&by.caller(Operation::ReadCompliance), query).await?;
+        let line = |row: &Vec<String>| {
+            let [machine, state, findings, contact] = columns.map(|column| row[column].as_str());
+            MigrationLine {
+                machine: machine.to_owned(),
+                state: state.to_owned(),
+                findings: findings.split_terminator(LIST_SEPARATOR).filter_map(kind_of).collect(),
+                last_contact: contact.parse().ok().map(UtcTime),
             }
-        }
-        Err(ServiceError::internal("the report ends early"))
+        };
+        let lines = Vec::from_iter(rows.iter().take(PAGE_LINES).map(line));
+        let next = lines.last().filter(|_| rows.len() > PAGE_LINES).map(|last| last.machine.clone());
+        Ok(Self { counts, lines, next })
     }
 
     pub fn count(&self, state: &str) -> u64 {
-        self.counts.get(state).copied().unwrap_or(0)
+        self.counts.iter().find(|(stage, _)| stage.as_str() == state).map_or(0, |(_, count)| *count)
     }
 
     pub fn total(&self) -> u64 {
         self.counts.values().sum()
-    }
-
-    fn list(&mut self, line: MigrationLine) {
-        if self.lines.len() < PAGE_LINES {
-            self.lines.push(line);
-        } else if self.next.is_none() {
-            self.next = self.lines.last().map(|last| last.machine.clone());
-        }
     }
 }
 
