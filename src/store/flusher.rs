@@ -28,9 +28,9 @@ use crate::metrics::{SnapshotAction, StateStoreMetrics};
 /// files.
 const OLD_READERS_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Writes are heavy if the memtable grows by so many bytes between two looks: some hundred escrows. Then the
-/// flusher waits for a full generation.
-const HEAVY_BYTES: usize = 256 * 1024;
+/// A generation that is not full goes to the database after so many rounds of [`Flusher::drain_every`]. Until then its rows
+/// are in the log and in memory. Each drain rewrites a whole block for every random key, so fewer drains write much less.
+const DRAIN_AFTER_ROUNDS: u32 = 10;
 
 /// Takes the result of a task to its caller.
 pub(super) type Done<T> = oneshot::Sender<Result<T, StoreError>>;
@@ -57,6 +57,8 @@ pub(super) struct Flusher {
     pub shared: Arc<SharedState>,
     pub snapshots: Snapshots,
     pub view_patience: Duration,
+    /// When the memtable was last seen empty, or a generation was last written.
+    pub waiting_since: Instant,
 }
 
 /// Ends applying if the flusher panics, as sled may over damaged files: otherwise callers would wait for
@@ -83,39 +85,32 @@ impl Flusher {
 
     fn run(mut self, tasks: &Receiver<FlusherTask>) {
         let _guard = FlusherPanicGuard { shared: self.shared.clone(), witness: self.dir.witness_path() };
-        let (mut is_written_out, mut quiet_since, mut last_bytes) = (true, Instant::now(), 0);
+        let (mut is_written_out, drain_after) = (true, self.drain_every.saturating_mul(DRAIN_AFTER_ROUNDS));
         loop {
             self.shared.note_free_bytes(self.dir.free_bytes().unwrap_or(0));
             let task = tasks.recv_timeout(self.compaction.rest(self.drain_every));
             self.scrub_on();
             self.compact_on();
-            if matches!(task, Err(RecvTimeoutError::Timeout)) && quiet_since.elapsed() < self.drain_every {
-                continue;
-            }
-            quiet_since = Instant::now();
-            let (bytes, _, sealed) = self.shared.memtable_stats();
-            let is_heavy = sealed == 0 && bytes >= last_bytes + HEAVY_BYTES;
             match task {
                 Ok(FlusherTask::Close(done)) => return self.close(done),
-                Ok(FlusherTask::Job(job)) => job(&mut self),
-                Err(RecvTimeoutError::Timeout) if is_heavy => {}
-                // Idle: drain what little there is, and hand it to the operating system.
-                Err(RecvTimeoutError::Timeout) if self.shared.memtable_len() > 0 => {
-                    let drained = self.drain();
+                Ok(FlusherTask::Job(job)) => {
+                    job(&mut self);
+                    is_written_out = false;
+                }
+                Err(RecvTimeoutError::Timeout) if self.shared.memtable_len() == 0 => {
+                    self.waiting_since = Instant::now();
+                    if !std::mem::replace(&mut is_written_out, true) {
+                        self.note_failure(&self.database.write_out());
+                    }
+                }
+                Err(RecvTimeoutError::Timeout) if self.waiting_since.elapsed() >= drain_after => {
+                    self.waiting_since = Instant::now();
+                    let drained = self.drain().and_then(|_| self.database.write_out());
                     self.note_failure(&drained);
                 }
-                Err(RecvTimeoutError::Timeout) => {
-                    if !is_written_out {
-                        let done = self.database.write_out();
-                        self.note_failure(&done);
-                    }
-                    is_written_out = true;
-                    continue;
-                }
+                Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            is_written_out = false;
-            last_bytes = self.shared.memtable_stats().0;
         }
     }
 
@@ -183,6 +178,7 @@ impl Flusher {
         self.database.write(&changes, &sealed.upto)?;
         self.compaction.wrote(&changes, &self.dir);
         self.shared.forget_oldest();
+        self.waiting_since = Instant::now();
         Ok(true)
     }
 

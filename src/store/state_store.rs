@@ -50,7 +50,7 @@ pub struct StateStoreOptions {
     pub cache_bytes: u64,
     /// Bounds of a compaction of the database.
     pub compaction_limits: CompactionLimits,
-    /// How long the flusher waits for more before it drains what there is, unless writes are heavy.
+    /// How often the flusher looks for work. It drains a generation when that is full, or has waited for ten such rounds.
     pub drain_every: Duration,
     /// Whether an entry must follow the last one without a gap. Only openraft's test suite, which applies
     /// single entries of a log, switches this off.
@@ -152,6 +152,7 @@ impl StateStore {
             shared: shared.clone(),
             snapshots: snapshots.clone(),
             view_patience: options.view_patience,
+            waiting_since: Instant::now(),
         };
         let flusher = flusher.start(received).map_err(StoreError::io("starting a thread for", dir))?;
         Ok(Self(OpaqueArc::new(Handle {
