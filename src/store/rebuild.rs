@@ -14,10 +14,16 @@ use super::{StoreError, replaced};
 /// Rows written to a fresh database at once.
 const LOAD_BATCH_ROWS: usize = 256;
 
-/// Opens the database, or rebuilds it from the newest snapshot if the node cannot go on from it. An old
+/// Opens the database in use, if there is one.
+pub(super) fn open_current(dir: &DatabaseDir) -> Result<Option<OpenDatabase>, StoreError> {
+    dir.open_current()?.map(|(database, applied)| OpenDatabase::new(database, applied)).transpose()
+}
+
+/// Returns the `current` database, or rebuilds it from the newest snapshot if the node cannot go on from it. An old
 /// database that is damaged, or has keys that the new one lacks, is kept.
-pub(super) fn open_database(
+pub(super) fn use_or_rebuild(
     dir: &mut DatabaseDir,
+    current: Result<Option<OpenDatabase>, StoreError>,
     snapshots: &Snapshots,
     log: &Log,
 ) -> Result<OpenDatabase, StoreError> {
@@ -25,10 +31,7 @@ pub(super) fn open_database(
     let durable = snapshot.as_ref().map_or_else(Applied::default, |file| file.applied().clone());
     let purged = index(log.state().map_err(StoreError::Log)?.purged);
     let (mut is_damaged, mut old) = (false, None);
-    let current = dir.open_current();
-    match current.and_then(|current| {
-        current.map(|(database, applied)| OpenDatabase::new(database, applied)).transpose()
-    }) {
+    match current {
         Ok(Some(opened)) => {
             if index(opened.applied.position) >= purged && can_go_on(&opened.applied, &durable, log)? {
                 return Ok(opened);

@@ -28,7 +28,7 @@ use super::export::RowSink;
 use super::flusher::{Done, Flusher, FlusherTask};
 use super::format::{self, Payload};
 use super::log::Log;
-use super::rebuild::open_database;
+use super::rebuild::{open_current, use_or_rebuild};
 use super::scan::ScanLimits;
 use super::scrub::Scrub;
 use super::shared::SharedState;
@@ -134,8 +134,24 @@ impl StateStore {
         snapshots: Snapshots,
         log: &Log,
     ) -> Result<Self, StoreError> {
+        Self::open_beside(dir, options, || Ok(snapshots), log)
+    }
+
+    /// As [`StateStore::open`], while another thread opens the `snapshots`. With a large fleet, each takes seconds.
+    #[doc(hidden)]
+    pub fn open_beside(
+        dir: &Path,
+        options: &StateStoreOptions,
+        snapshots: impl FnOnce() -> Result<Snapshots, StoreError> + Send,
+        log: &Log,
+    ) -> Result<Self, StoreError> {
         let mut database_dir = DatabaseDir::open(dir, options.cache_bytes)?;
-        let opened = open_database(&mut database_dir, &snapshots, log)?;
+        let (current, snapshots) = std::thread::scope(|threads| {
+            let snapshots = threads.spawn(snapshots);
+            (open_current(&database_dir), snapshots.join())
+        });
+        let snapshots = snapshots.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        let opened = use_or_rebuild(&mut database_dir, current, &snapshots, log)?;
         let database = opened.database.clone();
         let shared =
             Arc::new(SharedState::new(opened, options.overlay_max_bytes, options.generation_max_bytes));

@@ -115,8 +115,8 @@ impl Storage {
             let (quarantine, recovering) = (QuarantineNote::open(&notes.0)?, RecoveringNote::open(&notes.1)?);
             let log = Log::open(&log_dir, &options.log)?;
             refuse_newer_entries(&log, &log_dir)?;
-            let snapshots = Snapshots::open(&snapshots_dir)?;
-            let state_store = StateStore::open(&database_dir, &options.machine, snapshots, &log)?;
+            let snapshots = || Snapshots::open(&snapshots_dir);
+            let state_store = StateStore::open_beside(&database_dir, &options.machine, snapshots, &log)?;
             let watermark_file = WatermarkFile::open(&watermark_file)?;
             let was_member = state_store.applied().position.is_some() || members.exists();
             check_for_losses(&log, &watermark_file, &recovering, was_member)?;
