@@ -84,6 +84,17 @@ impl Default for StateStoreOptions {
     }
 }
 
+impl StateStoreOptions {
+    /// The defaults, with generations of 12 to 20 MiB depending on the node. All replicas apply the same rows, so with
+    /// equal sizes they would all write to their databases at the same moment, and every quorum would be slow meanwhile.
+    #[must_use]
+    pub fn staggered(node_id: u64) -> Self {
+        const MEBIBYTES: [usize; 5] = [12, 14, 16, 18, 20];
+        let mebibytes = MEBIBYTES[(node_id % 5) as usize];
+        Self { generation_max_bytes: mebibytes * 1024 * 1024, ..Self::default() }
+    }
+}
+
 /// Sizes of a state store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateStoreStats {

@@ -182,7 +182,10 @@ fn claim(config: &Config) -> Result<Claimed, ServerError> {
     };
     let policy = SnapshotPolicy { floor_bytes: config.raft.snapshot_log_bytes, ..SnapshotPolicy::default() };
     let log = LogOptions { metrics: metrics.log.clone(), ..LogOptions::default() };
-    let state_store = StateStoreOptions { metrics: metrics.machine.clone(), ..StateStoreOptions::default() };
+    let state_store = StateStoreOptions {
+        metrics: metrics.machine.clone(),
+        ..StateStoreOptions::staggered(config.node_id)
+    };
     let storage = StorageOptions { log, machine: state_store, snapshots: policy };
     Ok(Claimed { tls, directory, key, options, storage })
 }
