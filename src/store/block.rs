@@ -11,8 +11,9 @@
 //! [`LAST_BOUND`].
 
 use std::iter::Peekable;
+use std::ops::Bound;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{BufMut, Bytes};
 use lz4_flex::block::{self, CompressTable};
 
 use super::StoreError;
@@ -31,16 +32,23 @@ pub const LAST_BOUND: &[u8] = &[u8::MAX];
 /// The lengths of key and value in front of a row, of four bytes each.
 const LENGTHS_BYTES: usize = 8;
 
+/// Enough for most blocks, so that the list of their rows need not grow.
+const USUAL_ROWS: usize = 64;
+
 /// The rows of a block, in the order of keys.
 pub type BlockRows<'a> = Vec<(&'a [u8], &'a [u8])>;
 
 /// An unpacked block.
-pub struct Block(Vec<u8>);
+pub struct Block {
+    rows: Bytes,
+    /// Where each row begins, up to the first damaged one.
+    starts: Vec<u32>,
+}
 
 impl Block {
     /// A block without rows.
     pub(super) fn empty() -> Self {
-        Self(Vec::new())
+        Self { rows: Bytes::new(), starts: Vec::new() }
     }
 
     /// Unpacks a block that a [`Packer`] made.
@@ -54,25 +62,25 @@ impl Block {
         if rows.len() != size {
             return Err(damaged("it ends too early"));
         }
-        Ok(Self(rows))
+        let (mut starts, mut rest) = (Vec::with_capacity(USUAL_ROWS), &rows[..]);
+        while let start = length(&rows) - length(rest)
+            && !rest.is_empty()
+            && take_row(&mut rest).is_ok()
+        {
+            starts.push(start);
+        }
+        Ok(Self { rows: rows.into(), starts })
     }
 
     /// Its size in memory.
     pub(super) fn bytes(&self) -> usize {
-        self.0.len()
+        self.rows.len() + size_of_val(&self.starts[..])
     }
 
     /// Its rows, in order.
     pub fn iter(&self) -> impl Iterator<Item = Result<(&[u8], &[u8]), StoreError>> {
-        let mut rest = &self.0[..];
-        std::iter::from_fn(move || {
-            let row = (!rest.is_empty()).then(|| take_row(&mut rest))?;
-            // Rows behind a damaged one cannot be found.
-            if row.is_err() {
-                rest = &[];
-            }
-            Some(row)
-        })
+        let mut offset = 0;
+        std::iter::from_fn(move || self.row_at(&mut offset))
     }
 
     /// All its rows.
@@ -105,24 +113,48 @@ impl Block {
         Ok(rows)
     }
 
-    /// The value of one row.
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<&[u8]>, StoreError> {
-        for row in self.iter() {
-            let (found, value) = row?;
-            if found >= key {
-                return Ok((found == key).then_some(value));
-            }
-        }
-        Ok(None)
+    /// The value of one row. It is a copy, so that a caller who keeps it does not keep the whole block.
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let row = self.row_at(&mut self.seek(Bound::Included(key))).transpose()?;
+        Ok(row.filter(|(found, _)| *found == key).map(|(_, value)| Bytes::copy_from_slice(value)))
+    }
+
+    /// The offset of the first row that is not before `lower`.
+    pub(super) fn seek(&self, lower: Bound<&[u8]>) -> usize {
+        let is_before = |start: &u32| match (lower, self.row_at(&mut (*start as usize))) {
+            (Bound::Included(lower), Some(Ok((key, _)))) => key < lower,
+            (Bound::Excluded(lower), Some(Ok((key, _)))) => key <= lower,
+            _ => false,
+        };
+        // By the end of the row before, so that a reader comes to a damaged row and does not pass over it.
+        let Some(before) = self.starts[..self.starts.partition_point(is_before)].last() else { return 0 };
+        let mut offset = *before as usize;
+        self.row_at(&mut offset);
+        offset
+    }
+
+    /// The row at `offset`, which then moves on to the next one. `None` at the end of the block.
+    pub(super) fn row_at(&self, offset: &mut usize) -> Option<Result<(&[u8], &[u8]), StoreError>> {
+        let mut rest = self.rows.get(*offset..).filter(|rest| !rest.is_empty())?;
+        let row = take_row(&mut rest);
+        // Rows behind a damaged one cannot be found.
+        *offset = self.rows.len() - if row.is_ok() { rest.len() } else { 0 };
+        Some(row)
+    }
+
+    /// A key or a value of this block, without a copy. It keeps the whole block in memory.
+    pub(super) fn share(&self, part: &[u8]) -> Bytes {
+        self.rows.slice_ref(part)
     }
 }
 
 fn take_row<'a>(rest: &mut &'a [u8]) -> Result<(&'a [u8], &'a [u8]), StoreError> {
-    let (key, value) = (rest.try_get_u32(), rest.try_get_u32());
-    let (Ok(key), Ok(value)) = (key, value) else {
+    let Some((lengths, row)) = rest.split_first_chunk::<LENGTHS_BYTES>() else {
         return Err(damaged("it ends within a length"));
     };
-    let whole = rest.split_at_checked(key as usize);
+    let lengths = u64::from_be_bytes(*lengths);
+    let (key, value) = (lengths >> u32::BITS, lengths as u32);
+    let whole = row.split_at_checked(key as usize);
     let row = whole.and_then(|(key, behind)| Some((key, behind.split_at_checked(value as usize)?)));
     let Some((key, (value, behind))) = row else {
         return Err(damaged("it ends within a row"));
@@ -212,6 +244,10 @@ mod tests {
             let all: Vec<_> = blocks.iter().flat_map(Block::iter).collect::<Result<_, _>>().unwrap();
             prop_assert_eq!(&all, &rows);
             for ((bound, _), block) in packed.iter().zip(&blocks) {
+                for (key, value) in &rows {
+                    let is_here = block.iter().any(|row| row.unwrap().0 == *key);
+                    prop_assert_eq!(block.get(key).unwrap(), is_here.then(|| Bytes::copy_from_slice(value)));
+                }
                 prop_assert!(block.iter().all(|row| row.unwrap().0 <= &bound[..]));
             }
             prop_assert_eq!(packed.last().map(|(bound, _)| &bound[..]), (!rows.is_empty()).then_some(LAST_BOUND));
@@ -222,7 +258,7 @@ mod tests {
             let value = vec![0; length];
             let (_, packed) = Packer::default().pack(&[(&b"key"[..], &value[..])], LAST_BOUND).remove(0);
             let block = Block::unpack(&packed).unwrap();
-            prop_assert_eq!(block.get(b"key").unwrap(), Some(&value[..]));
+            prop_assert_eq!(block.get(b"key").unwrap(), Some(value.into()));
         }
 
         #[test]

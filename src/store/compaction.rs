@@ -16,13 +16,11 @@
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-
 use super::StoreError;
 use super::applied::Applied;
 use super::database::{Database, Slice};
 use super::database_dir::DatabaseDir;
-use super::memtable::Changes;
+use super::memtable::{Changes, changed_bytes};
 
 /// The files must have grown by this share, a quarter, since the last compaction.
 const GROWTH: u64 = 4;
@@ -180,9 +178,7 @@ impl Compaction {
 
     /// Must be called after `changes` were written to the database.
     pub fn wrote(&mut self, changes: &Changes, dir: &DatabaseDir) {
-        let bytes: usize =
-            changes.iter().map(|(key, change)| key.len() + change.as_ref().map_or(0, Bytes::len)).sum();
-        self.written_bytes = self.written_bytes.saturating_add(bytes as u64);
+        self.written_bytes = self.written_bytes.saturating_add(changed_bytes(changes) as u64);
         let Some(copy) = &self.copy else { return };
         let Some(cursor) = &copy.cursor else { return };
         let behind = changes.range::<[u8], _>((Bound::Unbounded, Bound::Included(&cursor[..])));
@@ -243,6 +239,7 @@ impl DatabaseCopy {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use tempfile::TempDir;
 
     use super::*;

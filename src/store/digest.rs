@@ -6,6 +6,7 @@ use std::fmt;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 /// A digest is kept at every multiple of this index, so that replicas can compare at the same index.
 pub const MILESTONE_EVERY: u64 = 1_024;
@@ -73,7 +74,9 @@ pub struct Digest {
 /// same input.
 fn row_hash(key: &[u8], value: &[u8]) -> [u64; 4] {
     // In one call: to set up a context takes longer than to copy and hash a row.
-    let hash = digest(&SHA256, &[&(key.len() as u64).to_le_bytes(), key, value].concat());
+    let mut row = SmallVec::<[u8; 1_024]>::new();
+    [&(key.len() as u64).to_le_bytes(), key, value].iter().for_each(|part| row.extend_from_slice(part));
+    let hash = digest(&SHA256, &row);
     DigestValue::from_bytes(hash.as_ref().try_into().expect("SHA-256 has 32 bytes")).0
 }
 

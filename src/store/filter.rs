@@ -6,9 +6,10 @@
 //! [scrub](super::scrub) adds the rows that it reads, and a table is filtered once the scrub is past it. The size
 //! is fixed: with more rows, more lookups go to sled in vain.
 
-use std::hash::{BuildHasher as _, RandomState};
+use std::hash::BuildHasher as _;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
+use hashbrown::DefaultHashBuilder;
 use strongroom_domain::state::Table;
 
 /// Bits set for each row. All are in one word, so that a lookup misses the processor's cache at most once.
@@ -27,7 +28,7 @@ const WHOLE_KEYS: [Table; 7] = [
 /// Tells of some rows that the database does not have them.
 pub(super) struct RowFilter {
     words: Box<[AtomicU64]>,
-    hasher: RandomState,
+    hasher: DefaultHashBuilder,
     /// All rows of the tables before this number were added.
     complete_before: AtomicU8,
 }
@@ -36,7 +37,7 @@ impl RowFilter {
     /// A filter of about `bytes` that knows no table yet.
     pub fn new(bytes: u64) -> Self {
         let words = (0..=bytes / 8).map(|_| AtomicU64::new(0)).collect();
-        Self { words, hasher: RandomState::new(), complete_before: AtomicU8::new(0) }
+        Self { words, hasher: DefaultHashBuilder::default(), complete_before: AtomicU8::new(0) }
     }
 
     /// Adds a row. Call it before the row leaves the memtable.

@@ -217,6 +217,11 @@ pub(super) fn is_only_row(key: &[u8]) -> bool {
     key.len() == 1
 }
 
+/// Bytes of the keys and the new values of `changes`.
+pub(super) fn changed_bytes(changes: &Changes) -> usize {
+    changes.iter().map(|(key, change)| key.len() + change.as_ref().map_or(0, Bytes::len)).sum()
+}
+
 /// Approximate memory of a changed row.
 pub(super) fn row_bytes(key: &Bytes, change: &RowChange) -> usize {
     ROW_OVERHEAD_BYTES + key.len() + change.as_ref().map_or(0, Bytes::len)

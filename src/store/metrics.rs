@@ -55,3 +55,28 @@ label! {
         Install = "install",
     }
 }
+
+/// How much work the state has been since it was opened. Unlike times, these counts are the same on every host. Clones share them.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct StateWork {
+    /// Lookups of a row or a range of rows. Those of a table's only row, which is always in memory, do not count.
+    pub reads: Counters<Reader>,
+    /// Rows that entries have added, changed or removed.
+    pub written_rows: Counter,
+    /// Bytes of their keys and new values.
+    pub written_bytes: Counter,
+}
+
+label! {
+    /// Who reads the state.
+    #[doc(hidden)]
+    Reader, "reader" {
+        /// A log entry, while it is applied.
+        Apply = "apply",
+        /// The count of the fleet, while it follows changes.
+        Census = "census",
+        /// Requests and other background tasks.
+        Other = "other",
+    }
+}

@@ -12,8 +12,9 @@ use super::StoreError;
 use super::applied::{Applied, Effect};
 use super::database::Database;
 use super::digest::{Digest, RECENT_MAX};
-use super::memtable::{Changes, Generation, Memtable};
+use super::memtable::{Changes, Generation, Memtable, changed_bytes};
 use super::view::View;
+use crate::metrics::{Reader, StateWork};
 
 /// With less space than this on the disk, generations are small. A large one may rewrite hundreds of
 /// megabytes of blocks, and a node takes writes until a few dozen are left.
@@ -48,6 +49,7 @@ pub(super) struct SharedState {
     is_tight: AtomicBool,
     /// Set before closing: long work that can be repeated gives way.
     closing: AtomicBool,
+    pub work: StateWork,
 }
 
 struct CurrentState {
@@ -77,10 +79,11 @@ impl CurrentState {
         }
     }
 
-    fn view(&self) -> Result<View, StoreError> {
+    fn view(&self, work: &StateWork) -> Result<View, StoreError> {
         let database = self.database.clone().ok_or(StoreError::Closed)?;
         let (rows, epoch) = self.memtable.share();
-        Ok(View { database, position: self.applied.position, rows, _epoch: epoch })
+        let reads = (work.reads.clone(), Reader::Other);
+        Ok(View { database, position: self.applied.position, rows, reads, _epoch: epoch })
     }
 }
 
@@ -95,6 +98,7 @@ impl SharedState {
             generation_max_bytes,
             is_tight: AtomicBool::new(false),
             closing,
+            work: StateWork::default(),
         }
     }
 
@@ -114,7 +118,7 @@ impl SharedState {
     /// The state as it is now. Works after a failure of the database too: rows that can still be read are
     /// right.
     pub fn view(&self) -> Result<View, StoreError> {
-        self.lock().view()
+        self.lock().view(&self.work)
     }
 
     /// Waits until the memtable has space, and returns the applied position.
@@ -133,6 +137,8 @@ impl SharedState {
 
     /// Makes the whole effect of an entry visible at once. Returns whether that sealed a generation.
     pub fn commit(&self, effect: Effect) -> bool {
+        self.work.written_rows.inc_by(effect.changes.len() as u64);
+        self.work.written_bytes.inc_by(changed_bytes(&effect.changes) as u64);
         let mut state = self.lock();
         state.memtable.put(&effect.changes);
         for (table, key) in effect.changes.keys().filter_map(|key| key.split_first()) {
@@ -155,7 +161,7 @@ impl SharedState {
 
     pub fn take_changes(&self) -> Result<(ChangedRows, View), StoreError> {
         let mut state = self.lock();
-        let view = state.view()?;
+        let view = state.view(&self.work)?.of(Reader::Census);
         Ok((state.changed.take(), view))
     }
 

@@ -35,7 +35,7 @@ use super::shared::SharedState;
 use super::snapshot::{SnapshotFile, Snapshots};
 use super::view::{Transaction, View};
 use super::{StoreError, database};
-use crate::metrics::{SnapshotAction, StateStoreMetrics};
+use crate::metrics::{Reader, SnapshotAction, StateStoreMetrics, StateWork};
 
 /// Use of the memtable, in percent, past which an entry may have to wait for the database.
 const APPLIES_AT_ONCE_MAX_PERCENT: usize = 50;
@@ -232,6 +232,12 @@ impl StateStore {
         self.0.shared.suspicion()
     }
 
+    /// The reads and writes so far.
+    #[doc(hidden)]
+    pub fn work(&self) -> &StateWork {
+        &self.0.shared.work
+    }
+
     /// The snapshots of this state.
     pub fn snapshots(&self) -> &Snapshots {
         &self.0.snapshots
@@ -311,7 +317,7 @@ impl StateStore {
             let reason = format!("it comes after index {}", applied.index());
             return Err(StoreError::Entry { index: position.index, reason });
         }
-        let mut transaction = Transaction::over(self.view()?);
+        let mut transaction = Transaction::over(self.view()?.of(Reader::Apply));
         let mut replies = Vec::new();
         match payload {
             Payload::Blank => {}

@@ -9,7 +9,7 @@ use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 
-use super::memtable::{Changes, RowChange};
+use super::memtable::{Changes, RowChange, changed_bytes};
 
 /// Memory of a version beyond its key and value: its record, and its place in a half-full node of the map.
 const VERSION_OVERHEAD_BYTES: usize = 112;
@@ -61,8 +61,7 @@ struct RowVersion {
 impl VersionedRows {
     /// Adds the changes of the next entry. Returns their approximate memory, in bytes.
     pub fn push(&mut self, changes: &Changes) -> usize {
-        let bytes =
-            changes.iter().map(|(key, change)| key.len() + change.as_ref().map_or(0, Bytes::len)).sum();
+        let bytes = changed_bytes(changes);
         let (entry, mut buffer) = (place(self.entries.len()), Vec::with_capacity(bytes));
         for (key, change) in changes {
             buffer.extend_from_slice(key);

@@ -1,25 +1,24 @@
 //! Reading the state, and changing it by one entry.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use sled::IVec;
+use hashbrown::HashMap;
 use strongroom_domain::latest::{Answer, Command};
-use strongroom_domain::state::{LogPosition, Row, Rows, State, StateError};
+use strongroom_domain::state::{LogPosition, Row, Rows, State, StateError, Table};
+use strongroom_util::metrics::Counters;
 
 use super::applied::{Applied, Effect};
-use super::database::Database;
+use super::database::{Database, ShortKey};
 use super::memtable::{Changes, Epoch, MemtableRows, RowChange, is_only_row};
 use super::{StoreError, format};
+use crate::metrics::Reader;
 
 /// The rows that a transaction writes share buffers of this size.
 const WRITTEN_BUFFER_BYTES: usize = 4 * 1024;
-/// Most row keys are shorter than this, and need no allocation to be looked up.
-const SHORT_KEY_BYTES: usize = 96;
 
 /// The state after one entry, however much is applied meanwhile. Cheap to make. Drop it soon, because no
 /// write reaches the database while it lives: use it within a request, not while a report is sent (which
@@ -29,6 +28,8 @@ pub struct View {
     pub(super) database: Database,
     pub(super) position: Option<LogPosition>,
     pub(super) rows: Arc<MemtableRows>,
+    /// Where its reads are counted, and for whom.
+    pub(super) reads: (Counters<Reader>, Reader),
     pub(super) _epoch: Epoch,
 }
 
@@ -38,8 +39,21 @@ impl View {
         self.position
     }
 
+    /// This view, with its reads counted for `reader`.
+    pub(super) fn of(mut self, reader: Reader) -> Self {
+        self.reads.1 = reader;
+        self
+    }
+
+    fn count_read(&self) {
+        self.reads.0.count(self.reads.1);
+    }
+
     /// The value under the key of a row, from the memtable or else from the database.
     fn value(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        if !is_only_row(key) {
+            self.count_read();
+        }
         match self.rows.get(key) {
             Some(change) => Ok(change),
             None => unless_damaged(|| self.database.get(key)),
@@ -49,14 +63,15 @@ impl View {
     /// At most `limit` values whose keys are in `range`. `changes` mask the memtable, which masks the
     /// database.
     fn values(&self, range: &PrefixRange, changes: &Changes, limit: usize) -> Result<Vec<Bytes>, StoreError> {
+        self.count_read();
         unless_damaged(|| self.merge(range, changes, limit))
     }
 
     fn merge(&self, range: &PrefixRange, changes: &Changes, limit: usize) -> Result<Vec<Bytes>, StoreError> {
-        let bounds = || (range.lower.as_ref().map(Vec::as_slice), Bound::Excluded(range.end.as_slice()));
+        let bounds = || (range.lower.as_ref().map(ShortKey::as_slice), Bound::Excluded(range.end.as_slice()));
         let mut changed = changes.range::<[u8], _>(bounds()).peekable();
         let mut overlaid = self.rows.first(bounds());
-        let in_database = || self.database.range((range.lower.clone(), Bound::Excluded(range.end.clone())));
+        let in_database = || self.database.between(bounds().0, bounds().1);
         let mut resting = (!self.database.filter.lacks_prefix(&range.prefix))
             .then(in_database)
             .into_iter()
@@ -99,15 +114,19 @@ fn unless_damaged<T>(read: impl FnOnce() -> Result<T, StoreError>) -> Result<T, 
 
 /// The keys of a table that begin with a prefix and come after some key.
 pub(super) struct PrefixRange {
-    pub prefix: Vec<u8>,
-    pub lower: Bound<Vec<u8>>,
-    pub end: Vec<u8>,
+    pub prefix: ShortKey,
+    pub lower: Bound<ShortKey>,
+    pub end: ShortKey,
 }
 
 impl PrefixRange {
     pub(super) fn new<R: Row>(prefix: &[u8], after: Option<&[u8]>) -> Self {
-        let first = row_key::<R>(prefix);
-        let mut end = first.clone();
+        Self::in_table(R::TABLE, prefix, after)
+    }
+
+    fn in_table(table: Table, prefix: &[u8], after: Option<&[u8]>) -> Self {
+        let first = short_key(table, prefix);
+        let mut end = ShortKey::from_slice(&first);
         // `end` is the first key behind all that begin with `first`. It exists: table numbers are below 255.
         while end.last() == Some(&u8::MAX) {
             end.pop();
@@ -115,10 +134,10 @@ impl PrefixRange {
         if let Some(last) = end.last_mut() {
             *last += 1;
         }
-        let lower = match after.map(row_key::<R>) {
+        let lower = match after.map(|after| short_key(table, after)) {
             Some(after) if after >= end => Bound::Included(end.clone()),
             Some(after) if after >= first => Bound::Excluded(after),
-            _ => Bound::Included(first.clone()),
+            _ => Bound::Included(ShortKey::from_slice(&first)),
         };
         Self { prefix: first, lower, end }
     }
@@ -126,18 +145,14 @@ impl PrefixRange {
 
 /// The key of a row among those of all tables: the number of the table, then the key within it.
 pub(super) fn row_key<R: Row>(key: &[u8]) -> Vec<u8> {
-    let mut whole = Vec::with_capacity(1 + key.len());
-    whole.push(R::TABLE as u8);
-    whole.extend_from_slice(key);
-    whole
+    short_key(R::TABLE, key).into_vec()
 }
 
-/// Calls `read` with the [`row_key`].
-fn with_row_key<R: Row, T>(key: &[u8], read: impl FnOnce(&[u8]) -> T) -> T {
-    let mut short = [R::TABLE as u8; SHORT_KEY_BYTES];
-    let Some(whole) = short.get_mut(..=key.len()) else { return read(&row_key::<R>(key)) };
-    whole[1..].copy_from_slice(key);
-    read(whole)
+/// The [`row_key`], without an allocation.
+fn short_key(table: Table, key: &[u8]) -> ShortKey {
+    let mut whole = ShortKey::from_slice(&[table as u8]);
+    whole.extend_from_slice(key);
+    whole
 }
 
 pub(super) fn decode<R: Row>(value: &[u8]) -> Result<R, StateError> {
@@ -153,7 +168,7 @@ impl From<StoreError> for StateError {
 
 impl Rows for View {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        with_row_key::<R, _>(key, |key| self.value(key))?.map(|value| decode(&value)).transpose()
+        self.value(&short_key(R::TABLE, key))?.map(|value| decode(&value)).transpose()
     }
 
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
@@ -171,7 +186,7 @@ pub struct Transaction {
     changed_tables: u128,
     /// Rows before the entry that were read by key. Most changed rows were read first, and the digest needs
     /// them again.
-    read: RefCell<HashMap<IVec, RowChange>>,
+    read: RefCell<HashMap<ShortKey, RowChange>>,
     /// The last row that was written, with its key in front.
     encoded: Vec<u8>,
     /// Space for the next keys and values of `changes`.
@@ -220,7 +235,7 @@ impl Transaction {
             return Ok(value.clone());
         }
         let value = self.view.value(key)?;
-        self.read.borrow_mut().insert(key.into(), value.clone());
+        self.read.borrow_mut().insert(ShortKey::from_slice(key), value.clone());
         Ok(value)
     }
 
@@ -280,11 +295,13 @@ fn table_bit(key: &[u8]) -> u128 {
 
 impl Rows for Transaction {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        with_row_key::<R, _>(key, |key| self.value(key))?.map(|value| decode(&value)).transpose()
+        self.value(&short_key(R::TABLE, key))?.map(|value| decode(&value)).transpose()
     }
 
     fn rows<R: Row>(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Result<Vec<R>, StateError> {
-        let values = self.view.values(&PrefixRange::new::<R>(prefix, after), &self.changes, limit)?;
+        let is_changed = self.changed_tables & table_bit(&[R::TABLE as u8]) != 0;
+        let changes = if is_changed { &self.changes } else { &Changes::new() };
+        let values = self.view.values(&PrefixRange::new::<R>(prefix, after), changes, limit)?;
         values.iter().map(|value| decode(value)).collect()
     }
 }
@@ -302,7 +319,7 @@ impl State for Transaction {
             R::TABLE
         );
         let (key, value) = self.encode(row);
-        let new = IVec::from(&key[..]);
+        let new = ShortKey::from_slice(&key);
         // A row that an earlier command of this entry removed may have existed before the entry.
         if self.change(key, Some(value)) {
             self.read.get_mut().insert(new, None);

@@ -10,6 +10,7 @@ use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::tls::{CertificateKind, Urgency, WebCertificate};
 use strongroom_store::journal::{JournalStats, OWN_ENTRIES_MAX};
+use strongroom_store::metrics::StateWork;
 
 use super::admin_http::Admin;
 use crate::duties::DutyStatus;
@@ -95,6 +96,7 @@ impl Admin for AdminView {
             self.health(&vitals),
             self.peers(),
             usage,
+            work(node.work()),
             self.certificates(),
             journal,
             key_check(&node.maintenance.key_check.report()),
@@ -156,6 +158,17 @@ fn usage(usage: &Usage) -> Vec<Metric> {
         strongroom_state_rows = usage.machine.rows;
         /// Bytes of the keys and values of the state.
         strongroom_state_bytes = usage.machine.row_bytes;
+    }
+}
+
+fn work(work: &StateWork) -> Vec<Metric> {
+    metric_list! {
+        /// Lookups of a row or of a range of rows in the state, by reader.
+        strongroom_state_reads = &work.reads;
+        /// Rows of the state that were added, changed or removed.
+        strongroom_state_written_rows = &work.written_rows;
+        /// Bytes of the keys and new values of those rows.
+        strongroom_state_written_bytes = &work.written_bytes;
     }
 }
 

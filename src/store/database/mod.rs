@@ -5,13 +5,14 @@ mod recent;
 mod write;
 
 use std::io;
-use std::ops::{Bound, RangeBounds};
-use std::path::Path;
+use std::ops::{Bound, Deref, RangeBounds};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use sled::Db;
+use smallvec::SmallVec;
 
 use self::recent::{Found, RecentBlocks};
 pub(super) use self::write::is_being_written;
@@ -35,13 +36,27 @@ const FILTER_SHARE: u64 = 4;
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
 
+/// A key that needs no allocation if it is of the usual length.
+pub(super) type ShortKey = SmallVec<[u8; 64]>;
+
 /// One sled database. Clones share it.
 #[derive(Clone)]
-pub(super) struct Database {
+pub(super) struct Database(Arc<Parts>);
+
+/// They are behind one pointer, because every view clones its database.
+pub(super) struct Parts {
     db: Db,
-    pub filter: Arc<RowFilter>,
-    recent: Arc<RecentBlocks>,
-    path: Arc<Path>,
+    pub filter: RowFilter,
+    recent: RecentBlocks,
+    path: PathBuf,
+}
+
+impl Deref for Database {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.0
+    }
 }
 
 impl Database {
@@ -62,8 +77,13 @@ impl Database {
             let opened = std::thread::spawn(move || config.open()).join();
             match opened {
                 Ok(Ok(db)) => {
-                    let filter = Arc::new(RowFilter::new(cache_bytes / FILTER_SHARE));
-                    return Ok(Self { db, filter, recent: Arc::default(), path: path.into() });
+                    let filter = RowFilter::new(cache_bytes / FILTER_SHARE);
+                    return Ok(Self(Arc::new(Parts {
+                        db,
+                        filter,
+                        recent: RecentBlocks::default(),
+                        path: path.into(),
+                    })));
                 }
                 Ok(Err(error)) if is_locked(&error) && Instant::now() < deadline => {
                     std::thread::sleep(LOCK_RETRY);
@@ -91,7 +111,7 @@ impl Database {
             return Ok(None);
         }
         let Some((_, block)) = self.block(Bound::Included(key))? else { return Ok(None) };
-        Ok(block.get(key)?.map(Bytes::copy_from_slice))
+        block.get(key)
     }
 
     /// Runs `read` on a thread of its own: on damaged files sled may panic instead of returning an error.
@@ -115,13 +135,14 @@ impl Database {
     /// A row that is written meanwhile may be missing, or have its old or its new value. Every other row
     /// comes exactly once.
     pub fn range<R: RangeBounds<Vec<u8>>>(&self, range: R) -> DatabaseRows {
-        DatabaseRows {
-            database: self.clone(),
-            lower: range.start_bound().cloned(),
-            upper: range.end_bound().cloned(),
-            read: Vec::new().into_iter(),
-            is_over: false,
-        }
+        let [lower, upper] = [range.start_bound(), range.end_bound()].map(|bound| bound.map(Vec::as_slice));
+        self.between(lower, upper)
+    }
+
+    /// As [`Database::range`].
+    pub fn between(&self, lower: Bound<&[u8]>, upper: Bound<&[u8]>) -> DatabaseRows {
+        let (lower, upper) = (Some(lower.map(ShortKey::from_slice)), upper.map(ShortKey::from_slice));
+        DatabaseRows { database: self.clone(), lower, upper, block: None }
     }
 
     /// The first rows in `range`, until there are `max_rows` of them, or they have `max_bytes` or more.
@@ -173,7 +194,7 @@ impl Database {
 
     /// Whether this is the only handle: no view and no other thread uses the database.
     pub fn is_unshared(&self) -> bool {
-        Arc::strong_count(&self.path) == 1
+        Arc::strong_count(&self.0) == 1
     }
 
     /// Bytes on disk.
@@ -202,40 +223,36 @@ pub(super) struct Slice {
 /// The iterator of [`Database::range`].
 pub(super) struct DatabaseRows {
     database: Database,
-    /// Lower bound of the rows that are still to be read.
-    lower: Bound<Vec<u8>>,
-    upper: Bound<Vec<u8>>,
-    /// Rows of the last block.
-    read: std::vec::IntoIter<(Bytes, Bytes)>,
-    is_over: bool,
+    /// Lower bound of the rows behind `block`; `None` if there are no more.
+    lower: Option<Bound<ShortKey>>,
+    upper: Bound<ShortKey>,
+    /// The block that is being read, and the offset of its next row.
+    block: Option<(Arc<Block>, usize)>,
 }
 
 impl DatabaseRows {
-    /// Reads the next block. Each is looked up anew: a block may have been split meanwhile.
-    fn read_block(&mut self) -> Result<(), StoreError> {
-        let from = match &self.lower {
-            Bound::Unbounded => Bound::Included(FIRST_ROW_KEY),
-            lower => lower.as_ref().map(Vec::as_slice),
-        };
-        let Some((bound, block)) = self.database.block(from)? else {
-            self.is_over = true;
-            return Ok(());
-        };
-        let range = (self.lower.as_ref().map(Vec::as_slice), self.upper.as_ref().map(Vec::as_slice));
-        let mut read = Vec::new();
-        for row in block.iter() {
-            let (key, value) = row?;
-            if RangeBounds::<[u8]>::contains(&range, key) {
-                read.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+    fn next_row(&mut self) -> Result<Option<(Bytes, Bytes)>, StoreError> {
+        let upper = self.upper.as_ref().map(ShortKey::as_slice);
+        loop {
+            if let Some((block, offset)) = &mut self.block
+                && let Some((key, value)) = block.row_at(offset).transpose()?
+            {
+                let is_within = RangeBounds::<[u8]>::contains(&(Bound::Unbounded, upper), key);
+                return Ok(is_within.then(|| (block.share(key), block.share(value))));
             }
+            let Some(lower) = self.lower.take() else { return Ok(None) };
+            let lower = match &lower {
+                Bound::Unbounded => Bound::Included(FIRST_ROW_KEY),
+                lower => lower.as_ref().map(ShortKey::as_slice),
+            };
+            // Each block is looked up anew: one may have been split meanwhile.
+            let Some((bound, block)) = self.database.block(lower)? else { return Ok(None) };
+            let is_last =
+                matches!(upper, Bound::Included(upper) | Bound::Excluded(upper) if bound[..] >= *upper);
+            self.lower = (!is_last).then(|| Bound::Excluded(ShortKey::from_slice(&bound)));
+            let offset = block.seek(lower);
+            self.block = Some((block, offset));
         }
-        self.is_over = match &self.upper {
-            Bound::Included(upper) | Bound::Excluded(upper) => bound[..] >= upper[..],
-            Bound::Unbounded => false,
-        };
-        self.lower = Bound::Excluded(bound.to_vec());
-        self.read = read.into_iter();
-        Ok(())
     }
 }
 
@@ -243,18 +260,11 @@ impl Iterator for DatabaseRows {
     type Item = Result<(Bytes, Bytes), StoreError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            if let Some(row) = self.read.next() {
-                return Some(Ok(row));
-            }
-            if self.is_over {
-                return None;
-            }
-            if let Err(error) = self.read_block() {
-                self.is_over = true;
-                return Some(Err(error));
-            }
+        let row = self.next_row().transpose();
+        if !matches!(row, Some(Ok(_))) {
+            (self.lower, self.block) = (None, None);
         }
+        row
     }
 }
 

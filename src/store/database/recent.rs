@@ -11,8 +11,9 @@ use strongroom_util::mutex::lock;
 use crate::StoreError;
 use crate::block::Block;
 
-/// Most bytes of the kept blocks. Then all are dropped: those in use are back after one read each.
-const KEPT_MAX_BYTES: usize = 2 * 1024 * 1024;
+/// Most bytes of the kept blocks: enough for the random keys of an import's batch, which is read in several passes. Then all are
+/// dropped: those in use are back after one read each.
+const KEPT_MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// A block with its bound.
 pub(super) type Found = (IVec, Arc<Block>);

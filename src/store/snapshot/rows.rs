@@ -8,6 +8,7 @@ use strongroom_domain::state::{Row, Rows, StateError, Table};
 use super::SnapshotFile;
 use super::file::damaged;
 use crate::StoreError;
+use crate::database::ShortKey;
 use crate::view::{PrefixRange, decode, row_key};
 
 /// Bytes of rows from one key of the index to the next. The index takes some 3 MiB for each GiB of the file.
@@ -58,7 +59,7 @@ impl SnapshotRows {
 
     /// At most `limit` rows whose keys are in `range`.
     fn read<R: Row>(&self, range: &PrefixRange, limit: usize) -> Result<Vec<R>, StateError> {
-        let from = (range.lower.as_ref().map(Vec::as_slice), Bound::<&[u8]>::Unbounded);
+        let from = (range.lower.as_ref().map(ShortKey::as_slice), Bound::<&[u8]>::Unbounded);
         let has_begun = |key: &[u8]| RangeBounds::<[u8]>::contains(&from, key);
         let first = self.blocks.partition_point(|block| !has_begun(&block.first_key)).saturating_sub(1);
         let (path, mut rows) = (self.file.path(), Vec::new());
@@ -83,8 +84,8 @@ impl SnapshotRows {
 
 impl Rows for SnapshotRows {
     fn row<R: Row>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
-        let key = row_key::<R>(key);
-        let (end, lower) = ([&key[..], &[0]].concat(), Bound::Included(key.clone()));
+        let key = ShortKey::from(row_key::<R>(key));
+        let (end, lower) = ([&key[..], &[0]].concat().into(), Bound::Included(key.clone()));
         Ok(self.read(&PrefixRange { prefix: key, lower, end }, 1)?.pop())
     }
 

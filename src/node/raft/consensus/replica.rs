@@ -9,6 +9,7 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::LogPosition;
 use strongroom_domain::state::features::FeatureLevel;
 use strongroom_domain::values::ids::{ClusterId, NodeId};
+use strongroom_store::metrics::StateWork;
 use strongroom_store::view::View;
 
 use super::{Consensus, NodeOptions};
@@ -25,6 +26,11 @@ impl Consensus {
     /// [`NodeError::Store`] if it cannot be read.
     pub fn view(&self) -> Result<View, NodeError> {
         Ok(self.core.storage.state_store.view()?)
+    }
+
+    /// The reads and writes of the replica so far.
+    pub(crate) fn work(&self) -> &StateWork {
+        self.core.storage.state_store.work()
     }
 
     /// See [`StateStore::take_changes`](strongroom_store::state_store::StateStore::take_changes).
