@@ -9,5 +9,3 @@ export RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/clippy
 export CARGO_PROFILE_DEV_CODEGEN_UNITS=1
 # The benchmarks are linted too. They turn on features of shared libraries, so a command without them would build again.
 export STRONGROOM_CARGO_FLAGS=--workspace
-# Thousands of short processes would each have huge pages cleared for them.
-export MIMALLOC_ALLOW_THP=0
