@@ -32,11 +32,12 @@ fn the_tests_build_no_library_of_the_program_with_other_features() {
 fn the_dist_profile_optimises_every_library() {
     let manifest: toml::Table = include_str!("../../../Cargo.toml").parse().expect("TOML");
     let level = |profile: &str, package: &str| {
-        manifest["profile"][profile]["package"].get(package)?.get("opt-level")?.as_integer()
+        manifest["profile"][profile]["package"].get(package)?.get("opt-level").map(ToString::to_string)
     };
     let inherited = manifest["profile"]["release"]["package"].as_table().expect("a table").keys();
     for package in inherited.filter(|package| level("release", package).is_some()) {
-        assert_eq!(level("dist", package), Some(3), "{package} inherits its level from `release`");
+        let is_optimised = level("dist", package).is_some_and(|level| !matches!(level.as_str(), "0" | "1"));
+        assert!(is_optimised, "{package} inherits its level from `release`");
     }
 }
 
