@@ -35,8 +35,10 @@ const LENGTHS_BYTES: usize = 8;
 /// Enough for most blocks, so that the list of their rows need not grow.
 const USUAL_ROWS: usize = 64;
 
+/// The key and the value of a row.
+pub type BlockRow<'a> = (&'a [u8], &'a [u8]);
 /// The rows of a block, in the order of keys.
-pub type BlockRows<'a> = Vec<(&'a [u8], &'a [u8])>;
+pub type BlockRows<'a> = Vec<BlockRow<'a>>;
 
 /// An unpacked block.
 pub struct Block {
@@ -78,7 +80,7 @@ impl Block {
     }
 
     /// Its rows, in order.
-    pub fn iter(&self) -> impl Iterator<Item = Result<(&[u8], &[u8]), StoreError>> {
+    pub fn iter(&self) -> impl Iterator<Item = Result<BlockRow<'_>, StoreError>> {
         let mut offset = 0;
         std::iter::from_fn(move || self.row_at(&mut offset))
     }
@@ -134,7 +136,7 @@ impl Block {
     }
 
     /// The row at `offset`, which then moves on to the next one. `None` at the end of the block.
-    pub(super) fn row_at(&self, offset: &mut usize) -> Option<Result<(&[u8], &[u8]), StoreError>> {
+    pub(super) fn row_at(&self, offset: &mut usize) -> Option<Result<BlockRow<'_>, StoreError>> {
         let mut rest = self.rows.get(*offset..).filter(|rest| !rest.is_empty())?;
         let row = take_row(&mut rest);
         // Rows behind a damaged one cannot be found.
@@ -148,7 +150,7 @@ impl Block {
     }
 }
 
-fn take_row<'a>(rest: &mut &'a [u8]) -> Result<(&'a [u8], &'a [u8]), StoreError> {
+fn take_row<'a>(rest: &mut &'a [u8]) -> Result<BlockRow<'a>, StoreError> {
     let Some((lengths, row)) = rest.split_first_chunk::<LENGTHS_BYTES>() else {
         return Err(damaged("it ends within a length"));
     };
