@@ -13,6 +13,7 @@ mod skip;
 mod terminal;
 
 pub mod database;
+pub mod fleet;
 pub mod loop_disk;
 pub mod network;
 pub mod peers;

@@ -17,6 +17,7 @@ mod compliance;
 mod configuration;
 mod control;
 mod control_imports;
+mod costs;
 mod custody;
 mod deployment;
 mod desk;
