@@ -12,6 +12,7 @@
 //! Everything is in the directory for temporary files (`TMPDIR`), which must be on a disk. Compare only
 //! figures of one run.
 
+mod devices;
 mod echo;
 mod etcd;
 mod inserts;
@@ -25,7 +26,7 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use figures::Figures;
-use headline::Headline;
+use headline::{Headline, Unit};
 use strongroom_benches::{
     disk, figures, headline, keys, load, machines, meter, ours, payload, postgres, process, restart, round,
     running, snapshots, steady, trust,
@@ -68,6 +69,9 @@ struct Arguments {
     /// Machines in the cluster whose snapshots are measured.
     #[arg(long, default_value_t = 100_000)]
     machines: u64,
+    /// Enrolled devices in each round of `--only devices`.
+    #[arg(long, default_value_t = 4_096, value_parser = clap::value_parser!(u32).range(64..=100_000))]
+    devices: u32,
     /// Writes the headline figures to this file, for `benches/draw`.
     #[arg(long, value_name = "FILE")]
     figures: Option<PathBuf>,
@@ -88,6 +92,8 @@ enum Part {
     Postgres,
     /// The echo and `fdatasync` take part in the writes.
     Bounds,
+    /// First escrows of enrolled devices.
+    Devices,
     /// Whole visits of devices.
     Visits,
     /// Lookups and reveals.
@@ -125,6 +131,10 @@ async fn main() {
     if arguments.has(Part::Writes) {
         compare(&systems, &arguments, 0, &arguments.clients, &mut table).await;
     }
+    let mut devices = None;
+    if arguments.has(Part::Devices) {
+        devices = Box::pin(ours_alone::enrolled_devices(&systems.ours(), &arguments)).await;
+    }
     if arguments.has(Part::Visits) || arguments.has(Part::Reads) {
         ours_alone::requests(&systems.ours(), &arguments).await;
     }
@@ -134,6 +144,13 @@ async fn main() {
     }
     table.show();
     table.add_to(&mut headline);
+    if let Some(Figures { rate, .. }) = devices {
+        headline.add(
+            "escrows of enrolled devices, 64 at a time, each with its TLS handshake",
+            Unit::PerSecond,
+            rate,
+        );
+    }
     headline.write();
     systems.stop_others().await;
 

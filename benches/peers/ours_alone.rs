@@ -18,7 +18,7 @@ use crate::payload::deposit;
 use crate::restart::{Started, start};
 use crate::steady::{Steady, Tally};
 use crate::visits::{self, Visit};
-use crate::{Arguments, Part, machines, running, snapshots};
+use crate::{Arguments, Part, devices, machines, running, snapshots};
 
 /// Clients that visit, look up or reveal keys.
 const CLIENTS: usize = 64;
@@ -50,8 +50,7 @@ enum Request {
 
 /// Measures and prints the requests that other systems do not have. The builds take turns.
 pub async fn requests(builds: &[&Ours], arguments: &Arguments) {
-    println!("| {CLIENTS} clients | a second | p50 ms | p99 ms | a CPU second of the nodes | failed |");
-    println!("|---|--:|--:|--:|--:|--:|");
+    show_heading();
     let all = [
         (Part::Visits, Request::Visit(Visit::First), "visits, full handshake"),
         (Part::Visits, Request::Visit(Visit::Resumed), "visits, resumed"),
@@ -67,9 +66,26 @@ pub async fn requests(builds: &[&Ours], arguments: &Arguments) {
             }
         }
         for (ours, runs) in builds.iter().zip(runs) {
-            show(&if ours.name == OURS { what.to_owned() } else { format!("{what}, {}", ours.name) }, &runs);
+            show_of(ours, what, &runs);
         }
     }
+}
+
+/// Measures and prints the first escrows of enrolled devices. Returns the figures of the first build.
+pub async fn enrolled_devices(builds: &[&Ours], arguments: &Arguments) -> Option<Figures> {
+    let mut runs = vec![Vec::new(); builds.len()];
+    for _ in 0..arguments.rounds {
+        for (ours, runs) in builds.iter().zip(&mut runs) {
+            let mut run = devices::first_escrows(ours, arguments.devices, CLIENTS).await;
+            if arguments.with_put_off {
+                run.took += run.put_off;
+            }
+            runs.push(Figures::of(&run));
+        }
+    }
+    show_heading();
+    builds.iter().zip(&runs).for_each(|(ours, runs)| show_of(ours, "escrows of enrolled devices", runs));
+    Figures::median(runs.first()?)
 }
 
 impl Request {
@@ -102,6 +118,15 @@ async fn driven<C: Client>(ours: &Ours, clients: Vec<C>, time: Duration) -> Figu
     let meter = Meter::new(ours.pids(), None);
     meter.rest().await;
     Figures::of(&closed_loop(clients, time, &meter).await)
+}
+
+fn show_heading() {
+    println!("| {CLIENTS} clients | a second | p50 ms | p99 ms | a CPU second of the nodes | failed |");
+    println!("|---|--:|--:|--:|--:|--:|");
+}
+
+fn show_of(ours: &Ours, what: &str, runs: &[Figures]) {
+    show(&if ours.name == OURS { what.to_owned() } else { format!("{what}, {}", ours.name) }, runs);
 }
 
 fn show(what: &str, runs: &[Figures]) {

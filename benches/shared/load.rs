@@ -21,8 +21,7 @@ const LONGEST_US: u64 = 60_000_000;
 
 /// A client with a connection of its own.
 pub trait Client: Send + 'static {
-    /// Work that the system begins within this time after the last request belongs to the run. Our nodes write their
-    /// databases after at most two seconds.
+    /// Work that the system begins within this time after the last request belongs to the run.
     const AFTERMATH: Duration = Duration::from_secs(2);
 
     /// Makes one request and waits for its answer.
@@ -68,11 +67,20 @@ impl Run {
 /// Lets all clients make requests for `time`. Each has made one before, which is not counted, so that it is
 /// connected.
 pub async fn closed_loop<C: Client>(clients: Vec<C>, time: Duration, meter: &Meter) -> Run {
-    let clients = connected(clients).await;
+    drive(connected(clients).await, (time, usize::MAX), meter).await
+}
+
+/// Lets each client make so many `requests`, and none before the clock starts.
+pub async fn until_done<C: Client>(clients: Vec<C>, requests: usize, meter: &Meter) -> Run {
+    drive(clients, (Duration::MAX, requests), meter).await
+}
+
+/// `limits` are the time and the number of requests of each client.
+async fn drive<C: Client>(clients: Vec<C>, limits: (Duration, usize), meter: &Meter) -> Run {
     let start = Arc::new(Barrier::new(clients.len() + 1));
     let mut running = JoinSet::new();
     for client in clients {
-        running.spawn(one(client, time, start.clone()));
+        running.spawn(one(client, limits, start.clone()));
     }
     let before = meter.read();
     start.wait().await;
@@ -108,11 +116,11 @@ async fn connected<C: Client>(clients: Vec<C>) -> Vec<C> {
     clients
 }
 
-async fn one<C: Client>(mut client: C, time: Duration, start: Arc<Barrier>) -> Run {
+async fn one<C: Client>(mut client: C, (time, requests): (Duration, usize), start: Arc<Barrier>) -> Run {
     let mut run = Run::new();
     start.wait().await;
-    let until = Instant::now() + time;
-    while Instant::now() < until {
+    let began = Instant::now();
+    for _ in (0..requests).take_while(|_| began.elapsed() < time) {
         let sent = Instant::now();
         match client.request().await {
             Ok(()) => run.answered(sent.elapsed()),

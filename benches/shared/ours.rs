@@ -108,7 +108,8 @@ pub struct EscrowClient {
 }
 
 impl Client for EscrowClient {
-    /// The nodes count the new machines ten seconds after a burst. That must not fall into the turn of another system.
+    /// Ten seconds after a burst, the nodes count the new machines and write their databases. That must not fall into the turn of
+    /// another system.
     const AFTERMATH: Duration = Duration::from_secs(13);
 
     async fn request(&mut self) -> Result<(), String> {
