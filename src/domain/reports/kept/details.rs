@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use super::entry::{IDENTITY, TextKind, cells};
 use super::list::COUNTED_SEGMENTS_MAX;
+use super::segment::Segment;
 use super::select::Selection;
 use crate::compliance::Status;
 use crate::reports::enterprise::DETAILS;
@@ -69,22 +70,41 @@ impl Selection<'_> {
         let mut counts = DetailCounts::default();
         let mut segments = self.segments().filter(|(place, _)| self.admitted(*place).any(|passes| passes));
         for (place, segment) in segments.by_ref().take(COUNTED_SEGMENTS_MAX) {
-            let texts = segment.packed(TextKind::Details).unpack();
-            for (details, _) in texts.iter().zip(self.admitted(place)).filter(|(_, passes)| *passes) {
-                let [status, model, error] = read(details);
-                count(&mut counts.models, model.trim());
-                count(&mut counts.errors, open_error(status, error));
+            let admitted = Vec::from_iter(self.admitted(place));
+            let count = || DetailCounts::of(segment, &admitted);
+            if segment.marks.iter().zip(&admitted).all(|(mark, passes)| *passes == mark.status().is_some()) {
+                counts.add(segment.detail_counts.get_or_init(count));
+            } else {
+                counts.add(&count());
             }
         }
         DetailCounts { is_partial: segments.next().is_some(), ..counts }
     }
 }
 
-fn count(counts: &mut BTreeMap<String, u64>, text: &str) {
+impl DetailCounts {
+    /// Counts the machines of `segment` that are `admitted`.
+    fn of(segment: &Segment, admitted: &[bool]) -> Self {
+        let (mut counts, texts) = (Self::default(), segment.packed(TextKind::Details).unpack());
+        for (details, _) in texts.iter().zip(admitted).filter(|(_, passes)| **passes) {
+            let [status, model, error] = read(details);
+            count(&mut counts.models, model.trim(), 1);
+            count(&mut counts.errors, open_error(status, error), 1);
+        }
+        counts
+    }
+
+    fn add(&mut self, other: &Self) {
+        other.models.iter().for_each(|(model, machines)| count(&mut self.models, model, *machines));
+        other.errors.iter().for_each(|(error, machines)| count(&mut self.errors, error, *machines));
+    }
+}
+
+fn count(counts: &mut BTreeMap<String, u64>, text: &str, machines: u64) {
     if let Some(count) = counts.get_mut(text) {
-        *count += 1;
+        *count += machines;
     } else if !text.is_empty() {
-        counts.insert(text.to_owned(), 1);
+        counts.insert(text.to_owned(), machines);
     }
 }
 

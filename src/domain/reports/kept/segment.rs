@@ -1,12 +1,15 @@
 //! A run of machines with neighbouring ids. The columns that every list reads are uncompressed; the texts are
 //! compressed.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use lz4_flex::block;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 
 use super::bloom::{BloomFilter, substring_bits, whole_name_bits};
+use super::details::DetailCounts;
 use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, identity_cells, past_marks};
 use super::mark::Mark;
 use crate::reports::census::{LineOrder, name_key};
@@ -30,6 +33,9 @@ pub struct Segment {
     pub(super) due_at: Timestamp,
     pub(super) bloom: BloomFilter,
     packed: [Packed; TEXT_KINDS],
+    /// The models and errors of all its machines that count. Every page of the list shows their sums.
+    #[serde(skip)]
+    pub(super) detail_counts: OnceLock<DetailCounts>,
 }
 
 /// A segment with all its texts unpacked.
@@ -73,6 +79,7 @@ impl Segment {
             packed: std::array::from_fn(|kind| {
                 same_in(kind).map_or_else(|| texts[kind].pack(), |old| old.packed[kind].clone())
             }),
+            detail_counts: OnceLock::new(),
         }
     }
 

@@ -15,7 +15,7 @@ use crate::compliance::ExemptionRuling;
 use crate::latest::{self, Bundle};
 use crate::machines::MachineRecord;
 use crate::reports::census::{Census, UNPROTECTED};
-use crate::reports::kept::{CensusKeeper, ChangedRows, KeptCensus};
+use crate::reports::kept::{CensusKeeper, ChangedRows, DetailCounts, KeptCensus};
 use crate::reports::{Cell, MachineFilter, MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup};
 use crate::state::LogPosition;
 use crate::state::memory::Memory;
@@ -91,6 +91,7 @@ fn check_rows<'a>(
     bundles: impl Iterator<Item = &'a Bundle> + Clone,
 ) {
     check_migration(census, scope, bundles.clone());
+    check_details(census, scope, bundles.clone());
     for kind in ReportKind::ALL.into_iter().filter(|kind| KeptCensus::has_report(*kind)) {
         let query = MachineQuery { kind, ..query.clone() };
         let mut fresh = ReportBuilder::new(query.clone(), census.policy().clone());
@@ -131,6 +132,25 @@ fn check_migration<'a>(census: &KeptCensus, scope: &Scope, bundles: impl Iterato
             assert_eq!(listed(middle), expected[expected.len() / 2 + 1..]);
         }
     }
+}
+
+/// Compares the counts of models and errors in a census with the report of details on the same `bundles`.
+#[track_caller]
+fn check_details<'a>(census: &KeptCensus, scope: &Scope, bundles: impl Iterator<Item = &'a Bundle>) {
+    let query = MachineQuery { kind: ReportKind::EnterpriseDetails, ..MachineQuery::of_all(None, census.at) };
+    let columns = ["status", "model", "error"].map(|name| query.kind.column(name).unwrap());
+    let mut fresh = ReportBuilder::new(query.clone(), census.policy().clone());
+    let mut expected = DetailCounts::default();
+    for row in bundles.flat_map(|bundle| fresh.add_machine(bundle)) {
+        let [status, model, error] = columns.map(|column| row[column].to_string().trim().to_owned());
+        *expected.models.entry(model).or_default() += 1;
+        if !status.contains("exempt") {
+            *expected.errors.entry(error).or_default() += 1;
+        }
+    }
+    expected.models.remove("");
+    expected.errors.remove("");
+    assert_eq!(census.select(None, scope, &query.filter).count_details(), expected);
 }
 
 fn bundles(state: &Memory) -> Vec<Bundle> {
