@@ -45,15 +45,23 @@ impl Service {
         };
         let names_users = names_users(caller.identity.role);
         let query = MachineQuery { kind: KIND, names_users, ..MachineQuery::of_all(None, now()) };
+        let (stage_column, slot) = (KIND.column("migration")?, self.streams.lists.take()?);
         let read = move |view: &View| {
+            let _slot = slot;
             let selection = census.select(None, members.scope(), &query.filter);
             let (mut report, mut rows) =
                 (ReportBuilder::new(query.clone(), census.policy().clone()), Vec::new());
-            for id in selection.at_stages(&request.stages, &request.after).take(request.limit) {
+            // The view may be newer than the census, so each machine is checked again.
+            let is_wanted =
+                |row: &Vec<String>| request.stages.iter().any(|stage| stage.as_str() == row[stage_column]);
+            for id in selection.at_stages(&request.stages, &request.after) {
+                if rows.len() == request.limit {
+                    break;
+                }
                 let Some(machine) = lookup::machine(view, &id)? else { continue };
                 let bundle = Bundle::read(view, machine)?;
                 if members.has_bundle(&bundle) {
-                    rows.extend(report.add_machine(&bundle).into_iter().map(cells));
+                    rows.extend(report.add_machine(&bundle).into_iter().map(cells).filter(is_wanted));
                 }
             }
             Ok(MigrationPart { counts: selection.count_stages(), rows })
