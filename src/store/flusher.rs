@@ -28,9 +28,8 @@ use crate::metrics::{SnapshotAction, StateStoreMetrics};
 /// files.
 const OLD_READERS_PATIENCE: Duration = Duration::from_secs(1);
 
-/// A generation that is not full goes to the database after so many rounds of [`Flusher::drain_every`]. Until then its rows
-/// are in the log and in memory. Each drain rewrites a whole block for every random key, so fewer drains write much less.
-const DRAIN_AFTER_ROUNDS: u32 = 10;
+/// How often the flusher wakes within [`Flusher::drain_every`], to look at the disk's free space, scrub and compact.
+const WAKES_PER_DRAIN: u32 = 10;
 
 /// Takes the result of a task to its caller.
 pub(super) type Done<T> = oneshot::Sender<Result<T, StoreError>>;
@@ -85,10 +84,10 @@ impl Flusher {
 
     fn run(mut self, tasks: &Receiver<FlusherTask>) {
         let _guard = FlusherPanicGuard { shared: self.shared.clone(), witness: self.dir.witness_path() };
-        let (mut is_written_out, drain_after) = (true, self.drain_every.saturating_mul(DRAIN_AFTER_ROUNDS));
+        let (mut is_written_out, wake_every) = (true, self.drain_every / WAKES_PER_DRAIN);
         loop {
             self.shared.note_free_bytes(self.dir.free_bytes().unwrap_or(0));
-            let task = tasks.recv_timeout(self.compaction.rest(self.drain_every));
+            let task = tasks.recv_timeout(self.compaction.rest(wake_every));
             self.scrub_on();
             self.compact_on();
             match task {
@@ -103,7 +102,7 @@ impl Flusher {
                         self.note_failure(&self.database.write_out());
                     }
                 }
-                Err(RecvTimeoutError::Timeout) if self.waiting_since.elapsed() >= drain_after => {
+                Err(RecvTimeoutError::Timeout) if self.waiting_since.elapsed() >= self.drain_every => {
                     self.waiting_since = Instant::now();
                     let drained = self.drain().and_then(|_| self.database.write_out());
                     self.note_failure(&drained);

@@ -50,7 +50,8 @@ pub struct StateStoreOptions {
     pub cache_bytes: u64,
     /// Bounds of a compaction of the database.
     pub compaction_limits: CompactionLimits,
-    /// How often the flusher looks for work. It drains a generation when that is full, or has waited for ten such rounds.
+    /// How long the flusher waits for a generation to fill, before it drains what there is. Until then the rows are in the log
+    /// and in memory. Each drain rewrites a whole block for every random key, so fewer drains write much less.
     pub drain_every: Duration,
     /// Whether an entry must follow the last one without a gap. Only openraft's test suite, which applies
     /// single entries of a log, switches this off.
@@ -73,7 +74,7 @@ impl Default for StateStoreOptions {
         Self {
             cache_bytes: 32 * 1024 * 1024,
             compaction_limits: CompactionLimits::default(),
-            drain_every: Duration::from_secs(1),
+            drain_every: Duration::from_secs(10),
             every_entry: true,
             generation_max_bytes: 16 * 1024 * 1024,
             metrics: StateStoreMetrics::default(),
@@ -148,7 +149,8 @@ impl StateStore {
         Self::open_beside(dir, options, || Ok(snapshots), log)
     }
 
-    /// As [`StateStore::open`], while another thread opens the `snapshots`. With a large fleet, each takes seconds.
+    /// As [`StateStore::open`], while another thread opens the `snapshots`. With a large fleet, opening sled and hashing the
+    /// newest snapshot each take seconds.
     #[doc(hidden)]
     pub fn open_beside(
         dir: &Path,

@@ -37,7 +37,7 @@ async fn unflushed_state_is_replayed_from_the_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_generation_that_is_not_full_reaches_the_database_by_itself() {
     let dir = tempfile::tempdir().unwrap();
-    let machine = StateStoreOptions { drain_every: Duration::from_millis(10), ..undrained() };
+    let machine = StateStoreOptions { drain_every: Duration::from_millis(100), ..undrained() };
     let mut node = Node::begin(dir.path(), StorageOptions { machine, ..small() }).await;
     node.escrow(0, 50).await;
     wait_until(|| node.storage.state_store.stats().unwrap().overlay_rows == 0).await;
