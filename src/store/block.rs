@@ -128,7 +128,7 @@ impl Block {
             (Bound::Excluded(lower), Some(Ok((key, _)))) => key <= lower,
             _ => false,
         };
-        // By the end of the row before, so that a reader comes to a damaged row and does not pass over it.
+        // Use the end of the previous row, so that a damaged row is reported and not skipped.
         let Some(before) = self.starts[..self.starts.partition_point(is_before)].last() else { return 0 };
         let mut offset = *before as usize;
         self.row_at(&mut offset);

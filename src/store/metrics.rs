@@ -56,7 +56,7 @@ label! {
     }
 }
 
-/// How much work the state has been since it was opened. Unlike times, these counts are the same on every host. Clones share them.
+/// Counts of reads and writes since the state was opened. Clones share them.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct StateWork {
@@ -74,7 +74,7 @@ label! {
     Reader, "reader" {
         /// A log entry, while it is applied.
         Apply = "apply",
-        /// The count of the fleet, while it follows changes.
+        /// The census, while it follows changes.
         Census = "census",
         /// Requests and other background tasks.
         Other = "other",

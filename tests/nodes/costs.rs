@@ -1,5 +1,5 @@
-//! What the everyday operations cost a node, in lookups, written rows and bytes. These counts are the same on every host, so
-//! the gate notices a slowdown without timing anything.
+//! What the everyday operations cost a node, in lookups, written rows and bytes. These counts hardly depend on the host's speed, so
+//! CI notices a slowdown without timing anything.
 //!
 //! Each budget is a little above what was measured. If a change needs more, raise the budget and say why in the commit. If it needs
 //! less, lower the budget.
@@ -17,8 +17,8 @@ use crate::common::*;
 const DEVICES: u64 = 40;
 const COMPUTERS: u64 = 500;
 
-/// What is counted, and its metric. If several entries change a computer, timing decides whether the census reads it after each.
-/// Its budget allows for that.
+/// What is counted, and its metric. Two budgets have a wider margin: if several entries change a computer, timing decides whether
+/// the census reads it after each; and the other reads include those of background tasks.
 const METRICS: [(&str, &str); 6] = [
     ("reads of apply", r#"strongroom_state_reads_total{reader="apply"}"#),
     ("reads of the census", r#"strongroom_state_reads_total{reader="census"}"#),

@@ -71,8 +71,8 @@ struct RecordLine<D = BTreeMap<String, Value>> {
 #[serde(untagged)]
 enum Details<'a> {
     Sorted(BTreeMap<String, Value>),
-    /// The fields of this event, and those within them, are declared in that order. It is the most common and the longest event,
-    /// so it is written without a copy.
+    /// The fields of this event, and those within them, are declared in alphabetical order. It is the most common and the longest
+    /// event, so it is written without a copy.
     UsersImported {
         import: &'a Option<RequestId>,
         machines: &'a [Listed],

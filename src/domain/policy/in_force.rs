@@ -1,4 +1,4 @@
-//! The policy in force, parsed once for a command.
+//! The policy in force, parsed once for a log entry or a request.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,7 +11,7 @@ use crate::state::rows::{ONLY_ROW, row};
 use crate::state::{Rows, StateError};
 
 /// A view of the [`PolicyRecord`] row that parses each part of the policy when it is first needed. Clones share the result, so all steps
-/// of a command get the same parsed policy from the [cache](crate::state::cache).
+/// of an entry get the same parsed policy from the [cache](crate::state::cache).
 #[derive(Clone, Default, Deserialize)]
 #[serde(from = "PolicyRecord")]
 struct ParsedPolicy(Arc<Parts>);

@@ -43,7 +43,7 @@ pub(super) type ShortKey = SmallVec<[u8; 64]>;
 #[derive(Clone)]
 pub(super) struct Database(Arc<Parts>);
 
-/// They are behind one pointer, because every view clones its database.
+/// The fields of a [`Database`], in one `Arc` because every view clones it.
 pub(super) struct Parts {
     db: Db,
     pub filter: RowFilter,

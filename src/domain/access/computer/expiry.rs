@@ -32,11 +32,11 @@ impl Computer {
             return;
         }
         // Finding the primary users takes longer than the rest, and is needed only if a sign-in is old enough to expire.
-        let is_needed = self.current().any(|assignment| self.may_have_expired(assignment, at));
-        let installations = self.usage.installations.iter().filter(|_| is_needed);
-        let uses = BTreeMap::from_iter(
-            installations.map(|installation| (installation.device, self.use_of(installation))),
-        );
+        let mut uses = BTreeMap::new();
+        if self.current().any(|assignment| self.may_have_expired(assignment, at)) {
+            let installations = self.usage.installations.iter();
+            uses.extend(installations.map(|installation| (installation.device, self.use_of(installation))));
+        }
         self.end_due(at, |computer, assignment| match assignment.source {
             AssignedBy::Device(device) => computer.end_of_sign_in(assignment, uses.get(&device)?),
             AssignedBy::Officer(_) => computer.end_of_officer_assignment(assignment),

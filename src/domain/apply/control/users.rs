@@ -205,12 +205,12 @@ pub(crate) fn audit<S: State>(context: &mut ApplyContext<'_, S>) {
     let mut rest = std::mem::take(&mut context.imported.changed);
     while !rest.is_empty() {
         let mut bytes = 0;
-        // A single entry needs no measuring.
-        let fitting = rest.iter().filter(|_| rest.len() > 1).take_while(|entry| {
+        let fitting = rest.iter().take_while(|entry| {
             bytes += serde_json::to_vec(entry).map_or(0, |json| json.len());
             bytes <= crate::audit::line::LINE_MAX_BYTES / 2
         });
-        let count = fitting.count().max(1);
+        // A single entry needs no measuring.
+        let count = if rest.len() == 1 { 1 } else { fitting.count().max(1) };
         let machines = rest.drain(..count).collect();
         context.audit(Grown::Added(AddedEvent::UsersImported { import: context.import, machines }));
     }

@@ -65,8 +65,8 @@ impl ChangedRows {
         self.machines.split(|byte| *byte == 0).filter(|id| !id.is_empty())
     }
 
-    /// The ids of the keys whose machines are not among [`machines`](Self::machines) for certain. To find the machine of a key
-    /// takes a read at a random place, and a new key does not need that.
+    /// The ids of the changed keys whose machines still have to be looked up. That takes a read at a random place, which a new key
+    /// does not need: its machine is among [`machines`](Self::machines) already.
     pub(super) fn keys(&self) -> impl Iterator<Item = &[u8; 16]> {
         let placed = BTreeSet::from_iter(self.placed_keys.as_chunks::<16>().0);
         self.keys.as_chunks().0.iter().filter(move |id| !placed.contains(id))

@@ -1,4 +1,4 @@
-//! The status of a machine, the kinds of its findings and those of its reasons, as the bits of one number.
+//! The status of a machine, the kinds of its findings and reasons, and the stage of its migration, as the bits of one number.
 
 use serde::{Deserialize, Serialize};
 

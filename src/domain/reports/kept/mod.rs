@@ -6,7 +6,7 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `mark` | a status, findings and reasons in one number |
+//! | `mark` | a status, findings, reasons and the stage of a migration in one number |
 //! | `entry` | what is kept of one machine |
 //! | `recheck_times` | the times at which a verdict may change without a write |
 //! | `segment` | machines with neighbouring ids, column by column |
