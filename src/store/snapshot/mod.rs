@@ -115,6 +115,19 @@ impl Snapshots {
         Ok(())
     }
 
+    /// Fails if the header of the newest snapshot in `path` cannot be read at the moment. Changes nothing.
+    #[doc(hidden)]
+    pub fn check_readable(path: &Path) -> Result<(), StoreError> {
+        if !path.exists() {
+            return Ok(());
+        }
+        let newest = complete(path).map_err(StoreError::io("listing", path))?.pop();
+        match newest.map(|newest| SnapshotFile::open(&newest)) {
+            Some(Err(error)) if !error.is_damage() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// The newest complete snapshot.
     pub fn newest(&self) -> Option<SnapshotFile> {
         self.0.lock().clone()

@@ -115,6 +115,8 @@ impl Storage {
             let (quarantine, recovering) = (QuarantineNote::open(&notes.0)?, RecoveringNote::open(&notes.1)?);
             let log = Log::open(&log_dir, &options.log)?;
             refuse_newer_entries(&log, &log_dir)?;
+            // sled writes to its files when it opens, so a start that cannot read its snapshot should end before that.
+            Snapshots::check_readable(&snapshots_dir)?;
             let snapshots = || Snapshots::open(&snapshots_dir);
             let state_store = StateStore::open_beside(&database_dir, &options.machine, snapshots, &log)?;
             let watermark_file = WatermarkFile::open(&watermark_file)?;
