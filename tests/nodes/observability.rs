@@ -105,6 +105,7 @@ fn assert_conforms(scrape: &Scrape) {
         "part",
         "peer",
         "port",
+        "reader",
         "reason",
         "role",
         "service",
