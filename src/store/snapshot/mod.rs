@@ -98,34 +98,25 @@ impl Snapshots {
         Ok(Self(Arc::new(Folder { newest, path, replacement })))
     }
 
-    /// Fails if a newer release wrote one of the snapshots in `path`. Changes nothing.
+    /// Fails if a newer release wrote one of the snapshots in `path`, or if the header of the newest cannot be read at the
+    /// moment. Changes nothing.
     ///
     /// # Errors
-    /// [`StoreError::Newer`] if so; [`StoreError::Io`] if the folder cannot be read.
+    /// [`StoreError::Newer`] in the first case; [`StoreError::Io`] in the second, and if the folder cannot be read.
     pub fn refuse_newer(path: &Path) -> Result<(), StoreError> {
         if !path.exists() {
             return Ok(());
         }
-        for snapshot in complete(path).map_err(StoreError::io("listing", path))? {
-            // Damaged files are dealt with when the folder is opened.
-            if let Err(error @ StoreError::Newer { .. }) = SnapshotFile::open(&snapshot) {
-                return Err(error);
+        let snapshots = complete(path).map_err(StoreError::io("listing", path))?;
+        for snapshot in &snapshots {
+            match SnapshotFile::open(snapshot) {
+                Err(error @ StoreError::Newer { .. }) => return Err(error),
+                // Damaged files are dealt with when the folder is opened.
+                Err(error) if !error.is_damage() && Some(snapshot) == snapshots.last() => return Err(error),
+                _ => {}
             }
         }
         Ok(())
-    }
-
-    /// Fails if the header of the newest snapshot in `path` cannot be read at the moment. Changes nothing.
-    #[doc(hidden)]
-    pub fn check_readable(path: &Path) -> Result<(), StoreError> {
-        if !path.exists() {
-            return Ok(());
-        }
-        let newest = complete(path).map_err(StoreError::io("listing", path))?.pop();
-        match newest.map(|newest| SnapshotFile::open(&newest)) {
-            Some(Err(error)) if !error.is_damage() => Err(error),
-            _ => Ok(()),
-        }
     }
 
     /// The newest complete snapshot.

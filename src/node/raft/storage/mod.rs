@@ -109,14 +109,12 @@ impl Storage {
         let cut_off = CutOff::of(data);
         let open = move || {
             let (log_dir, snapshots_dir, database_dir) = paths;
-            // Checked before anything is opened for writing, so that the data of a
-            // newer release stays unchanged.
+            // Checked first, because the log and sled write to their files when they open. A newer or
+            // unreadable snapshot must leave the data unchanged.
             Snapshots::refuse_newer(&snapshots_dir)?;
             let (quarantine, recovering) = (QuarantineNote::open(&notes.0)?, RecoveringNote::open(&notes.1)?);
             let log = Log::open(&log_dir, &options.log)?;
             refuse_newer_entries(&log, &log_dir)?;
-            // sled writes to its files when it opens, so a start that cannot read its snapshot should end before that.
-            Snapshots::check_readable(&snapshots_dir)?;
             let snapshots = || Snapshots::open(&snapshots_dir);
             let state_store = StateStore::open_beside(&database_dir, &options.machine, snapshots, &log)?;
             let watermark_file = WatermarkFile::open(&watermark_file)?;
