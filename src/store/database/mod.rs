@@ -8,6 +8,7 @@ use std::io;
 use std::ops::{Bound, Deref, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -32,6 +33,13 @@ const FIRST_ROW_KEY: &[u8] = &[1];
 pub(super) const SEGMENT_BYTES: usize = 512 * 1024;
 /// The filter has this share of the size of the cache: by default, 8 bits a row for a million machines with two keys.
 const FILTER_SHARE: u64 = 4;
+/// Additional lookups of a block that was read at a random place in a large database. sled collects accesses in 256 queues of 64
+/// accesses each, and evicts pages only when a queue is full. With one access for each page, some 150 MiB of pages stay in memory
+/// beyond its cache. Three more lookups cut that to about a quarter, and make reading a page from the disk a fifth slower.
+const EXTRA_LOOKUPS: usize = 3;
+/// The extra lookups begin when the uncompressed rows exceed this multiple of the cache size. A smaller database has too few
+/// pages for them to save much.
+const LARGE_TIMES_CACHE: u64 = 4;
 /// How long sled's threads may hold its lock after the database was dropped.
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
@@ -49,6 +57,9 @@ pub(super) struct Parts {
     pub filter: RowFilter,
     recent: RecentBlocks,
     path: PathBuf,
+    cache_bytes: u64,
+    /// [`Applied::bytes`], as it was last read or written.
+    row_bytes: AtomicU64,
 }
 
 impl Deref for Database {
@@ -83,6 +94,8 @@ impl Database {
                         filter,
                         recent: RecentBlocks::default(),
                         path: path.into(),
+                        cache_bytes,
+                        row_bytes: AtomicU64::new(0),
                     })));
                 }
                 Ok(Err(error)) if is_locked(&error) && Instant::now() < deadline => {
@@ -97,11 +110,12 @@ impl Database {
     /// The position and digest of the rows.
     pub fn applied(&self) -> Result<Option<Applied>, StoreError> {
         let Some(bytes) = self.db.get(APPLIED_KEY)? else { return Ok(None) };
-        let applied = format::decode(&bytes).map_err(|error| match error {
+        let applied: Applied = format::decode(&bytes).map_err(|error| match error {
             // Not damage: the release that wrote it can read it.
             FormatError::Newer { found } => StoreError::newer(&self.path, "holds rows", found),
             error => StoreError::Damaged(format!("what the base says of itself: {error}")),
         })?;
+        self.row_bytes.store(applied.bytes, Ordering::Relaxed);
         Ok(Some(applied))
     }
 
@@ -173,10 +187,21 @@ impl Database {
     /// holds it, if any does.
     fn block(&self, from: Bound<&[u8]>) -> Result<Option<Found>, StoreError> {
         match from {
-            Bound::Included(key) => self.recent.of(key, || self.stored_block(from)),
+            Bound::Included(key) => self.recent.of(key, || self.random_block(key)),
             // A scan goes on, and will not come back.
             _ => self.stored_block(from),
         }
+    }
+
+    /// The block of `key`, read so that sled soon evicts its page again: see [`EXTRA_LOOKUPS`].
+    fn random_block(&self, key: &[u8]) -> Result<Option<Found>, StoreError> {
+        let Some((bound, block)) = self.stored_block(Bound::Included(key))? else { return Ok(None) };
+        if self.row_bytes.load(Ordering::Relaxed) / LARGE_TIMES_CACHE > self.cache_bytes {
+            for _ in 0..EXTRA_LOOKUPS {
+                self.db.contains_key(&bound)?;
+            }
+        }
+        Ok(Some((bound, block)))
     }
 
     fn stored_block(&self, from: Bound<&[u8]>) -> Result<Option<Found>, StoreError> {

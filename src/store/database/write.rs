@@ -158,6 +158,7 @@ impl Database {
         let _writing = Writing::begin();
         let applied = self.db.apply_batch(batch);
         self.recent.forget();
+        self.row_bytes.store(upto.bytes, Ordering::Relaxed);
         Ok(applied?)
     }
 
