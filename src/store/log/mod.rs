@@ -53,8 +53,9 @@ pub const QUEUE_MAX_BYTES: usize = 32 * 1024 * 1024;
 const QUEUE_MAX_FLUSHES: u64 = 512;
 /// Buffer for reading chunks at opening, in bytes.
 const READ_BUFFER_BYTES: usize = 1024 * 1024;
-/// Reads that begin this close to the end are served from memory. Others may go to the disk.
-const HOT_ENTRIES: u64 = 64;
+/// Reads that begin this close to the end are served from memory: the default cache holds so many full entries of escrows.
+/// Others may go to the disk.
+const HOT_ENTRIES: u64 = 32;
 /// Bytes of a record beyond its payload, rounded up.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
@@ -75,7 +76,7 @@ pub struct LogOptions {
 impl Default for LogOptions {
     fn default() -> Self {
         Self {
-            cache_max_bytes: 32 * 1024 * 1024,
+            cache_max_bytes: 16 * 1024 * 1024,
             chunk_max_bytes: 16 * 1024 * 1024,
             flush_batch_wait: Duration::from_micros(1),
             metrics: LogMetrics::default(),

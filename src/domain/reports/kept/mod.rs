@@ -134,7 +134,10 @@ impl KeptCensus {
         for segment in &mut census.segments {
             let rows = view()?;
             let times = segment.ids().into_iter().map(|id| last_report_by(&rows, &id, past));
-            *segment = Arc::new(segment.with_reports(times.collect::<Result<_, _>>()?));
+            let mut times = times.collect::<Result<Vec<_>, _>>()?;
+            // `collect` has reused the allocation of the ids, which is three times as large.
+            times.shrink_to_fit();
+            *segment = Arc::new(segment.with_reports(times));
         }
         Ok(census)
     }
