@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use hashbrown::HashMap;
+use smol_str::SmolStr;
+
 use super::entry::{IDENTITY, TextKind, cells};
 use super::list::COUNTED_SEGMENTS_MAX;
 use super::segment::Segment;
@@ -67,44 +70,70 @@ impl Selection<'_> {
     /// The models and errors of the machines in the scope that have a status and findings which pass.
     #[doc(hidden)]
     pub fn count_details(&self) -> DetailCounts {
-        let mut counts = DetailCounts::default();
+        let (mut models, mut errors) = (Sums::default(), Sums::default());
+        let mut add = |counts: &SegmentCounts| {
+            models.extend(&counts.models);
+            errors.extend(&counts.errors);
+        };
         let mut segments = self.segments().filter(|(place, _)| self.admitted(*place).any(|passes| passes));
         for (place, segment) in segments.by_ref().take(COUNTED_SEGMENTS_MAX) {
             let admitted = Vec::from_iter(self.admitted(place));
-            let count = || DetailCounts::of(segment, &admitted);
+            let count = || SegmentCounts::of(segment, &admitted);
             if segment.marks.iter().zip(&admitted).all(|(mark, passes)| *passes == mark.status().is_some()) {
-                counts.add(segment.detail_counts.get_or_init(count));
+                add(segment.detail_counts.get_or_init(count));
             } else {
-                counts.add(&count());
+                add(&count());
             }
         }
-        DetailCounts { is_partial: segments.next().is_some(), ..counts }
+        DetailCounts {
+            models: models.sorted(),
+            errors: errors.sorted(),
+            is_partial: segments.next().is_some(),
+        }
     }
 }
 
-impl DetailCounts {
+/// The models and open errors of one segment, each with its number of machines. Every page of the list adds up hundreds of
+/// these, so they are flat lists with short texts inline. Their order has no meaning.
+#[derive(Debug, Clone)]
+pub(super) struct SegmentCounts {
+    models: Vec<(SmolStr, u64)>,
+    errors: Vec<(SmolStr, u64)>,
+}
+
+impl SegmentCounts {
     /// Counts the machines of `segment` that are `admitted`.
     fn of(segment: &Segment, admitted: &[bool]) -> Self {
-        let (mut counts, texts) = (Self::default(), segment.packed(TextKind::Details).unpack());
+        let (mut models, mut errors) = (Sums::default(), Sums::default());
+        let texts = segment.packed(TextKind::Details).unpack();
         for (details, _) in texts.iter().zip(admitted).filter(|(_, passes)| **passes) {
             let [status, model, error] = read(details);
-            count(&mut counts.models, model.trim(), 1);
-            count(&mut counts.errors, open_error(status, error), 1);
+            models.add(model.trim(), 1);
+            errors.add(open_error(status, error), 1);
         }
-        counts
-    }
-
-    fn add(&mut self, other: &Self) {
-        other.models.iter().for_each(|(model, machines)| count(&mut self.models, model, *machines));
-        other.errors.iter().for_each(|(error, machines)| count(&mut self.errors, error, *machines));
+        Self { models: Vec::from_iter(models.0), errors: Vec::from_iter(errors.0) }
     }
 }
 
-fn count(counts: &mut BTreeMap<String, u64>, text: &str, machines: u64) {
-    if let Some(count) = counts.get_mut(text) {
-        *count += machines;
-    } else if !text.is_empty() {
-        counts.insert(text.to_owned(), machines);
+/// The number of machines for each text that is not empty.
+#[derive(Default)]
+struct Sums(HashMap<SmolStr, u64>);
+
+impl Sums {
+    fn add(&mut self, text: &str, machines: u64) {
+        if let Some(sum) = self.0.get_mut(text) {
+            *sum += machines;
+        } else if !text.is_empty() {
+            self.0.insert(text.into(), machines);
+        }
+    }
+
+    fn extend(&mut self, counts: &[(SmolStr, u64)]) {
+        counts.iter().for_each(|(text, machines)| self.add(text, *machines));
+    }
+
+    fn sorted(self) -> BTreeMap<String, u64> {
+        self.0.into_iter().map(|(text, machines)| (text.into(), machines)).collect()
     }
 }
 

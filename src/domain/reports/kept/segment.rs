@@ -9,7 +9,7 @@ use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 
 use super::bloom::{BloomFilter, substring_bits, whole_name_bits};
-use super::details::DetailCounts;
+use super::details::SegmentCounts;
 use super::entry::{Day, Entry, TEXT_KINDS, TextKind, due_at, id_in, identity_cells, past_marks};
 use super::mark::Mark;
 use crate::reports::census::{LineOrder, name_key};
@@ -35,7 +35,7 @@ pub struct Segment {
     packed: [Packed; TEXT_KINDS],
     /// The models and errors of all its machines that count. Every page of the list shows their sums.
     #[serde(skip)]
-    pub(super) detail_counts: OnceLock<DetailCounts>,
+    pub(super) detail_counts: OnceLock<SegmentCounts>,
 }
 
 /// A segment with all its texts unpacked.
