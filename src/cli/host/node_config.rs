@@ -13,7 +13,8 @@ use strongroom_domain::values::ids::Invalid;
 use strongroom_node::seal::SealError;
 use strongroom_node::server::preflight::{Findings, ports_in_use, preflight};
 use strongroom_node::server::{identity, load_tls};
-use strongroom_protocol::tls::{Tls, TlsError};
+use strongroom_protocol::clock::unix_now;
+use strongroom_protocol::tls::{Tls, TlsError, certificates_in};
 
 use super::handover::Handover;
 use super::service_user::{self, ServiceUser};
@@ -158,6 +159,8 @@ impl NodeConfig {
         let (loaded, mut problems) = Loaded::load_with_problems(&self.config, overrides)
             .map_err(|error| refused(&self.config, error))?;
         let is_known = |field: &str| problems.iter().all(|problem| problem.field != field);
+        // Before the checks, in case the clock is corrected while they run.
+        let is_too_early = certificate_is_not_valid_yet(&loaded.config);
         let examine = || {
             let mut findings = preflight(&loaded.config, &is_known);
             findings.problems.extend(directory_problem(&loaded).filter(|problem| is_known(&problem.field)));
@@ -170,8 +173,17 @@ impl NodeConfig {
             return Ok((loaded, findings));
         }
         problems.order_by(|one, other| one.field.cmp(&other.field));
-        Err(refused(&self.config, ConfigError::Invalid(problems)))
+        let failure = refused(&self.config, ConfigError::Invalid(problems));
+        // A host may boot with its clock in the past and synchronise it later. That failure is temporary, and systemd
+        // would not restart the node after the exit code for an invalid configuration.
+        Err(if is_too_early { Failure { exit: Exit::Unavailable, ..failure } } else { failure })
     }
+}
+
+/// Whether a certificate in `tls.cert` only becomes valid after the current time of this host.
+fn certificate_is_not_valid_yet(config: &Config) -> bool {
+    let chain = certificates_in(&config.tls.cert).unwrap_or_default();
+    chain.iter().any(|certificate| certificate.not_before > unix_now())
 }
 
 /// A file of the section `[directory]` that the node needs and cannot use.

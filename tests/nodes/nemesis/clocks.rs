@@ -7,10 +7,12 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use strongroom::domain::values::ids::Timestamp;
+use strongroom::local_cluster::LocalClusterError;
 use strongroom::raft::admission::clock_skew::CLOCK_BOUND;
 
 use crate::common::*;
 use crate::nemesis::failing_disk::all_have;
+use crate::nemesis::faults::is_retried_for_its_clock;
 use crate::nemesis::trial::Trial;
 
 /// By how much the leader's clock jumps, in seconds. Set back further than certificates are old it takes nobody's any more.
@@ -79,6 +81,21 @@ async fn a_clock_that_jumps_during_an_outage_moves_no_cluster_time() {
     }
     trial.shims[&node].set_clock(0);
     assert_right_times(&trial, load, began).await;
+}
+
+/// A host boots with its clock in the past, as after a flat battery, and synchronises it later.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_starts_before_its_certificate_is_valid_asks_to_be_restarted() {
+    let mut trial = Trial::without_disks("").await;
+    trial.test.cluster.kill(3).await.expect("killed");
+    trial.shims[&3].set_clock(JUMPS_SECONDS[1]);
+    let started = trial.test.cluster.start(3).await;
+    let Err(LocalClusterError::NodeEnded { how, tail, .. }) = started else { panic!("{started:?}") };
+    assert!(is_retried_for_its_clock(&how, &tail), "{how}: {tail}");
+
+    trial.shims[&3].set_clock(0);
+    trial.test.cluster.start(3).await.expect("it starts with the right time");
+    trial.test.cluster.wait_settled(&ALL).await.expect("settled, with equal digests");
 }
 
 async fn assert_right_times(trial: &Trial, load: Load, began: Duration) {

@@ -107,6 +107,13 @@ impl Shim {
         self.0.write_all_at(&ahead_seconds.to_ne_bytes(), AHEAD).expect("written");
     }
 
+    /// Whether the wall clock of the node is set back.
+    pub fn clock_is_behind(&self) -> bool {
+        let mut bytes = [0; 8];
+        self.0.read_exact_at(&mut bytes, AHEAD).expect("read");
+        i64::from_ne_bytes(bytes) < 0
+    }
+
     fn put(&self, at: u64, number: u64) {
         self.0.write_all_at(&number.to_ne_bytes(), at).expect("written");
     }
