@@ -39,11 +39,14 @@ jobs:
           name: release
           path: release
       - name: Build the programs, without the keys in reach of their build scripts
+        id: build
         shell: bash
         env:
           ADD: ${{ inputs.add }}
         run: |
-          cargo build --locked --profile dist --no-default-features --bin strongroom
+          rustup component add llvm-tools
+          program=$(cluster/package/optimise)
+          echo "program=$program" >>"$GITHUB_OUTPUT"
           [[ $ADD == true ]] || cluster/windows/build "$RUNNER_TEMP/windows"
       - name: Pack and sign
         shell: bash
@@ -52,6 +55,7 @@ jobs:
           GPG_KEY: ${{ secrets.GPG_KEY }}
           PFX: ${{ secrets.PFX }}
           STRONGROOM_PFX_PASSWORD: ${{ secrets.PFX_PASSWORD }}
+          STRONGROOM_PROGRAM: ${{ steps.build.outputs.program }}
           STRONGROOM_TIMESTAMP_URL: ${{ vars.TIMESTAMP_URL }}
         run: |
           umask 077
