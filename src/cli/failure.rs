@@ -32,7 +32,7 @@ pub enum Exit {
     Denied = 4,
     /// The request conflicts with what is stored.
     Conflict = 5,
-    /// No node or no quorum for now: try again (`EX_TEMPFAIL` of `sysexits.h`).
+    /// A temporary failure, such as no node or no quorum: try again (`EX_TEMPFAIL` of `sysexits.h`).
     Unavailable = 75,
 }
 

@@ -86,7 +86,7 @@ const EXIT_CODES: &str = "Exit codes:\n  \
     3   not found\n  \
     4   denied\n  \
     5   conflicts with what is stored\n  \
-    75  temporarily unavailable: no node or no quorum; try again";
+    75  temporarily unavailable, for example without a quorum; try again";
 
 #[derive(Debug, Subcommand)]
 enum RootCommand {

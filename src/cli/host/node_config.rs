@@ -159,7 +159,7 @@ impl NodeConfig {
         let (loaded, mut problems) = Loaded::load_with_problems(&self.config, overrides)
             .map_err(|error| refused(&self.config, error))?;
         let is_known = |field: &str| problems.iter().all(|problem| problem.field != field);
-        // Before the checks, in case the clock is corrected while they run.
+        // Read the clock first: if it is corrected during the checks, their failure must still count as temporary.
         let is_too_early = certificate_is_not_valid_yet(&loaded.config);
         let examine = || {
             let mut findings = preflight(&loaded.config, &is_known);

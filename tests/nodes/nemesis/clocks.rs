@@ -12,7 +12,7 @@ use strongroom::raft::admission::clock_skew::CLOCK_BOUND;
 
 use crate::common::*;
 use crate::nemesis::failing_disk::all_have;
-use crate::nemesis::faults::is_retried_for_its_clock;
+use crate::nemesis::faults::exited_for_early_clock;
 use crate::nemesis::trial::Trial;
 
 /// By how much the leader's clock jumps, in seconds. Set back further than certificates are old it takes nobody's any more.
@@ -91,7 +91,7 @@ async fn a_node_that_starts_before_its_certificate_is_valid_asks_to_be_restarted
     trial.shims[&3].set_clock(JUMPS_SECONDS[1]);
     let started = trial.test.cluster.start(3).await;
     let Err(LocalClusterError::NodeEnded { how, tail, .. }) = started else { panic!("{started:?}") };
-    assert!(is_retried_for_its_clock(&how, &tail), "{how}: {tail}");
+    assert!(exited_for_early_clock(&how, &tail), "{how}: {tail}");
 
     trial.shims[&3].set_clock(0);
     trial.test.cluster.start(3).await.expect("it starts with the right time");

@@ -21,8 +21,8 @@ const ENDS: Duration = Duration::from_secs(120);
 /// Between two looks at whether it has.
 const POLL: Duration = Duration::from_millis(10);
 
-/// Whether a node has exited because its clock is before its certificate, with the code after which systemd restarts it.
-pub(super) fn is_retried_for_its_clock(status: &str, log: &str) -> bool {
+/// Whether a node has exited because its certificate is not valid yet, with the code after which systemd restarts it.
+pub(super) fn exited_for_early_clock(status: &str, log: &str) -> bool {
     status == "exit status: 75" && log.contains("is not valid before")
 }
 
@@ -111,16 +111,11 @@ impl Trial {
         }
     }
 
-    /// Takes note of nodes that have ended by themselves. The only reasons are a disk that is full or fails, and a
-    /// start while the clock is set back.
+    /// Takes note of nodes that have ended by themselves. Only a disk that is full or fails is a reason to.
     fn reap_exited(&mut self) {
         while let Some((node, how)) = self.test.cluster.ended().now_or_never() {
             let log = self.test.log(node);
             let said = log.lines().rev().take(5).collect::<Vec<_>>().join("\n");
-            if self.shims[&node].clock_is_behind() && is_retried_for_its_clock(&how, &said) {
-                *self.tally.entry("starts refused for a clock").or_default() += 1;
-                continue;
-            }
             let is_of_the_disk = DISK_ERRORS.iter().any(|error| said.contains(error));
             let is_excused = is_of_the_disk && self.excused.contains(&node);
             assert!(is_excused, "node {node} ended by itself, {how}: {said}");
@@ -140,7 +135,8 @@ impl Trial {
         self.reap_exited();
     }
 
-    /// Starts a node that does not run, as its service manager would. If it ends again, the reason is checked.
+    /// Starts a node that does not run, as its service manager would. On a full disk it may end again. With
+    /// its clock set back it may refuse to start, and then stays down until the heal.
     async fn start(&mut self, node: NodeId) {
         if self.test.cluster.pid(node).is_some() {
             return;
@@ -148,7 +144,13 @@ impl Trial {
         self.shims[&node].forget();
         match self.test.cluster.start(node).await {
             Ok(()) => {}
-            Err(LocalClusterError::NodeEnded { .. }) => self.reap_exited(),
+            Err(LocalClusterError::NodeEnded { how, tail, .. })
+                if self.shims[&node].clock_is_behind() && exited_for_early_clock(&how, &tail) =>
+            {
+                *self.tally.entry("starts refused for a clock").or_default() += 1;
+                self.kill(node).await;
+            }
+            Err(LocalClusterError::NodeEnded { .. }) if self.excused.contains(&node) => self.reap_exited(),
             Err(error) => panic!("node {node} does not come back: {error}"),
         }
     }

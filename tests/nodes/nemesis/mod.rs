@@ -34,7 +34,7 @@
 //! | the heal | within a deadline, each member accepts a new key, unfinished changes are settled, and unanswered requests get an answer |
 //! | every member | it has every acknowledged key, and can decrypt a sample; digests are equal at equal indexes |
 //! | the audit trail | it is the same everywhere and its chain is intact. It has every shown reveal once, or twice across a clock jump, and none that nobody requested |
-//! | processes | a node exits only if its disk is full or fails, or if it starts with its clock before its certificate, and then it gives that reason |
+//! | processes | a node exits only if its disk is full or fails, or if its certificate is not valid yet when it starts, and then it gives that reason |
 //!
 //! Separate tests prove that these checks can fail: the checker rejects histories that are not linearizable, and a
 //! power cut loses unsynced data. With a preloaded `fdatasync` that does nothing, a power cut of all nodes is detected:
