@@ -140,13 +140,13 @@ fn nodes_do_not_outlive_a_dev_that_was_killed() {
 #[ignore = "slow"]
 fn the_demo_holds_and_leaves_no_secret_behind() {
     let dir = tempfile::tempdir().unwrap();
-    let mut demo = command(&["demo", "--keep"]);
+    let mut demo = command(&["demo", "--keep", "--output", "json"]);
     let Output { status, stdout, stderr } =
         demo.env("TMPDIR", dir.path()).stdin(Stdio::null()).output().unwrap();
     let shown = String::from_utf8_lossy(&stdout);
     assert!(status.success(), "{shown}{}", String::from_utf8_lossy(&stderr));
     for step in ["form", "escrow", "custody", "deny", "kill", "failover", "recover", "restart", "stop"] {
-        assert!(shown.contains(&format!("  {step} ")), "{step} is missing: {shown}");
+        assert!(shown.contains(&format!(r#""step": "{step}""#)), "{step} is missing: {shown}");
     }
     let mut places = vec![("output".into(), stdout), ("notes".into(), stderr)];
     collect(dir.path(), &mut places);
@@ -185,7 +185,7 @@ fn the_demo_stays_with_a_fleet_that_has_findings() {
         assert!(findings.contains(kind), "{kind} is missing: {findings}");
     }
     demo.stop(Signal::INT);
-    assert!(shown().contains("every step held"), "{}", shown());
+    assert!(shown().contains("All checks passed"), "{}", shown());
 }
 
 fn collect(dir: &Path, files: &mut Vec<(PathBuf, Vec<u8>)>) {

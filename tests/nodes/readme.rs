@@ -126,6 +126,6 @@ fn the_tour_runs_unchanged() {
     let digests: Vec<_> = last.filter_map(|line| line.split_whitespace().nth(5)).collect();
     assert!(digests.len() == 3 && digests.iter().all(|digest| digest == &digests[0]), "{text}");
     let first = shown(&tour.dir, "first.txt");
-    assert!(first.contains("start it again: strongroom server --config"), "{first}");
+    assert!(first.contains("in another terminal:\n  strongroom server --config"), "{first}");
     tour.stop();
 }

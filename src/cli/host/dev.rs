@@ -77,7 +77,10 @@ pub(super) async fn watch(
             () = stop.cancelled() => return Ok(()),
         };
         let config = cluster.layout().node(node)?.config_path();
-        printer.note(&format!("node {node} ended ({how}); start it again: {}", restart(&config)));
+        printer.note(&format!(
+            "Node {node} exited ({how}). To start it again, run this in another terminal:\n  {}",
+            restart(&config)
+        ));
     }
 }
 
@@ -110,31 +113,32 @@ fn introduction(cluster: &LocalCluster, invitation: &str) -> String {
     let nodes = table(&["NODE", "PID", "API", "ADMIN", "PORTAL", "LOG"], &[0, 1], rows.collect());
     let endpoints: Vec<_> =
         layout.nodes.iter().map(strongroom_local_cluster::NodePlan::api_address).collect();
-    let profiles =
-        format!("operator, officer, helpdesk, helpdesk-advanced, auditor, importer, agent-{AGENT_MACHINE}");
+    let profiles = format!(
+        "For another role, replace `operator` with officer, helpdesk, helpdesk-advanced, auditor, importer or \
+         agent-{AGENT_MACHINE}."
+    );
     format!(
-        "cluster {} is up, with all it has in\n{}\n\n{nodes}\n\n\
-         In another terminal:\n\n  \
+        "The cluster {} is running in {}\n\n{nodes}\n\n\
+         To use the command line, run this in another terminal:\n\n  \
          export STRONGROOM_ENDPOINTS={}\n  \
          export STRONGROOM_PROFILE={}\n  \
          strongroom status\n\n\
          {}\n\n{invitation}\n\n\
-         A node that is killed stays down; this terminal then says how to start it again.\n\
-         Ctrl-C stops the cluster. A node that you started yourself is yours to stop.",
+         Ctrl-C stops the cluster.",
         layout.cluster,
         layout.dir.display(),
         endpoints.join(","),
         shell_word(&layout.profile("operator")),
-        wrapped("Profiles beside that one: ", &profiles),
+        wrapped("", &profiles),
     )
 }
 
 /// Tells how to get into the portal of a local cluster. Each of `links` has a description and a profile.
 pub(super) async fn invitation(cluster: &LocalCluster, links: &[(&str, &str)]) -> String {
     let mut text = format!(
-        "Within {} minutes, a link signs you in to the portal. `strongroom portal` with\n\
-         the same profile prints a new one. Your browser warns once, because it does not\n\
-         know the CA of this cluster.",
+        "To open the portal, follow a link below within {} minutes. Your browser will\n\
+         warn you, because it does not know this cluster's CA. For a new link, run\n\
+         `strongroom portal` with the same profile.",
         LINK_LIFETIME_MS / 60_000
     );
     for (who, profile) in links {

@@ -23,8 +23,14 @@ async fn the_demo_succeeds_and_leaves_no_secret_behind() {
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{stdout}\n{stderr}");
     if has_programs(&["cryptsetup"]) {
-        assert!(stdout.contains("opened disk.img"), "a survivor's key opens a real volume: {stdout}");
+        assert!(
+            stdout.contains("is revealed and unlocks it"),
+            "a survivor's key opens a real volume: {stdout}"
+        );
     }
+    assert!(stdout.lines().count() <= 12 && stdout.lines().all(|line| line.len() <= 80), "{stdout}");
+    assert!(stdout.split_whitespace().all(|word| word.parse::<KeyId>().is_err()), "{stdout}");
+    assert!(stdout.ends_with("run `strongroom demo --stay`.\n"), "{stdout}");
 
     // What was printed and written while the demo ran, before anything else touches it.
     let mut traces = vec![
@@ -37,11 +43,11 @@ async fn the_demo_succeeds_and_leaves_no_secret_behind() {
     // The only way to learn the secrets is to ask the cluster for them.
     let mut cluster = LocalCluster::open_or_create(&kept, &plan(""), program()).expect("the demo's cluster");
     cluster.form().await.expect("it comes back");
-    let secrets = recover_all(&cluster, &stdout).await;
+    let secrets = recover_all(&cluster).await;
     assert!(cluster.stop_all().await.expect("stopped"), "the nodes end by themselves, with success");
     collect(&kept, &mut traces);
 
-    assert!(secrets.len() >= 5, "the demo escrowed several keys: {}", secrets.len());
+    assert!(secrets.len() >= 7, "the demo escrowed several keys: {}", secrets.len());
     for secret in &secrets {
         for form in forms(secret) {
             for (name, content) in &traces {
@@ -52,10 +58,10 @@ async fn the_demo_succeeds_and_leaves_no_secret_behind() {
     }
 }
 
-/// Secrets of every key the demo named.
-async fn recover_all(cluster: &LocalCluster, printed: &str) -> BTreeSet<Vec<u8>> {
+/// Secrets of every key the demo escrowed.
+async fn recover_all(cluster: &LocalCluster) -> BTreeSet<Vec<u8>> {
     let mut secrets = BTreeSet::new();
-    for key_id in key_ids(cluster, printed).await {
+    for key_id in key_ids(cluster).await {
         let client = cluster.client("helpdesk-advanced", &ALL).expect("a client");
         let recovered = client.recover(key_id, "looking for leaks", None).await.expect("recovered");
         secrets.insert(recovered.secret.expose().to_vec());
@@ -63,17 +69,16 @@ async fn recover_all(cluster: &LocalCluster, printed: &str) -> BTreeSet<Vec<u8>>
     secrets
 }
 
-/// Ids of the keys of all machines whose names were printed.
-async fn key_ids(cluster: &LocalCluster, printed: &str) -> BTreeSet<KeyId> {
+/// Ids of the keys of all machines. The demo gives them all the same user.
+async fn key_ids(cluster: &LocalCluster) -> BTreeSet<KeyId> {
     let client = cluster.client("auditor", &ALL).expect("a client");
-    let words = printed.split(|c: char| !(c.is_ascii_alphanumeric() || "-._".contains(c)));
+    let of_user = FindRequest { user: r"CORP\user1".to_owned(), ..FindRequest::default() };
     let mut found = BTreeSet::new();
-    for machine in words.filter(|word| (3..=63).contains(&word.len())).collect::<BTreeSet<_>>() {
-        let request =
-            FindRequest { machine: machine.trim_matches(['.', '-']).to_owned(), ..FindRequest::default() };
-        if let Ok(answer) = client.find(&request).await {
-            found.extend(answer.keys.into_iter().map(|key| key.key_id.parse::<KeyId>().expect("a key id")));
-        }
+    for key in client.find(&of_user).await.expect("an answer").keys {
+        // A machine may have keys that its user does not get.
+        let of_machine = FindRequest { machine: key.machine, ..FindRequest::default() };
+        let keys = client.find(&of_machine).await.expect("an answer").keys;
+        found.extend(keys.into_iter().map(|key| key.key_id.parse::<KeyId>().expect("a key id")));
     }
     found
 }

@@ -1,7 +1,7 @@
 //! `strongroom demo`: escrow, loss of the leader and recovery, on three real node processes.
 //!
-//! Each step prints what it proved. The first step that fails ends the demo. Secrets are random, compared and
-//! never shown.
+//! People read a short story of what happened, and `--output json` lists every check with its details. The first
+//! check that fails ends the demo. Secrets are random, compared and never shown.
 
 mod company;
 mod device;
@@ -61,7 +61,7 @@ impl DemoCommand {
             .tempdir()
             .map_err(|error| Failure::failed(format!("making a temporary directory: {error}")))?;
         dir.disable_cleanup(self.keep);
-        let mut record = DemoRecord { printer, started: Instant::now(), steps: Vec::new() };
+        let mut record = DemoRecord { printer, started: Instant::now(), steps: Vec::new(), lines_told: 0 };
         let outcome = async {
             let playing = Box::pin(play(dir.path().to_owned(), self.stay, &mut record));
             let played = stop.run_until_cancelled(playing).await;
@@ -78,10 +78,10 @@ impl DemoCommand {
         };
         let outcome = outcome.await;
         if self.keep {
-            printer.note(&format!("everything is kept in {}", dir.path().display()));
+            printer.note(&format!("The files of the demo are kept in {}", dir.path().display()));
         }
         outcome?;
-        record.finish()
+        record.finish(self.stay)
     }
 }
 
@@ -90,6 +90,8 @@ struct DemoRecord {
     printer: Printer,
     started: Instant,
     steps: Vec<DemoStep>,
+    /// How many lines of the story are printed.
+    lines_told: usize,
 }
 
 #[derive(Serialize)]
@@ -110,24 +112,33 @@ impl DemoRecord {
     /// Notes that `step` succeeded, or turns its error into a failure.
     fn step(&mut self, step: &'static str, outcome: Result<String, Failure>) -> Result<(), Failure> {
         let proved = outcome.map_err(failure_of(step))?;
-        let after = self.started.elapsed();
-        if self.printer.format() == OutputFormat::Table {
-            let label = format!("{:5.1}s  {step:9} ", after.as_secs_f64());
-            line(&wrapped(&label, &proved))?;
-        }
-        self.steps.push(DemoStep { step, proved, after_ms: after.as_millis() as u64 });
+        self.steps.push(DemoStep { step, proved, after_ms: self.started.elapsed().as_millis() as u64 });
         Ok(())
     }
 
-    fn finish(self) -> Result<(), Failure> {
+    /// Prints the next line of the story, about steps that have succeeded.
+    fn tell(&mut self, text: &str) -> Result<(), Failure> {
+        if self.printer.format() == OutputFormat::Json {
+            return Ok(());
+        }
+        self.lines_told += 1;
+        line(&wrapped(&format!("{:2}. ", self.lines_told), text))
+    }
+
+    fn finish(self, has_stayed: bool) -> Result<(), Failure> {
         let after_ms = self.started.elapsed().as_millis() as u64;
         let result = DemoResult { held: true, after_ms, steps: self.steps };
-        self.printer.result(&result, || "every step held".to_owned())
+        let next = if has_stayed {
+            "The nodes have stopped."
+        } else {
+            "To open the portal with sample data, run `strongroom demo --stay`."
+        };
+        self.printer.result(&result, || format!("\nAll checks passed.\n{next}"))
     }
 }
 
 fn failure_of(step: &'static str) -> impl Fn(Failure) -> Failure {
-    move |failure| Failure::failed(format!("step `{step}` did not hold: {failure}"))
+    move |failure| Failure::failed(format!("The demo failed at its step `{step}`: {failure}"))
 }
 
 /// An escrowed key, to compare with later.
@@ -151,16 +162,19 @@ async fn play(dir: PathBuf, stay: bool, record: &mut DemoRecord) -> Result<Demo,
     let mut demo = Demo { cluster, keys: Vec::new() };
 
     let mut device = has_cryptsetup().await.then(|| DemoDevice::new(&demo.cluster)).transpose()?;
-    match &device {
-        Some(device) => record.step("wait", device.wait().await)?,
-        None => record.step(
-            "skipped",
-            Ok("install cryptsetup 2.6 or later to see a disk encrypted and unlocked".to_owned()),
-        )?,
+    if let Some(device) = &device {
+        record.step("wait", device.wait().await)?;
+        record.tell("No node is running yet, so the agent leaves a test disk unencrypted.")?;
+    } else {
+        let advice = "install cryptsetup 2.6 or later to see a disk encrypted and unlocked";
+        record.step("skipped", Ok(advice.to_owned()))?;
+        record.tell("The steps with a real disk are skipped: they need cryptsetup 2.6 or later.")?;
     }
     record.step("form", demo.form().await)?;
+    record.tell("Three nodes start on this computer and form a cluster.")?;
     if let Some(device) = &mut device {
         record.step("encrypt", device.encrypt().await)?;
+        record.tell("The agent escrows a recovery key, and only then encrypts the disk.")?;
     }
     for (number, machine) in MACHINES.into_iter().enumerate() {
         let node = NODES[number % NODES.len()];
@@ -168,26 +182,43 @@ async fn play(dir: PathBuf, stay: bool, record: &mut DemoRecord) -> Result<Demo,
     }
     record.step("repeat", demo.repeat().await)?;
     record.step("custody", demo.custody().await)?;
+    record.tell("BitLocker, LUKS and FileVault keys are escrowed, and every node has them.")?;
     record.step("deny", demo.deny().await)?;
+    record.tell("The help desk asks for a key for the wrong user, and is denied.")?;
 
     let leader = demo.leader().await.map_err(failure_of("kill"))?;
     let survivors: Vec<NodeId> = NODES.into_iter().filter(|node| *node != leader).collect();
     let killed = Instant::now();
     record.step("kill", demo.kill(leader).await)?;
     record.step("failover", demo.fail_over(&survivors, killed).await)?;
+    let seconds = killed.elapsed().as_secs_f64();
+    record.tell(&format!(
+        "The leader, node {leader}, is killed. {seconds:.1} seconds later, a new key is escrowed."
+    ))?;
     for node in &survivors {
         record.step("recover", demo.recover_all(*node).await)?;
     }
+    record.tell(&format!(
+        "Each of the two surviving nodes reveals all {} keys to the help desk.",
+        demo.keys.len()
+    ))?;
     if let Some(device) = &device {
         record.step("unlock", device.unlock(&demo.cluster, survivors[0]).await)?;
+        record.tell("The disk's key is revealed and unlocks it. The agent then rotates that key.")?;
     }
 
     record.step("restart", demo.restart(leader).await)?;
     record.step("recover", demo.recover_all(leader).await)?;
     record.step("portal", demo.portal(leader).await)?;
+    record
+        .tell(&format!("Node {leader} restarts and catches up. The help desk finds a key in its portal."))?;
     if stay {
-        record.printer.note("adding a sample company, which can take a minute");
+        record.tell(&format!(
+            "A sample company with {} computers is added, which can take a minute.",
+            fleet::MACHINES
+        ))?;
         record.step("fleet", company::fill(&demo.cluster).await)?;
+        line("")?;
     }
     Ok(demo)
 }
@@ -251,7 +282,7 @@ impl Demo {
         let took = killed.elapsed();
         let after = format!("{} ms after the leader was killed", took.as_millis());
         if took > FAILOVER_MAX {
-            return Err(Failure::failed(format!("the next key was kept {after}")));
+            return Err(Failure::failed(format!("the next key was only escrowed {after}")));
         }
         Ok(format!("{proved}, {after}"))
     }
@@ -383,5 +414,5 @@ fn leader_of(status: &StatusResponse) -> Result<NodeId, Failure> {
 
 /// Fails a step unless `what` holds.
 fn expect(holds: bool, what: impl Display) -> Result<(), Failure> {
-    if holds { Ok(()) } else { Err(Failure::failed(format!("it does not hold that {what}"))) }
+    if holds { Ok(()) } else { Err(Failure::failed(format!("could not confirm that {what}"))) }
 }
