@@ -50,7 +50,8 @@ pub struct Filter {
     pub user: Option<UserName>,
     /// About a user of this name in any domain. Case does not matter.
     pub user_name: Option<String>,
-    /// `actor`, `machines` and `user_name` also match names that they are a part of. `actor` may then be a role.
+    /// `actor`, `machines` and `user_name` also match names that they are a part of, or that contain each of their words, as in
+    /// "Schmidt, Anna". `actor` may then be a role.
     pub is_partial: bool,
     /// Of one of these kinds, unless the list is empty.
     pub kinds: Vec<EventKind>,
@@ -95,7 +96,7 @@ impl Filter {
         let text = encoded.to_ascii_lowercase();
         let may_have = |name: &str| {
             lower(name)
-                .split(|letter: char| !letter.is_ascii())
+                .split(|letter: char| !letter.is_ascii() || (self.is_partial && is_between_words(letter)))
                 .all(|part| memmem::find(&text, part.as_bytes()).is_some())
         };
         user.is_none_or(may_have)
@@ -172,8 +173,15 @@ impl Filter {
     }
 
     fn is_part(&self, part: &str, name: &str) -> bool {
-        self.is_partial && lower(name).contains(&lower(part))
+        self.is_partial && {
+            let name = lower(name);
+            lower(part).split(is_between_words).all(|word| name.contains(word))
+        }
     }
+}
+
+fn is_between_words(letter: char) -> bool {
+    letter == ',' || letter.is_whitespace()
 }
 
 /// Whether `who` names this identity, in any of its forms.
@@ -362,6 +370,9 @@ mod tests {
             (part(machine("C-")), [true, true]),
             (name("jörg"), [true, false]),
             (part(name(r"rp\ad")), [true, false]),
+            (part(name("Bob, Lab")), [false, true]),
+            (part(name("bob corp")), [false, false]),
+            (name("bob lab"), [false, false]),
             (user(r"corp\ada"), [true, false]),
             (user(r"LAB\ada"), [false, false]),
             (kind(EventKind::Machines), [true, true]),
