@@ -91,6 +91,16 @@ export async function search(page, words) {
   await press(page, "Find");
 }
 
+/** The names in the list on the Computers page.
+ * @param {Page} page */
+export function listed(page) {
+  return page
+    .getByRole("table", { name: "List of computers" })
+    .getByRole("rowheader")
+    .getByRole("link")
+    .allInnerTexts();
+}
+
 /** Asks for a key at the desk, for the reason "Forgotten PIN" or in own words.
  * @param {Page} page
  * @param {{key_id: string, user: string}} key

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
-import { hides, inspect, open, press, says, signedIn } from "./browser.js";
+import { hides, inspect, listed, open, press, says, signedIn } from "./browser.js";
 import { BROKEN, Cluster, eventually, key, run } from "./cluster.js";
 
 const cluster = new Cluster();
@@ -103,7 +103,9 @@ test("a pasted list is approved once, and a decoder reads each key from the prin
   const officer = await signedIn(cluster, "officer");
   await eventually(async () => {
     await officer.goto("/computers");
-    await says(officer, "Keys revealed for many computers at once", "Computers that must still replace a key");
+    await says(officer, "Keys revealed in bulk within the last 24 hours");
+    await press(officer, "Key rotation is pending");
+    assert.ok((await listed(officer)).includes(key(1).machine));
   });
 });
 

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
-import { act, confirm, inspect, press, says, signedIn } from "./browser.js";
+import { act, confirm, inspect, listed, press, says, signedIn } from "./browser.js";
 import { BROKEN, Cluster, eventually, key, run } from "./cluster.js";
 
 /** @typedef {import("./browser.js").Page} Page */
@@ -23,11 +23,6 @@ function report(n, days, disk = {}, more = {}) {
   const volumes = [{ ...ENCRYPTED, protectors: ["tpm", "recovery-password"], ...disk }];
   const body = { machine: key(n).machine, at: daysAgo(days), policy: { enforcement: "enforced" }, volumes, ...more };
   return eventually(() => cluster.ok("importer", "/api/v1/compliance", { body }));
-}
-
-/** @param {Page} page */
-function listed(page) {
-  return page.getByRole("table", { name: "List of computers" }).getByRole("link").allInnerTexts();
 }
 
 /** @param {Page} page
@@ -127,10 +122,12 @@ test("the computers that need attention come first, and the list is filtered, so
     await listed(page),
     Array.from({ length: 10 }, (_, place) => key(51 + place).machine),
   );
-  await page.getByLabel("Name").fill(" pc-005 ");
-  await page.getByLabel("Status", { exact: true }).selectOption("Not compliant");
-  await page.getByLabel("Sort by").selectOption("Newest report");
-  await press(page, "Filter");
+  await page.getByRole("searchbox").fill(" pc-005 ");
+  await page.getByLabel("Problem or status").selectOption("Not compliant");
+  await press(page, "Find");
+  await press(page, "Last report");
+  assert.deepEqual(await listed(page), ["PC-0058", "PC-0059"]);
+  await press(page, "Last report");
   assert.deepEqual(await listed(page), ["PC-0059", "PC-0058"]);
   const csv = fs.readFileSync(await download(page, "Download as CSV"), "utf8");
   assert.ok(csv.split("\n").length === 4 && csv.includes(`"'=1+1;<img src=x>""</svg>"`), csv);
@@ -140,7 +137,7 @@ test("the computers that need attention come first, and the list is filtered, so
     assert.deepEqual(await listed(page), ["PC-0007"]);
   }
   await computers(page, "user=user7@other");
-  await says(page, "No matches");
+  await says(page, "No computer matches");
   await computers(page, `name=${key(1).secret}`);
   assert.ok((await page.getByRole("alert").isVisible()) && !(await page.content()).includes(key(1).secret));
 });
@@ -158,7 +155,7 @@ test("each week of the course, and a day in the past, have the figures of the re
   }
   const page = await signedIn(cluster, "operator");
   await page.getByLabel("As it was on").fill(daysAgo(80).slice(0, 10));
-  await press(page, "Show");
+  await page.getByRole("button", { name: "Show", exact: true }).click();
   await page.getByText("10 in all").waitFor();
   await press(page, "PC-0004");
   await says(page, "Drive C: not encrypted", "No key is stored", "As of", "Reported only afterwards");

@@ -59,7 +59,8 @@ test("a computer shows what its agent reports, and an unusual recovery needs att
 
   const page = await signedIn(cluster, "auditor");
   await page.goto("/computers");
-  await says(page, "Unusual recovery", "twice in a week");
+  await press(page, "Unusual recovery");
+  await says(page, machine, "twice in a week");
   await inspect(page, "pilot-fleet");
   await page.goto(`/computer?name=${machine}`);
   await says(page, "Unusual recovery", `Error 0x80310030 ${own.errors[0].text}`, own.errors[1].text, own.would_do[0]);

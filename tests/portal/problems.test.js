@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { after, before, test } from "node:test";
-import { act, confirm, inspect, press, says, signedIn } from "./browser.js";
+import { act, confirm, inspect, listed, press, says, signedIn } from "./browser.js";
 import { BROKEN, Cluster, eventually, key, run } from "./cluster.js";
 
 /** @typedef {import("./browser.js").Page} Page */
@@ -40,9 +40,6 @@ function matches(filters, count) {
   return eventually(async () => assert.equal((await cluster.ok("auditor", path)).matches, count));
 }
 
-/** @param {Page} page */
-const listed = (page) => page.getByRole("table", { name: "List of computers" }).getByRole("link").allInnerTexts();
-
 before(async () => {
   await cluster.start(1);
   await eventually(async () => {
@@ -61,9 +58,11 @@ test("nothing needs attention only if every computer is known to be well", async
     });
   await shows("No computer is known yet");
   await cluster.escrow(key(1), key(2));
-  await shows("No recent report shows that their drives are protected.");
+  await shows("Needs attention\n2\nUnknown");
+  await press(page, "2 Unknown");
+  await says(page, "No recent report shows that their drives are protected.");
   await upload(reportOf(1, "X13"), { ...reportOf(2, "X13"), error: { code: 1, text: "the test of the key failed" } });
-  await shows("Meets the policy, but needs attention");
+  await shows("Compliant, with a problem");
   await upload(reportOf(2, "X13"));
   await shows("2 in all", true);
 });
@@ -74,13 +73,13 @@ test("the list starts on the first screen, groups by the agent's sentence, and f
   await matches({ status: "non-compliant" }, 302);
   const page = await signedIn(cluster, "operator");
   await says(page, `300\n${TPM_OFF}`, `2\n${MEDIA}`);
-  const first = await page.getByRole("table", { name: "List of computers" }).getByRole("link").first().boundingBox();
+  const first = await page.getByRole("rowheader").first().boundingBox();
   assert.ok(first && first.y + first.height < 720, `the first computer is at ${first?.y}`);
   await inspect(page, "problems");
   await press(page, MEDIA);
   assert.deepEqual(await listed(page), [name(11), name(12)]);
-  await page.getByLabel("Model").fill("latitude");
-  await press(page, "Filter");
+  await page.getByRole("searchbox").fill("latitude");
+  await press(page, "Find");
   assert.deepEqual(await listed(page), [name(12)]);
   const csv = await page.request.get((await page.getByText("Download as CSV").getAttribute("href")) ?? "");
   assert.deepEqual((await csv.text()).match(/^"PC-\d+"/gm), [`"${name(12)}"`]);
@@ -217,8 +216,10 @@ test("a computer whose device is revoked is no longer called compliant", async (
   assert.equal(await compliant.count(), 1);
   await page.getByText("Actions", { exact: true }).click();
   await confirm(page, "Revoke enrolled devices");
-  await says(page, "Not known since its device was revoked", "Enrol the computer again");
+  await says(page, "Unknown: device revoked", "Enrol the computer again");
   assert.equal(await compliant.count(), 0);
+  await page.goto(`/computers?q=${pc.machine}`);
+  assert.match(await page.getByRole("row").last().innerText(), /Unknown: device revoked\s+Its device is revoked/);
 });
 
 test("the evidence lists the failing computers and the role holders", async () => {

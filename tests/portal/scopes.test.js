@@ -58,12 +58,15 @@ async function walk(profile, method, route, { machine, key_id, user }) {
     "/api/v1/exemptions": { machine, reason: "walk" },
   };
   const body = method === "GET" ? undefined : (bodies[route] ?? form.toString());
+  const searches = [key_id, machine, user, "pc-p", "paris", "user1"].map((text) => `?q=${text}`);
   /** @type {Record<string, string[]>} */
   const queries = {
     "/": [key_id, machine, user, "pc-p", "paris", "user1", `${key_id.slice(0, 7)}f`].map((text) => `?q=${text}`),
     "/api/v1/keys": [`?prefix=${key_id}`, `?machine=${machine}`, `?user=${user}`, `?user=${OWN.user}`],
     "/api/v1/search": [key_id, machine, user, "pc-p", "paris", `${key_id.slice(0, 7)}f`].map((text) => `?text=${text}`),
-    "/api/v1/fleet": ["", `?name=${machine}`, "?sort=name"],
+    "/api/v1/fleet": ["", `?name=${machine}`, "?sort=name", "?condition=rotation-due", ...searches],
+    "/api/v1/fleet/export": ["", ...searches],
+    "/computers": ["", ...searches],
     "/computer": [`?name=${name}`],
     "/person": [`?name=${name}`, `?name=${OWN.user}`],
   };

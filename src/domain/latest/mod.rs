@@ -24,5 +24,7 @@ pub use crate::compliance::latest::{
     ModeSubject, OtherReport, Recovery, RecoveryCause, Requirements, SecureBootBinding,
 };
 pub use crate::policy::latest::Policy;
-pub use crate::reports::latest::{Bundle, Figures, Finding, FindingKind, MachineLine, MachinePortrait};
+pub use crate::reports::latest::{
+    Bundle, Condition, Figures, Finding, FindingKind, MachineLine, MachinePortrait,
+};
 pub use crate::state::features::LevelFields;

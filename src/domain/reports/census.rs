@@ -177,12 +177,22 @@ impl latest::MachineLine {
         JudgedMachine::new(bundle, query, policy).filter(JudgedMachine::is_counted).map(Self::of)
     }
 
+    /// As [`judge`](Self::judge), but a retired machine has a line too.
+    pub fn judge_any(
+        bundle: &latest::Bundle,
+        query: &MachineQuery,
+        policy: &CompliancePolicy,
+    ) -> Option<Self> {
+        JudgedMachine::new(bundle, query, policy).map(Self::of)
+    }
+
     fn of(judged: JudgedMachine<'_>) -> Self {
         let kinds =
             latest::FindingKind::by_urgency().filter(|kind| judged.kinds().any(|own| own == *kind)).collect();
         let error = judged.error_text().map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned);
         let loss = judged.bundle.access.as_ref().and_then(|access| access.life.loss.as_ref());
         let is_lost = loss.is_some_and(|loss| !judged.query.as_of || loss.at <= judged.at);
+        let is_retired = !judged.is_counted();
         let Description { name, model, .. } = judged.description.unwrap_or_default();
         let released = MachineLine {
             machine: judged.bundle.machine.id.clone(),
@@ -193,7 +203,8 @@ impl latest::MachineLine {
             reported_at: judged.state_at.reported_at,
             told_later: judged.state_at.told_later,
         };
-        Self { released, kinds, user_names: judged.bundle.user_names(), model, error, is_lost }
+        let user_names = judged.bundle.user_names();
+        Self { released, kinds, user_names, model, error, is_lost, is_retired, is_revoked: false }
     }
 
     /// As [`MachineLine::matches`], by any name of a user.
@@ -203,7 +214,8 @@ impl latest::MachineLine {
 
     /// As [`MachineLine::sort_key`].
     pub fn sort_key(&self, order: LineOrder) -> Vec<u8> {
-        self.sort_key_by(order, Mark::of(&self.verdict, self.kinds.iter().copied()))
+        let mark = (!self.is_retired).then(|| Mark::of(&self.verdict, self.kinds.iter().copied()));
+        self.sort_key_by(order, mark.unwrap_or_default())
     }
 }
 

@@ -18,6 +18,7 @@ use crate::reports;
 use crate::state::growth::AddedRow as _;
 use crate::state::{Rows, StateError};
 use crate::values::ids::{Invalid, KeyId, Timestamp, UserName, VolumeId};
+use crate::values::named::named;
 use crate::values::typed::letters;
 
 /// A kind of finding.
@@ -109,6 +110,36 @@ pub struct Finding {
     pub since: Option<Timestamp>,
 }
 
+/// A fact about a machine that is independent of its compliance. Lists can be filtered by it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    /// It is reported lost or stolen.
+    Lost,
+    /// It is retired, and so excluded from the compliance totals.
+    Retired,
+    /// It is in service, and must still rotate a key.
+    RotationDue,
+}
+
+named!(Condition, "condition":
+    Lost = "lost",
+    Retired = "retired",
+    RotationDue = "rotation-due",
+);
+
+impl Condition {
+    /// Whether the machine of `bundle` is in this condition now.
+    pub(super) fn holds_for(self, bundle: &Bundle) -> bool {
+        let life = bundle.access.as_ref().map(|access| &access.life);
+        let is_retired = life.is_some_and(|life| life.retirement().is_some());
+        match self {
+            Self::Lost => life.is_some_and(|life| life.loss.is_some()),
+            Self::Retired => is_retired,
+            Self::RotationDue => !is_retired && bundle.machine.rotation_owed_since.is_some(),
+        }
+    }
+}
+
 /// Everything known of one machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bundle {
@@ -164,6 +195,10 @@ pub struct MachineLine {
     pub error: Option<String>,
     /// It was lost or stolen by that time, and has not been found.
     pub is_lost: bool,
+    /// It was retired at that time.
+    pub is_retired: bool,
+    /// The device that sent its last report has been revoked. A bundle does not show this, so the reader of the rows sets it.
+    pub is_revoked: bool,
 }
 
 impl Deref for MachineLine {

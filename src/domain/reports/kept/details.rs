@@ -6,19 +6,23 @@ use std::sync::LazyLock;
 use hashbrown::HashMap;
 use smol_str::SmolStr;
 
+use super::KeptCensus;
 use super::entry::{IDENTITY, TextKind, cells};
 use super::list::COUNTED_SEGMENTS_MAX;
 use super::segment::Segment;
 use super::select::Selection;
 use crate::compliance::Status;
 use crate::reports::enterprise::DETAILS;
+use crate::reports::search::term::fold;
 
 /// The columns of the details that are read here, in their order there.
 const READ: [&str; 3] = ["status", "model", "error"];
 /// Their places in a row of the report.
-static IN_ROW: LazyLock<[usize; 3]> = LazyLock::new(|| places(&[]));
+static IN_ROW: LazyLock<[usize; 3]> = LazyLock::new(|| places(READ, &[]));
 /// Their places in the text [`TextKind::Details`].
-static IN_CENSUS: LazyLock<[usize; 3]> = LazyLock::new(|| places(&IDENTITY));
+static IN_CENSUS: LazyLock<[usize; 3]> = LazyLock::new(|| places(READ, &IDENTITY));
+/// The places of the manufacturer and the model in that text.
+static PRODUCT: LazyLock<[usize; 2]> = LazyLock::new(|| places(["manufacturer", "model"], &IDENTITY));
 
 /// Selects machines by their details. An empty condition admits all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -78,11 +82,10 @@ impl Selection<'_> {
         let mut segments = self.segments().filter(|(place, _)| self.admitted(*place).any(|passes| passes));
         for (place, segment) in segments.by_ref().take(COUNTED_SEGMENTS_MAX) {
             let admitted = Vec::from_iter(self.admitted(place));
-            let count = || SegmentCounts::of(segment, &admitted);
             if segment.marks.iter().zip(&admitted).all(|(mark, passes)| *passes == mark.status().is_some()) {
-                add(segment.detail_counts.get_or_init(count));
+                add(SegmentCounts::of_all(segment));
             } else {
-                add(&count());
+                add(&SegmentCounts::of(segment, &admitted));
             }
         }
         DetailCounts {
@@ -93,25 +96,48 @@ impl Selection<'_> {
     }
 }
 
+impl KeptCensus {
+    /// The row keys of the machines whose manufacturer and model contain the [folded](fold) `text`, in their order. Retired
+    /// machines have no details, and are not found.
+    pub(crate) fn with_product<'a>(&'a self, text: &'a str) -> impl Iterator<Item = Vec<u8>> + use<'a> {
+        self.segments.iter().flat_map(move |segment| {
+            if !SegmentCounts::of_all(segment).products.iter().any(|product| product.contains(text)) {
+                return Vec::new();
+            }
+            segment.ids_where(&segment.packed(TextKind::Details).unpack(), |own| product(own).contains(text))
+        })
+    }
+}
+
 /// The models and open errors of one segment, each with its number of machines. Every page of the list adds up hundreds of
 /// these, so they are flat lists with short texts inline. Their order has no meaning.
 #[derive(Debug, Clone)]
 pub(super) struct SegmentCounts {
     models: Vec<(SmolStr, u64)>,
     errors: Vec<(SmolStr, u64)>,
+    /// Each different [`product`], so that a search unpacks only the segments that have a match.
+    products: Vec<SmolStr>,
 }
 
 impl SegmentCounts {
+    /// The counts of all machines of `segment` that are not retired. The segment keeps them.
+    fn of_all(segment: &Segment) -> &Self {
+        let is_counted = || Vec::from_iter(segment.marks.iter().map(|mark| mark.status().is_some()));
+        segment.detail_counts.get_or_init(|| Self::of(segment, &is_counted()))
+    }
+
     /// Counts the machines of `segment` that are `admitted`.
     fn of(segment: &Segment, admitted: &[bool]) -> Self {
-        let (mut models, mut errors) = (Sums::default(), Sums::default());
+        let [mut models, mut errors, mut products] = <[Sums; 3]>::default();
         let texts = segment.packed(TextKind::Details).unpack();
         for (details, _) in texts.iter().zip(admitted).filter(|(_, passes)| **passes) {
             let [status, model, error] = read(details);
             models.add(model.trim(), 1);
             errors.add(open_error(status, error), 1);
+            products.add(&product(details), 1);
         }
-        Self { models: Vec::from_iter(models.0), errors: Vec::from_iter(errors.0) }
+        let products = products.0.into_keys().collect();
+        Self { models: Vec::from_iter(models.0), errors: Vec::from_iter(errors.0), products }
     }
 }
 
@@ -143,12 +169,22 @@ fn open_error<'a>(status: &str, error: &'a str) -> &'a str {
     if is_exempt { "" } else { error.trim() }
 }
 
-fn read(details: &[u8]) -> [&str; 3] {
-    let mut cells = cells(details).enumerate();
-    IN_CENSUS.map(|wanted| cells.find(|(place, _)| *place == wanted).map_or("", |(_, cell)| cell))
+/// The manufacturer and the model as one folded text.
+fn product(details: &[u8]) -> String {
+    fold(&cells_at(*PRODUCT, details).concat())
 }
 
-fn places(left_out: &[&str]) -> [usize; 3] {
+fn read(details: &[u8]) -> [&str; 3] {
+    cells_at(*IN_CENSUS, details)
+}
+
+/// `places` must be ascending.
+fn cells_at<const N: usize>(places: [usize; N], details: &[u8]) -> [&str; N] {
+    let mut cells = cells(details).enumerate();
+    places.map(|wanted| cells.find(|(place, _)| *place == wanted).map_or("", |(_, cell)| cell))
+}
+
+fn places<const N: usize>(wanted: [&str; N], left_out: &[&str]) -> [usize; N] {
     let names = DETAILS.iter().map(|column| column.name).filter(|name| !left_out.contains(name));
-    READ.map(|wanted| names.clone().position(|name| name == wanted).expect("a column of the details"))
+    wanted.map(|wanted| names.clone().position(|name| name == wanted).expect("a column of the details"))
 }

@@ -13,7 +13,7 @@ use crate::reports::census::TREND_WEEKS;
 use crate::reports::enterprise::{DETAILS, details_row};
 use crate::reports::findings::{FINDINGS, findings};
 use crate::reports::judged::{JudgedMachine, description};
-use crate::reports::latest::Bundle;
+use crate::reports::latest::{Bundle, Condition};
 use crate::reports::search::names::search_lines;
 use crate::reports::{Cell, Column, MachineQuery, migration};
 use crate::values::ids::Timestamp;
@@ -122,17 +122,20 @@ impl NewEntry {
         let targets = if rules.groups.is_empty() { Default::default() } else { bundle.targets() };
         let groups = rules.groups.iter().filter(|(_, patterns)| patterns.matches(&targets));
         let policy = rules.policy.for_machine(|| targets.clone());
-        let judged = JudgedMachine::new(bundle, query, &policy).filter(JudgedMachine::is_counted);
+        let judged = JudgedMachine::new(bundle, query, &policy);
+        let reported_at = judged.as_ref().and_then(|judged| judged.state_at.reported_at).unwrap_or_default();
+        let judged = judged.filter(JudgedMachine::is_counted);
         let known = description(bundle).unwrap_or_default();
         let [id, name, domain] = [bundle.machine.id.to_string(), known.name, known.domain].map(Cell::Text);
         let mut texts = <[Vec<u8>; TEXT_KINDS]>::default();
         texts[TextKind::Identity as usize] = joined([id, name, domain, users_cell(bundle)]);
         texts[TextKind::Times as usize] = times(bundle, query.at, &policy);
         let stage = judged.as_ref().and_then(migration::progress).map(|progress| progress.stage);
+        let conditions = Condition::ALL.into_iter().filter(|own| !query.as_of && own.holds_for(bundle));
         let entry = Self {
-            mark: mark_of(judged.as_ref()).with_stage(stage),
+            mark: mark_of(judged.as_ref()).with_stage(stage).with_conditions(conditions),
             groups: groups.map(|(name, _)| name.clone()).collect(),
-            reported_at: judged.as_ref().and_then(|judged| judged.state_at.reported_at).unwrap_or_default(),
+            reported_at,
             texts,
         };
         Some((entry, judged))

@@ -44,7 +44,11 @@ impl Selection<'_> {
             Some(behind.len() as u64)
         } else {
             let is_quick = !self.is_on_texts() || self.segments().count() <= COUNTED_SEGMENTS_MAX;
-            is_quick.then(|| self.passing().total())
+            is_quick.then(|| {
+                let mut matches = 0;
+                self.for_each_passing(|_, machines| matches += machines);
+                matches
+            })
         };
         ListPage {
             next: behind.last().filter(|_| has_more).map(sort_key),

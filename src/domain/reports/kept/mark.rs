@@ -1,10 +1,11 @@
-//! The status of a machine, the kinds of its findings and reasons, and the stage of its migration, as the bits of one number.
+//! The status of a machine, the kinds of its findings and reasons, the stage of its migration and its conditions, as the bits
+//! of one number.
 
 use serde::{Deserialize, Serialize};
 
 use crate::compliance::{ReasonKind, Status, Verdict};
 use crate::reports::census::BY_URGENCY;
-use crate::reports::latest::FindingKind;
+use crate::reports::latest::{Condition, FindingKind};
 use crate::reports::{MachineFilter, MigrationStage};
 
 const FIRST_STATUS: usize = BY_URGENCY.len();
@@ -14,6 +15,9 @@ const UNUSUAL_RECOVERY: u64 = 1 << (u32::BITS - 1);
 const DEVICE_REFUSED: u64 = UNUSUAL_RECOVERY << 1;
 /// The first of the bits for the stage of a migration. No past day has one either.
 const FIRST_STAGE: u64 = DEVICE_REFUSED << 1;
+/// The first of the bits for conditions. They are known only for the present, and are the only bits of a retired machine.
+const FIRST_CONDITION: u64 = FIRST_STAGE << MigrationStage::ALL.len();
+const ANY_STATUS: u64 = ((1 << Status::ALL.len()) - 1) << FIRST_STATUS;
 const _: () = assert!(FIRST_REASON + ReasonKind::ALL.len() < u32::BITS as usize);
 
 /// The lowest bits are the released findings, the most urgent first. The default is the mark of a machine that does not count.
@@ -33,6 +37,14 @@ impl Mark {
 
     pub fn has_stage(self, stage: MigrationStage) -> bool {
         self.0 & stage_bit(stage) != 0
+    }
+
+    pub fn with_conditions(self, conditions: impl Iterator<Item = Condition>) -> Self {
+        Self(self.0 | any(conditions.map(condition_bit)))
+    }
+
+    pub fn has_condition(self, condition: Condition) -> bool {
+        self.0 & condition_bit(condition) != 0
     }
 
     /// A mark with the bits of all these.
@@ -80,13 +92,22 @@ pub(super) struct MarkFilter([u64; 3]);
 
 impl MarkFilter {
     pub fn of(filter: &MachineFilter, findings: &[FindingKind]) -> Self {
+        Self::or_any(filter, findings, ANY_STATUS)
+    }
+
+    /// As [`MarkFilter::of`], but retired machines pass if nothing is asked of the marks.
+    pub fn with_retired(filter: &MachineFilter, findings: &[FindingKind]) -> Self {
+        Self::or_any(filter, findings, ANY_STATUS | condition_bit(Condition::Retired))
+    }
+
+    /// `default` has the bits that pass an empty condition.
+    fn or_any(filter: &MachineFilter, findings: &[FindingKind], default: u64) -> Self {
         let conditions = [
             any(filter.statuses.iter().copied().map(status_bit)),
             any(findings.iter().copied().map(finding_bit)),
             any(filter.reasons.iter().copied().map(reason_bit)),
         ];
-        // Every machine that counts has a status.
-        Self(conditions.map(|bits| if bits == 0 { u64::MAX } else { bits }))
+        Self(conditions.map(|bits| if bits == 0 { default } else { bits }))
     }
 
     pub fn admits(self, mark: Mark) -> bool {
@@ -108,6 +129,10 @@ fn finding_bit(kind: FindingKind) -> u64 {
 
 fn stage_bit(stage: MigrationStage) -> u64 {
     FIRST_STAGE << stage as usize
+}
+
+fn condition_bit(condition: Condition) -> u64 {
+    FIRST_CONDITION << condition as usize
 }
 
 fn status_bit(status: Status) -> u64 {

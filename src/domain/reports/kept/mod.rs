@@ -52,7 +52,7 @@ use self::totals::Totals;
 pub use self::totals::{COMBINATIONS_MAX, Figures};
 use super::MachineQuery;
 use super::census::TREND_WEEKS;
-use super::latest::Bundle;
+use super::latest::{Bundle, Condition};
 use super::search::term::{Field, Needle};
 use crate::compliance::CompliancePolicy;
 use crate::machines::lookup::{changes_until, last_contact};
@@ -174,6 +174,14 @@ impl KeptCensus {
         let finder = Finder::new(&text).into_owned();
         let segments = self.segments.iter().filter(move |segment| segment.bloom.has_all(&wanted));
         segments.flat_map(move |segment| segment.matching(kind, &finder))
+    }
+
+    /// The row keys of the machines that are in this condition now, in their order.
+    #[doc(hidden)]
+    pub fn machines_in(&self, condition: Condition) -> impl Iterator<Item = Vec<u8>> + use<'_> {
+        let segments = self.segments.iter().filter(move |segment| segment.any_mark.has_condition(condition));
+        let machines = segments.flat_map(|segment| segment.ids().into_iter().zip(&segment.marks));
+        machines.filter(move |(_, mark)| mark.has_condition(condition)).map(|(id, _)| id)
     }
 
     /// The row keys of the machines after `after`, up to `end`.

@@ -128,7 +128,7 @@ impl Segment {
         self.ids_where(&texts, |text| finder.find(text).is_some())
     }
 
-    fn ids_where(&self, texts: &Texts, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
+    pub(super) fn ids_where(&self, texts: &Texts, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<Vec<u8>> {
         let identity = self.packed(TextKind::Identity).unpack();
         identity
             .iter()

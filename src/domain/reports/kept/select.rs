@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 
 use super::KeptCensus;
 use super::bloom::{substring_bits, whole_name_bits};
 use super::details::DetailFilter;
-use super::entry::{TextKind, day_of, identity_cells};
+use super::entry::{TextKind, day_of, id_in, identity_cells};
 use super::mark::{Mark, MarkFilter};
 use super::segment::{Segment, Texts};
 use super::totals::Counts;
@@ -28,6 +29,8 @@ pub struct Selection<'a> {
     pub(super) filter: &'a MachineFilter,
     mark_filter: MarkFilter,
     details: DetailFilter,
+    /// The row keys of the only machines that may pass, if a search has named them.
+    among: Option<&'a BTreeSet<Vec<u8>>>,
     /// The bits that a segment's Bloom filter must have for any of its machines to pass.
     wanted_bits: Vec<usize>,
     /// A text that a segment's identity cells must contain for any of its machines to pass, in lower case.
@@ -58,6 +61,7 @@ impl KeptCensus {
             filter,
             mark_filter: MarkFilter::of(filter, &filter.kinds()),
             details: DetailFilter::default(),
+            among: None,
             wanted_bits: whole
                 .chain(parts().flat_map(|part| substring_bits(TextKind::Identity, part.as_bytes())))
                 .collect(),
@@ -70,12 +74,19 @@ impl KeptCensus {
     }
 }
 
-impl Selection<'_> {
+impl<'a> Selection<'a> {
     /// Selects by these findings, and not by those of the filter.
     #[doc(hidden)]
     #[must_use]
     pub fn with_findings(self, findings: &[FindingKind]) -> Self {
         Self { mark_filter: MarkFilter::of(self.filter, findings), ..self }
+    }
+
+    /// As [`with_findings`](Self::with_findings), among the machines with these row keys. Retired ones are included.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_findings_among(self, findings: &[FindingKind], machines: &'a BTreeSet<Vec<u8>>) -> Self {
+        Self { mark_filter: MarkFilter::with_retired(self.filter, findings), among: Some(machines), ..self }
     }
 
     /// Selects by these details too.
@@ -87,7 +98,7 @@ impl Selection<'_> {
 
     /// Whether the texts of single machines must be read to know which pass.
     pub(super) fn is_on_texts(&self) -> bool {
-        self.filter.is_on_names() || !self.details.is_empty()
+        self.filter.is_on_names() || !self.details.is_empty() || self.among.is_some()
     }
 
     /// The time that it describes.
@@ -97,18 +108,18 @@ impl Selection<'_> {
 
     /// The rows of the enterprise report, and the number of machines that it covers.
     pub fn overview(&self) -> (Vec<Vec<Cell>>, u64) {
-        let passing = self.passing();
+        let mut passing = Figures::default();
+        self.for_each_passing(|mark, machines| passing.add(mark, machines));
         (Overview::of(&passing.statuses).rows(), passing.total())
     }
 
-    /// The figures of the machines that pass the filter. Only a filter on texts reads single machines.
-    pub(super) fn passing(&self) -> Figures {
-        let mut figures = Figures::default();
+    /// Calls `count` with the marks that pass the filter, and a number of machines for each. Only a filter on texts reads
+    /// single machines.
+    pub(super) fn for_each_passing(&self, mut count: impl FnMut(Mark, u64)) {
         if !self.is_on_texts() {
             let counts =
                 self.counts().iter().filter(|((combination, mark), _)| self.admits(*combination, *mark));
-            counts.for_each(|((_, mark), machines)| figures.add(*mark, machines.unsigned_abs()));
-            return figures;
+            return counts.for_each(|((_, mark), machines)| count(*mark, machines.unsigned_abs()));
         }
         for (place, segment) in self.segments() {
             let (Some(identity), marks) = (self.identity(segment), self.marks(place)) else { continue };
@@ -116,18 +127,25 @@ impl Selection<'_> {
             let passing = machines.filter(|((identity, is_admitted), _)| {
                 *is_admitted && admits(self.filter, identity_cells(identity))
             });
-            passing.for_each(|(_, mark)| figures.add(*mark, 1));
+            passing.for_each(|(_, mark)| count(*mark, 1));
         }
-        figures
     }
 
     /// The segments in which a machine may pass, with their indexes.
     pub(super) fn segments(&self) -> impl Iterator<Item = (usize, &Segment)> {
         let segments = self.census.segments.iter().map(|segment| &**segment).enumerate();
-        segments.filter(|(_, segment)| {
+        segments.filter(|(place, segment)| {
             (self.past.is_some() || self.mark_filter.admits(segment.any_mark))
                 && segment.bloom.has_all(&self.wanted_bits)
+                && self.among.is_none_or(|among| self.has_any_of(*place, among))
         })
+    }
+
+    /// Whether one of these row keys lies in the range of a segment.
+    fn has_any_of(&self, place: usize, machines: &BTreeSet<Vec<u8>>) -> bool {
+        let segments = &self.census.segments;
+        let first = machines.range(segments[place].first().to_vec()..).next();
+        first.is_some_and(|id| segments.get(place + 1).is_none_or(|next| &id[..] < next.first()))
     }
 
     /// The identity cells of a segment's machines; `None` if a quick test shows that none of them passes.
@@ -139,15 +157,20 @@ impl Selection<'_> {
             .filter(|identity| self.wanted_text.is_empty() || has_wanted(identity))
     }
 
-    /// Whether each machine of a segment is in the scope, and has a mark and details that pass.
+    /// Whether each machine of a segment is in the scope, and has a mark, details and an id that pass.
     pub(super) fn admitted(&self, place: usize) -> impl Iterator<Item = bool> {
         let segment = &self.census.segments[place];
         let texts = (!self.details.is_empty()).then(|| segment.packed(TextKind::Details).unpack());
         let by_details: Vec<bool> =
             texts.iter().flat_map(Texts::iter).map(|details| self.details.admits_kept(details)).collect();
+        let by_id: Vec<bool> = self.among.map_or_else(Vec::new, |among| {
+            let identity = segment.packed(TextKind::Identity).unpack();
+            identity.iter().map(|identity| among.contains(id_in(identity))).collect()
+        });
         let machines = segment.combinations.iter().zip(self.marks(place)).enumerate();
         machines.map(move |(number, (combination, mark))| {
-            self.admits(*combination, *mark) && by_details.get(number) != Some(&false)
+            self.admits(*combination, *mark)
+                && [&by_details, &by_id].iter().all(|passes| passes.get(number) != Some(&false))
         })
     }
 

@@ -142,6 +142,15 @@ impl Selection<'_> {
         figures
     }
 
+    /// How many machines of the scope are in this condition; none in the past. The filter does not apply.
+    #[doc(hidden)]
+    pub fn count_in(&self, condition: latest::Condition) -> u64 {
+        let own = self.counts().iter().filter(|((combination, _), _)| self.is_in_scope(*combination));
+        own.filter(|((_, mark), _)| mark.has_condition(condition))
+            .map(|(_, count)| count.unsigned_abs())
+            .sum()
+    }
+
     /// The figures of each group in `scope` that has machines.
     #[doc(hidden)]
     pub fn all_by_group(&self, scope: &Scope) -> BTreeMap<String, latest::Figures> {

@@ -1,9 +1,11 @@
-//! The search for whatever a caller says: a key id, or a part of a machine's name, its serial number or its user.
+//! The search for whatever a caller says: a key id, or a part of a machine's name, its serial number, its user or its
+//! model.
 //!
 //! | file | contents |
 //! |---|---|
 //! | [`term`] | the typed text, and what it can mean |
 //! | `names` | the names by which a machine is found |
+//! | `list` | all matches at once, for the list of computers |
 //! | [`summary`] | what a result says about a machine, and why it has no key |
 //!
 //! Every candidate is checked against the rows, and every key comes from [`lookup::find_at`]. So a search shows no key
@@ -12,6 +14,8 @@
 //! The role `helpdesk` must learn a user's name from the caller. For that role only a whole account name matches, and
 //! parts of names change nothing in the answer.
 
+#[doc(hidden)]
+pub mod list;
 pub(crate) mod names;
 pub mod summary;
 pub mod term;
@@ -20,7 +24,7 @@ use std::collections::BTreeSet;
 
 use self::names::searched_names;
 use self::summary::{MachineSummary, NoKey};
-use self::term::{Field, Needle, Term};
+use self::term::{Field, Needle, Term, fold};
 use super::kept::KeptCensus;
 use super::lookup::{self, FIND_LIMIT_MAX, FoundKey, LookupError, Query};
 use crate::access::computer::Computer;
@@ -46,7 +50,8 @@ const DOMAINS_MAX: usize = 16;
 /// The result of a search.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SearchResult {
-    /// The machines: those of a key id, then those of a whole name, then those of a part of a name.
+    /// The machines: those of a key id, then those of a whole name, then those of a part of a name. If there are none,
+    /// those of a model.
     pub machines: Vec<FoundMachine>,
     /// If nothing matches: the machines with a key id that differs by one character, or by two that are swapped.
     pub suggestions: Vec<FoundMachine>,
@@ -63,7 +68,7 @@ pub struct FoundMachine {
     pub id: MachineId,
     /// What has matched.
     pub found_by: FoundBy,
-    /// The name, serial number or user that has matched. Empty for a key id and for an exact name.
+    /// The name, serial number or user that has matched. Empty for a key id, an exact name and a model.
     pub found_as: String,
     /// Its description and state. An end user gets none of it.
     pub summary: MachineSummary,
@@ -78,7 +83,7 @@ pub struct FoundMachine {
 pub enum FoundBy {
     /// The id of a key.
     KeyId,
-    /// A name or the serial number of the machine.
+    /// A name, the serial number or the model of the machine.
     Name,
     /// A current user of the machine.
     User,
@@ -107,20 +112,7 @@ pub fn search<S: Rows>(
         limit if limit <= FIND_LIMIT_MAX => limit,
         _ => return Err(Invalid::new("limit", format!("at most {FIND_LIMIT_MAX}")).into()),
     };
-    let own = query.seen_by.as_ref().map(|user| UserNames::of(rows, &query.domains, user)).transpose()?;
-    let found = SearchResult::default();
-    let mut search = Search {
-        rows,
-        term,
-        query,
-        at,
-        own,
-        limit,
-        candidates: 0,
-        hidden: 0,
-        keys_left: FIND_LIMIT_MAX,
-        found,
-    };
+    let mut search = Search::new(rows, term, query, at, limit)?;
     search.by_key_ids(term.key_id())?;
     let is_key_id = !search.found.machines.is_empty();
     search.by_exact_names()?;
@@ -131,7 +123,10 @@ pub fn search<S: Rows>(
         search.by_exact_users()?;
         // The usual search, for the id on a locked screen, needs no scan.
         if !is_key_id {
-            search.by_parts(census)?;
+            search.by_parts(census, search.needles())?;
+            if search.found.machines.is_empty() {
+                search.by_model(census)?;
+            }
             search.found.indexing = !census.is_current;
         }
     }
@@ -165,6 +160,8 @@ enum Clue<'a> {
     ExactUser(&'a UserName),
     /// One of these may match.
     Needles(&'a [Needle]),
+    /// Its manufacturer and model may contain this folded text.
+    Product(&'a str),
 }
 
 /// A clue that the rows have confirmed.
@@ -174,7 +171,19 @@ enum Match {
     User(UserName),
 }
 
-impl<S: Rows> Search<'_, S> {
+impl<'a, S: Rows> Search<'a, S> {
+    fn new(
+        rows: &'a S,
+        term: &'a Term,
+        query: &'a Query,
+        at: Timestamp,
+        limit: usize,
+    ) -> Result<Self, StateError> {
+        let own = query.seen_by.as_ref().map(|user| UserNames::of(rows, &query.domains, user)).transpose()?;
+        let (keys_left, found) = (FIND_LIMIT_MAX, SearchResult::default());
+        Ok(Self { rows, term, query, at, own, limit, candidates: 0, hidden: 0, keys_left, found })
+    }
+
     fn by_key_ids(&mut self, prefixes: impl IntoIterator<Item = KeyIdPrefix>) -> Result<(), LookupError> {
         let mut keys = Vec::new();
         for prefix in prefixes {
@@ -225,14 +234,25 @@ impl<S: Rows> Search<'_, S> {
         Ok(())
     }
 
-    fn by_parts(&mut self, census: &KeptCensus) -> Result<(), LookupError> {
-        for needle in self.needles() {
+    fn by_parts(&mut self, census: &KeptCensus, needles: Vec<Needle>) -> Result<(), LookupError> {
+        for needle in needles {
             let mut candidates = census.candidates(&needle);
             while !self.found.truncated
                 && let Some(id) = candidates.next()
             {
                 self.offer(&id, Clue::Needles(std::slice::from_ref(&needle)))?;
             }
+        }
+        Ok(())
+    }
+
+    fn by_model(&mut self, census: &KeptCensus) -> Result<(), LookupError> {
+        let Some(text) = self.term.product() else { return Ok(()) };
+        let mut candidates = census.with_product(&text);
+        while !self.found.truncated
+            && let Some(id) = candidates.next()
+        {
+            self.offer(&id, Clue::Product(&text))?;
         }
         Ok(())
     }
@@ -314,6 +334,12 @@ impl<S: Rows> Search<'_, S> {
             Clue::Keys(keys) => return Ok(Some(Match::Keys(keys))),
             Clue::ExactName => return Ok(Some(Match::Name(String::new()))),
             Clue::ExactUser(user) => return self.first_current(machine, [user]),
+            Clue::Product(text) => {
+                let known = MachineSummary::read(self.rows, machine, self.at)?.description;
+                return Ok(fold(&(known.make + &known.model))
+                    .contains(text)
+                    .then(|| Match::Name(String::new())));
+            }
             Clue::Needles(needles) => needles,
         };
         for needle in needles {

@@ -161,6 +161,11 @@ impl Term {
         needles
     }
 
+    /// The folded text to look for in manufacturers and models, unless it is too short or looks like a key id.
+    pub(super) fn product(&self) -> Option<String> {
+        Some(fold(&self.plain)).filter(|text| text.len() >= PART_MIN_BYTES && self.key_id().is_none())
+    }
+
     fn spellings(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.typed.as_str()).chain((self.plain != self.typed).then_some(self.plain.as_str()))
     }

@@ -7,8 +7,9 @@ use proptest::sample::{select, subsequence};
 use super::*;
 use crate::command::SetPolicy;
 use crate::compliance::{FindingKind, ReasonKind, Status};
-use crate::reports::census::{LineOrder, MachineLine};
+use crate::reports::census::MachineLine;
 use crate::reports::kept::STEP_MACHINES;
+use crate::reports::search::list::described_by;
 use crate::reports::search::term::{Field, Needle};
 use crate::state::features::FeatureLevel;
 use crate::state::{State as _, Table};
@@ -28,6 +29,7 @@ static FLEET: LazyLock<(Memory, Vec<Bundle>, Arc<KeptCensus>)> = LazyLock::new(|
         report.machine =
             format!("{}-{number}", ["BER", "ber", "Lon", "zrh"][number as usize % 4]).parse().unwrap();
         report.name = if number % 5 == 0 { format!("Jörgs Mac {number}") } else { String::new() };
+        (report.make, report.model) = ("Contoso".to_owned(), format!("Book {}", 13 + number / 140));
         replica.apply_at(Role::Importer, day(TODAY - 1), Action::ReportCompliance(vec![report]));
     }
     let census = Follower::default().follow(&replica.state, day(TODAY));
@@ -91,6 +93,35 @@ proptest! {
         prop_assert_eq!(listed, lines.into_iter().map(|line| line.machine).collect::<Vec<_>>());
 
         check_rows(kept, &scope, &MachineQuery { as_of: false, at: kept.at, ..query }, own());
+    }
+}
+
+#[test]
+fn a_search_pages_through_its_matches_in_every_segment() {
+    let (_, bundles, census) = &*FLEET;
+    let number = |id: &str| id.rsplit('-').next().unwrap().parse::<u64>().unwrap();
+    type IsMatch = fn(&str, u64) -> bool;
+    let cases: [(&str, IsMatch); 4] = [
+        ("contoso book 15", |_, number| number >= 280),
+        ("ZRH 2", |id, _| id.starts_with("zrh-2")),
+        ("jorgs", |_, number| number % 5 == 0),
+        ("fabrikam", |_, _| false),
+    ];
+    for (text, is_match) in cases {
+        let ids = bundles.iter().map(|bundle| bundle.machine.id.to_string());
+        let expected = Vec::from_iter(ids.filter(|id| is_match(id, number(id))));
+        let (matches, any) =
+            (described_by(census, &text.parse().unwrap()).into_iter().collect(), MachineFilter::default());
+        let selection = census.select(None, &Scope::ALL, &any).with_findings_among(&[], &matches);
+        let (mut listed, mut next) = (Vec::new(), Some(Vec::new()));
+        while let Some(after) = next {
+            let page = selection.page(LineOrder::Urgency, &after, 7);
+            assert_eq!(page.matches, Some(expected.len() as u64), "{text}");
+            listed.extend(page.machines.into_iter().map(String::from));
+            next = page.next;
+        }
+        listed.sort();
+        assert_eq!(listed, expected, "{text}");
     }
 }
 

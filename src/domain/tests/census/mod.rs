@@ -14,7 +14,7 @@ use crate::command::Action;
 use crate::compliance::ExemptionRuling;
 use crate::latest::{self, Bundle};
 use crate::machines::MachineRecord;
-use crate::reports::census::{Census, UNPROTECTED};
+use crate::reports::census::{Census, LineOrder, UNPROTECTED};
 use crate::reports::kept::{CensusKeeper, ChangedRows, DetailCounts, KeptCensus};
 use crate::reports::{Cell, MachineFilter, MachineQuery, MigrationStage, ReportBuilder, ReportKind, lookup};
 use crate::state::LogPosition;
@@ -56,6 +56,7 @@ impl Follower {
         let (bundles, policy) = (bundles(state), lookup::compliance_policy(state).unwrap());
         assert_eq!(census.policy(), &policy);
         check_rows(&census, &Scope::ALL, &MachineQuery::of_all(None, census.at), bundles.iter());
+        check_conditions(&census, &bundles);
 
         let day_ends = days_ago.iter().map(|days| Some(Timestamp((now.0 / DAY_MS + 1 - days) * DAY_MS - 1)));
         for past in day_ends.chain([None]) {
@@ -79,6 +80,29 @@ impl Follower {
             let kept = census.select(past, &Scope::ALL, &any);
             assert_eq!((kept.all_figures(), kept.trend()), (figures, course), "{past:?} at {now}");
         }
+    }
+}
+
+/// Compares the lists and the numbers of lost and retired machines with their rows.
+#[track_caller]
+fn check_conditions(census: &KeptCensus, bundles: &[Bundle]) {
+    let (query, any) = (MachineQuery::of_all(None, census.at), MachineFilter::default());
+    let machines = bundles.iter().filter(|bundle| !bundle.machine.id.is_stand_in());
+    let lines = Vec::from_iter(
+        machines.filter_map(|own| latest::MachineLine::judge_any(own, &query, census.policy())),
+    );
+    for condition in [latest::Condition::Lost, latest::Condition::Retired] {
+        let holds = |line: &&latest::MachineLine| match condition {
+            latest::Condition::Lost => line.is_lost,
+            _ => line.is_retired,
+        };
+        let mut expected = Vec::from_iter(lines.iter().filter(holds));
+        expected.sort_by_key(|line| line.sort_key(LineOrder::Urgency));
+        let machines = census.machines_in(condition).collect();
+        let selection = census.select(None, &Scope::ALL, &any).with_findings_among(&[], &machines);
+        let listed = selection.page(LineOrder::Urgency, &[], lines.len() + 1).machines;
+        assert_eq!(listed, Vec::from_iter(expected.iter().map(|line| line.machine.clone())), "{condition}");
+        assert_eq!(selection.count_in(condition), expected.len() as u64, "{condition}");
     }
 }
 

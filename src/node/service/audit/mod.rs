@@ -7,6 +7,7 @@
 
 mod released;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -18,9 +19,11 @@ use strongroom_domain::audit::readers::Reader;
 use strongroom_domain::latest::AuditRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::lookup;
+use strongroom_domain::reports::search::list::described_by;
 use strongroom_domain::state::StateError;
 use strongroom_domain::values::ids::{Invalid, NodeId, Timestamp, UserName};
 use strongroom_domain::values::secrets::check_is_none;
+use strongroom_domain::values::typed::lower;
 use strongroom_protocol::proto::latest::audit_part::Part;
 use strongroom_protocol::proto::latest::{
     AuditBegin, AuditLine, AuditPage, AuditPart, CheckpointsRequest, CheckpointsResponse, NodeCheckpoint,
@@ -32,9 +35,10 @@ use strongroom_store::view::View;
 use tokio::time::timeout;
 
 use super::authz::Caller;
+use super::report::upkeep::Effort;
 use super::serving::{ResponseStream, Serving, spawn};
 use super::{Service, ServiceError, now};
-use crate::raft::NodeError;
+use crate::raft::{NodeError, on_own_thread};
 
 /// Most readers of the trail at once: more would slow the disk down for people who wait for a key.
 pub const AUDIT_READERS_MAX: usize = 4;
@@ -46,8 +50,29 @@ const PAGE_MAX_BYTES: usize = 2 * 1024 * 1024;
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest name to filter by: a whole identity.
 const NAME_MAX_BYTES: usize = 256;
+/// Most machines that a serial number, a model or another name may stand for in a filter. Each record is compared with each.
+const DESCRIBED_MACHINES_MAX: usize = 200;
 
 impl Service {
+    /// The ids of the machines that the search finds by `text`, apart from the ids that contain it anyway.
+    async fn machines_described_by(&self, text: &str) -> Result<Vec<String>, ServiceError> {
+        let Ok(term) = text.parse() else { return Ok(Vec::new()) };
+        let census = self.census(Effort::Visit).await?;
+        let found = on_own_thread(move || Ok(BTreeSet::from_iter(described_by(&census, &term)))).await?;
+        let ids = found.into_iter().filter_map(|id| String::from_utf8(id).ok());
+        let (by_id, others): (Vec<_>, Vec<_>) = ids.partition(|id| lower(id).contains(&lower(text)));
+        match others.len() {
+            ..=DESCRIBED_MACHINES_MAX => Ok(others),
+            // The text is a part of ids, and that is what it means.
+            _ if !by_id.is_empty() => Ok(Vec::new()),
+            count => {
+                let advice =
+                    format!("this matches {count} computers. Enter more of the name or the serial number");
+                Err(Invalid::new("machine", advice).into())
+            }
+        }
+    }
+
     /// Streams audit records. `program` is the release that will check them.
     pub async fn read_audit(
         &self,
@@ -64,7 +89,8 @@ impl Service {
                     "" => Vec::new(),
                     // A part need not be a valid name.
                     _ if message.partial => {
-                        self.names_on_record(named).unwrap_or_else(|_| vec![named.to_owned()])
+                        let names = self.names_on_record(named).unwrap_or_else(|_| vec![named.to_owned()]);
+                        [names, self.machines_described_by(named).await?].concat()
                     }
                     _ => self.names_on_record(named)?,
                 };
@@ -349,11 +375,14 @@ fn filter(
     let user = message.user.parse().or_else(|_| UserName::typed(&message.user, None));
     let is_whole_user = !message.partial && (user.is_ok() || message.user.contains(['\\', '/', '@']));
     let user_name = user.as_ref().map_or_else(|_| message.user.clone(), UserName::folded);
+    // The records name staff without the domain of their e-mail address.
+    let account = message.actor.split_once('@').map(|(account, _)| account);
+    let actor = account.filter(|account| message.partial && !account.is_empty()).unwrap_or(&message.actor);
     let some = |text: &String| (!text.is_empty()).then(|| text.clone());
     Ok(Filter {
         since: message.since_ms.map(Timestamp),
         until: message.until_ms.map(Timestamp),
-        actor: some(&message.actor),
+        actor: some(&actor.to_owned()),
         machines,
         key_id: some(&message.key_id_prefix).map(|text| text.parse()).transpose()?,
         user: is_whole_user.then_some(user).transpose()?,

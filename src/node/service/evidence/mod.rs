@@ -161,7 +161,7 @@ impl Service {
                 let lines = read_lines(&node.view()?, &Members::default(), machines, past)?;
                 lines
                     .iter()
-                    .filter(|line| line.matches(&filter))
+                    .filter(|line| !line.is_retired && line.matches(&filter))
                     .for_each(|line| failing.push(FailingMachine::of(line)));
             }
             // The list also counts as cut if a machine has changed since it was counted.

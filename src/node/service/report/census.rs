@@ -1,7 +1,7 @@
 //! The figures of the fleet and pages of its list, from the node's [census](strongroom_domain::reports::kept). What that
 //! does not keep takes a pass: over all machines for a past time within a day, and over their reports for that order in the past.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,9 +10,8 @@ use strongroom_domain::compliance::Status;
 use strongroom_domain::keys::rotation::MachineKeyState;
 use strongroom_domain::keys::sources::SecretRecord;
 use strongroom_domain::latest::{
-    Bundle, CompliancePolicy, Computer, Figures, FindingKind, MachineLine, MachinePortrait,
+    Bundle, CompliancePolicy, Computer, Condition, Figures, FindingKind, MachineLine, MachinePortrait,
 };
-use strongroom_domain::machines::MachineRecord;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::census::{LineOrder, TREND_WEEKS};
 pub use strongroom_domain::reports::kept::KeptCensus;
@@ -103,6 +102,17 @@ impl Service {
         caller: &Caller,
         request: FleetQuery,
     ) -> Result<Option<FleetPart>, ServiceError> {
+        Ok(self.fleet_among(caller, request, None).await?.map(|(part, _)| part))
+    }
+
+    /// As [`Service::fleet`], with the number of machines in each condition. `among` limits the list to the machines with these
+    /// row keys, and includes the retired ones.
+    pub(crate) async fn fleet_among(
+        &self,
+        caller: &Caller,
+        request: FleetQuery,
+        among: Option<BTreeSet<Vec<u8>>>,
+    ) -> Result<Option<(FleetPart, BTreeMap<Condition, u64>)>, ServiceError> {
         let members = self.authorize_within(caller, Operation::ReadCompliance)?;
         let (role, node) = (caller.identity.role, self.node.clone());
         let policy = lookup::policy(&node.view()?)?;
@@ -126,8 +136,11 @@ impl Service {
         let slot = self.streams.lists.take()?;
         let list = move || {
             let _slot = slot;
-            let selection =
-                census.select(day, &scope, &filter).with_findings(&findings).with_details(details.clone());
+            let selection = census.select(day, &scope, &filter).with_details(details.clone());
+            let selection = match &among {
+                Some(machines) => selection.with_findings_among(&findings, machines),
+                None => selection.with_findings(&findings),
+            };
             let mut page = selection.page(order, &after, limit);
             let mut lines = read_lines(&node.view()?, &members, &page.machines, past)?;
             // A census that lacks changes may list others.
@@ -138,6 +151,7 @@ impl Service {
                 let error = line.error.as_deref().unwrap_or_default();
                 past.is_some() || details.admits([line.verdict.status.as_str(), &line.model, error])
             };
+            lines.retain(|line| among.is_some() || !line.is_retired);
             lines.retain(|line| line.matches(&filter) && is_found(line) && has_details(line));
             let has_others = members.is_limited()
                 && (members.has_partial_groups() || !(kept.is_current && census.position >= kept.position));
@@ -157,7 +171,10 @@ impl Service {
                 None => census.select(None, &scope, &MachineFilter::default()).count_details(),
                 Some(_) => DetailCounts::default(),
             };
-            Ok(Some(FleetPart { census: census.clone(), at, figures, course, groups, details, page, lines }))
+            let conditions = Condition::ALL.map(|condition| (condition, selection.count_in(condition)));
+            let part =
+                FleetPart { census: census.clone(), at, figures, course, groups, details, page, lines };
+            Ok(Some((part, conditions.into())))
         };
         Ok(on_own_thread(list).await?)
     }
@@ -184,10 +201,10 @@ impl Service {
             bundle.compliance.iter_mut().for_each(|record| record.report.users.clear());
         }
         let portrait = MachinePortrait::of(&bundle, &MachineQuery::of_all(past, now()), &policy);
-        Ok((
-            portrait.ok_or_else(|| ServiceError::not_found("the machine was not known at that time"))?,
-            bundle,
-        ))
+        let mut portrait =
+            portrait.ok_or_else(|| ServiceError::not_found("the machine was not known at that time"))?;
+        portrait.line.is_revoked = past.is_none() && is_reporter_revoked(&self.node.view()?, &bundle)?;
+        Ok((portrait, bundle))
     }
 
     /// When a key first counted as disclosed: by a reveal, the removal of a user, or an import. Its own history also has
@@ -203,11 +220,6 @@ impl Service {
         Ok(secret.map_or(known.history.disclosed_at, |secret| secret.seen_at))
     }
 
-    /// Whether the device that sent the last report of `machine` is revoked, so that no report follows.
-    pub(crate) fn is_reporter_revoked(&self, machine: &MachineRecord) -> Result<bool, ServiceError> {
-        Ok(Computer::read(&self.node.view()?, machine, now())?.is_reporter_revoked())
-    }
-
     /// The node's census, as current as `effort` makes it.
     pub(in crate::service) async fn census(&self, effort: Effort) -> Result<Arc<KeptCensus>, NodeError> {
         let service = self.clone();
@@ -215,7 +227,10 @@ impl Service {
     }
 
     /// The node's census, unless it still lacks machines after `patience`.
-    async fn whole_census(&self, patience: Duration) -> Result<Option<Arc<KeptCensus>>, NodeError> {
+    pub(super) async fn whole_census(
+        &self,
+        patience: Duration,
+    ) -> Result<Option<Arc<KeptCensus>>, NodeError> {
         let began = Instant::now();
         loop {
             let census = self.census(Effort::Visit).await?;
@@ -297,7 +312,7 @@ impl Service {
     }
 }
 
-/// The lines of those `machines` that still exist, and are still among the `members`.
+/// The lines of those `machines` that still exist, and are still among the `members`. Some may be retired.
 pub(in crate::service) fn read_lines(
     view: &View,
     members: &Members,
@@ -308,10 +323,19 @@ pub(in crate::service) fn read_lines(
     let mut lines = Vec::new();
     for id in machines {
         let bundle = lookup::machine(view, id)?.map(|machine| Bundle::read(view, machine)).transpose()?;
-        let bundle = bundle.filter(|bundle| members.has_bundle(bundle));
-        lines.extend(bundle.and_then(|bundle| MachineLine::judge(&bundle, &query, &policy)));
+        let Some(bundle) = bundle.filter(|bundle| members.has_bundle(bundle)) else { continue };
+        let Some(mut line) = MachineLine::judge_any(&bundle, &query, &policy) else { continue };
+        line.is_revoked = past.is_none() && is_reporter_revoked(view, &bundle)?;
+        lines.push(line);
     }
     Ok(lines)
+}
+
+/// Whether the device that sent the last report of a machine is revoked, so that no report follows.
+fn is_reporter_revoked(view: &View, bundle: &Bundle) -> Result<bool, StateError> {
+    let is_from_device =
+        bundle.access.as_ref().is_some_and(|access| matches!(access.reporter, Some((Some(_), _))));
+    Ok(is_from_device && Computer::read(view, &bundle.machine, now())?.is_reporter_revoked())
 }
 
 pub(super) fn policy_in(sink: &MachineSink) -> Result<CompliancePolicy, NodeError> {

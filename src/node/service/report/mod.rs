@@ -11,6 +11,7 @@
 //! Records never change, so the pages belong to one state.
 
 pub mod census;
+pub(crate) mod fleet_search;
 pub mod migration;
 pub mod preview;
 mod query;

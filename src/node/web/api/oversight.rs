@@ -90,6 +90,9 @@ impl IntoParams for FleetFilters {
             "A group of computers in the policy.",
             "A part of the model. Not together with a past `at`.",
             "The whole sentence of an agent about an error; exempt computers do not pass. Not together with a past `at`.",
+            "A search text: a key ID, or a part of a name, a serial number, a user or a model. It also finds retired computers, \
+             which an export leaves out. With * or ?, it is a pattern for the name.",
+            "lost, retired or rotation-due: the computers that are in this condition now.",
         ];
         described(fleet::FILTERS, descriptions)
     }
@@ -125,16 +128,13 @@ impl IntoParams for TrailFilters {
     ),
     responses((status = OK, description = "The fleet.", body = FleetAnswer)))]
 pub(super) async fn list_fleet(call: ApiCall) -> ApiResult {
-    let names = and::<11>(&fleet::FILTERS, &["sort", "after"]);
+    let names = and::<13>(&fleet::FILTERS, &["sort", "after"]);
     let values = call.parameters(names)?;
     let value = by_name(names, &values);
     call.overseer().announce_long_answer(Operation::ReadCompliance);
     let answer =
         fleet::list(call.overseer(), FleetFilter::read(value), value("sort"), value("after"), COUNT_PATIENCE);
-    call.document(async {
-        answer.await?.ok_or_else(|| ServiceError::unavailable("the fleet is being counted"))
-    })
-    .await
+    call.document(async { answer.await?.ok_or_else(fleet::still_counting) }).await
 }
 
 /// The machines as CSV

@@ -39,6 +39,18 @@ pub async fn person(by: Overseer<'_>, name: &str) -> Result<PersonFacts, Service
     by.service().show_person(&caller, request).await
 }
 
+/// The people that a search for `typed` shows to this caller. `users` are those whom it has found on computers. Somebody who
+/// has no computer any more is found by a whole name.
+pub async fn people(by: Overseer<'_>, typed: &str, users: Vec<String>) -> Vec<String> {
+    if typed.is_empty() || !by.may(Operation::ReadAssignments) {
+        return Vec::new();
+    }
+    if users.is_empty() {
+        return person(by, typed).await.into_iter().map(|person| person.name).collect();
+    }
+    users
+}
+
 pub async fn unassigned(by: Overseer<'_>, after: String) -> Result<ListUnassignedResponse, ServiceError> {
     by.service()
         .list_unassigned(&by.caller(Operation::ReadAssignments), ListUnassignedRequest { after })

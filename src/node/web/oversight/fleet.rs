@@ -1,7 +1,7 @@
 //! All computers: the figures, a page of the list, and the list as CSV.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::response::Response;
@@ -9,13 +9,15 @@ use data_encoding::BASE64URL_NOPAD;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 use strongroom_domain::compliance::{self, ReasonKind};
-use strongroom_domain::latest::{Figures, FindingKind, MachineLine};
+use strongroom_domain::latest::{Condition, Figures, FindingKind, MachineLine};
 use strongroom_domain::order::Order as _;
 use strongroom_domain::policy::Operation;
 use strongroom_domain::reports::ReportKind;
 use strongroom_domain::reports::census::{LineOrder, UNPROTECTED};
 use strongroom_domain::reports::kept::DetailFilter;
 use strongroom_domain::reports::query::ANY_DOMAIN;
+use strongroom_domain::reports::search::list::ListMatches;
+use strongroom_domain::reports::search::term::Term;
 use strongroom_domain::values::ids::{Invalid, MachineId, UserName};
 use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::report_chunk::Part;
@@ -24,14 +26,14 @@ use utoipa::ToSchema;
 
 use super::download::{csv_heading, csv_rows, download};
 use super::words::Reader;
-use super::{Overseer, UtcTime, given, past};
+use super::{Overseer, UtcTime, access, given, past};
 use crate::service::report::census::{FleetPart, FleetQuery};
 use crate::service::report::machine_filter;
 use crate::service::{ServiceError, now};
 
 /// The parameters that select computers.
-pub const FILTERS: [&str; 9] =
-    ["at", "name", "status", "finding", "user", "reason", "group", "model", "error"];
+pub const FILTERS: [&str; 11] =
+    ["at", "name", "status", "finding", "user", "reason", "group", "model", "error", "q", "condition"];
 /// Computers on a page.
 const PAGE_LINES: usize = 50;
 /// Most computers that one action applies to. Their names must fit into one form.
@@ -55,13 +57,31 @@ pub struct FleetFilter<'a> {
     group: &'a str,
     model: &'a str,
     error: &'a str,
+    search: &'a str,
+    condition: &'a str,
 }
 
 impl<'a> FleetFilter<'a> {
     /// Asks `value` for each parameter.
     pub fn read(value: impl Fn(&str) -> &'a str) -> Self {
-        let [at, name, status, finding, user, reason, group, model, error] = FILTERS.map(value);
-        Self { at, name, status, finding, user, reason, group, model, error }
+        let [at, name, status, finding, user, reason, group, model, error, search, condition] =
+            FILTERS.map(value);
+        let is_pattern = name.is_empty() && search.contains(['*', '?']);
+        let (name, search) = if is_pattern { (search, "") } else { (name, search.trim()) };
+        Self { at, name, status, finding, user, reason, group, model, error, search, condition }
+    }
+
+    /// Runs the search. It selects by the text and the condition.
+    async fn matches(self, by: Overseer<'_>, patience: Duration) -> Result<Searched, ServiceError> {
+        let term =
+            given(self.search, str::parse::<Term>).map_err(|error| Invalid::new("q", error.expected))?;
+        let condition = given(self.condition, str::parse::<Condition>)?;
+        if term.is_none() && condition.is_none() {
+            return Ok(Searched::Nothing);
+        }
+        let caller = by.caller(Operation::ReadCompliance);
+        let matches = by.service().search_fleet(&caller, (term, condition), patience).await?;
+        Ok(matches.map_or(Searched::StillCounting, Searched::Found))
     }
 
     fn details(self) -> Result<DetailFilter, Invalid> {
@@ -86,6 +106,28 @@ impl<'a> FleetFilter<'a> {
     }
 }
 
+enum Searched {
+    /// The filter has neither a search text nor a condition.
+    Nothing,
+    StillCounting,
+    Found(ListMatches),
+}
+
+impl Searched {
+    /// The matches, for a caller that cannot wait any longer.
+    fn or_unavailable(self) -> Result<Option<ListMatches>, ServiceError> {
+        match self {
+            Self::Nothing => Ok(None),
+            Self::StillCounting => Err(still_counting()),
+            Self::Found(matches) => Ok(Some(matches)),
+        }
+    }
+}
+
+pub fn still_counting() -> ServiceError {
+    ServiceError::unavailable("the fleet is being counted")
+}
+
 #[derive(Serialize, ToSchema)]
 pub struct FleetAnswer {
     /// The time that the answer describes.
@@ -96,6 +138,8 @@ pub struct FleetAnswer {
     pub outdated: Option<String>,
     /// The number of the caller's machines. Of the filters, only `group` applies to the figures.
     pub total: u64,
+    /// The number of machines that are lost, retired, or due for a rotation. All are 0 for the past.
+    pub conditions: BTreeMap<String, u64>,
     /// The most urgent first.
     pub findings: Vec<FindingCount>,
     /// The machines that do not comply because a volume is not encrypted, or its protection is off.
@@ -119,6 +163,16 @@ pub struct FleetAnswer {
     pub previous: Option<String>,
     /// The number of machines that pass the filters. With a name or a user, it may be null in a fleet of more than 50,000.
     pub matches: Option<u64>,
+    /// The people that `q` matches. Empty for the role helpdesk.
+    pub people: Vec<String>,
+    /// `q` matches the users or key IDs of more machines than the list can show.
+    pub search_truncated: bool,
+}
+
+impl FleetAnswer {
+    pub fn count_in(&self, condition: Condition) -> u64 {
+        self.conditions.get(condition.as_str()).copied().unwrap_or(0)
+    }
 }
 
 #[derive(Serialize, ToSchema)]
@@ -197,8 +251,12 @@ pub struct MachineSummary {
     pub reported_at: Option<UtcTime>,
     /// The device reported this past state only afterwards. Whoever had it by then may have sent that.
     pub told_later: bool,
-    #[serde(skip)]
+    /// It was reported lost or stolen at that time.
     pub is_lost: bool,
+    /// It was retired at that time, so the totals exclude it.
+    pub is_retired: bool,
+    /// The device that sent its last report is revoked, so its status may no longer be true. False for the past.
+    pub is_revoked: bool,
 }
 
 impl MachineSummary {
@@ -217,6 +275,8 @@ impl MachineSummary {
             reported_at: line.reported_at.map(UtcTime),
             told_later: line.told_later,
             is_lost: line.is_lost,
+            is_retired: line.is_retired,
+            is_revoked: line.is_revoked,
         }
     }
 }
@@ -234,7 +294,13 @@ pub async fn list(
         .decode(after.as_bytes())
         .map_err(|_| Invalid::new("after", "`next` of the page before"))?;
     let query = FleetQuery { after, ..filters.query(order, PAGE_LINES, patience)? };
-    let Some(part) = by.service().fleet(&by.caller(Operation::ReadCompliance), query).await? else {
+    let (among, users, search_truncated) = match filters.matches(by, patience).await? {
+        Searched::Nothing => (None, Vec::new(), false),
+        Searched::StillCounting => return Ok(None),
+        Searched::Found(ListMatches { machines, users, truncated }) => (Some(machines), users, truncated),
+    };
+    let caller = by.caller(Operation::ReadCompliance);
+    let Some((part, conditions)) = by.service().fleet_among(&caller, query, among).await? else {
         return Ok(None);
     };
     let outdated = part.why_outdated().map(str::to_owned);
@@ -254,6 +320,7 @@ pub async fn list(
         index: census.position.index,
         outdated,
         total: figures.total(),
+        conditions: conditions.into_iter().map(|(condition, count)| (condition.to_string(), count)).collect(),
         findings: FindingKind::by_urgency().map(count).collect(),
         unprotected: UNPROTECTED
             .map(|kind| (kind, figures.unprotected.get(&kind).copied().unwrap_or(0)))
@@ -267,6 +334,8 @@ pub async fn list(
         next: page.next.map(|key| BASE64URL_NOPAD.encode(&key)),
         previous: page.previous.map(|key| BASE64URL_NOPAD.encode(&key)),
         matches: page.matches,
+        people: access::people(by, filters.search, users).await,
+        search_truncated,
     }))
 }
 
@@ -276,8 +345,9 @@ pub async fn matching(
     filters: FleetFilter<'_>,
 ) -> Result<(Vec<String>, bool), ServiceError> {
     let query = filters.query(LineOrder::Name, LIST_MACHINES_MAX, LIST_PATIENCE)?;
-    let part = by.service().fleet(&by.caller(Operation::ReadCompliance), query).await?;
-    let part = part.ok_or_else(|| ServiceError::unavailable("the fleet is being counted"))?;
+    let among = filters.matches(by, LIST_PATIENCE).await?.or_unavailable()?.map(|found| found.machines);
+    let part = by.service().fleet_among(&by.caller(Operation::ReadCompliance), query, among).await?;
+    let (part, _) = part.ok_or_else(still_counting)?;
     Ok((part.lines.iter().map(|line| line.machine.to_string()).collect(), part.page.next.is_some()))
 }
 
@@ -294,12 +364,19 @@ pub async fn export_report(
     filters: FleetFilter<'_>,
 ) -> Result<Response, ServiceError> {
     let details = filters.details()?;
+    let among = filters.matches(by, LIST_PATIENCE).await?.or_unavailable()?.map(|found| found.machines);
+    // A report has no filter on details and no search, so its rows are filtered here.
+    let is_unfiltered = details.is_empty() && among.is_none();
+    let admits = move |row: &Vec<String>| {
+        let is_found =
+            |machines: &BTreeSet<_>| row.first().is_some_and(|id| machines.contains(id.as_bytes()));
+        details.admits_row(row) && among.as_ref().is_none_or(is_found)
+    };
     let message = ReportRequest {
         report: kind.to_string(),
         filter: Some(read_filter(filters)?),
         as_of_ms: past(filters.at)?.map(|at| at.0),
-        // A report has no filter on details, so its rows are filtered here.
-        csv: details.is_empty(),
+        csv: is_unfiltered,
         ..ReportRequest::default()
     };
     let chunks = by.service().report(&by.caller(Operation::ReadCompliance), message).await?;
@@ -307,11 +384,10 @@ pub async fn export_report(
         Some(Part::Header(header)) => {
             (csv_heading(header.columns.into_iter().map(|column| column.name).collect()), false)
         }
-        Some(Part::Rows(batch)) if details.is_empty() => (batch.csv, false),
-        Some(Part::Rows(batch)) => (
-            csv_rows(batch.rows.into_iter().map(|row| row.cells).filter(|row| details.admits_row(row))),
-            false,
-        ),
+        Some(Part::Rows(batch)) if is_unfiltered => (batch.csv, false),
+        Some(Part::Rows(batch)) => {
+            (csv_rows(batch.rows.into_iter().map(|row| row.cells).filter(&admits)), false)
+        }
         Some(Part::Totals(_)) => (Vec::new(), true),
         None => (Vec::new(), false),
     });

@@ -122,7 +122,7 @@ pub async fn describe(by: Overseer<'_>, name: &str, at: &str) -> Result<MachineA
         os: description.os,
         serial: bundle.access.as_ref().and_then(|access| access.serial.clone()).map(String::from),
         last_contact: bundle.contact.as_ref().filter(|_| past.is_none()).map(|contact| UtcTime(contact.at)),
-        is_revoked: past.is_none() && by.service().is_reporter_revoked(&bundle.machine)?,
+        is_revoked: line.is_revoked,
         lost: life.is_some_and(|life| life.loss.is_some()),
         has_left: life.is_some_and(|life| life.loss.is_some() || life.retirement().is_some()),
         volumes: state

@@ -214,7 +214,7 @@ mod tests {
     use strongroom_domain::machines::reported::words::{
         Cipher, Conversion, Protection, Protector, TpmState, VolumeKind,
     };
-    use strongroom_domain::reports::census::{LineOrder, UNPROTECTED};
+    use strongroom_domain::reports::census::UNPROTECTED;
     use strongroom_domain::values::secrets::SecretKind;
 
     use super::*;
@@ -247,7 +247,6 @@ mod tests {
         check("end_cause", &EndCause::ALL);
         check("standing", &TrustLevel::ALL);
         check("name_source", &NameSource::ALL);
-        check("line_order", &LineOrder::ALL);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use strongroom_domain::command::Reveal;
 use strongroom_domain::policy::document::Reasons;
 use strongroom_domain::policy::{must_name_user, ticket};
 use strongroom_domain::reports::lookup;
+use strongroom_domain::reports::search::term::is_recovery_key;
 use strongroom_domain::values::ids::{Identity, KeyId, Role, UserName};
 use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto::{FindRequest, Key};
@@ -225,6 +226,9 @@ impl PageRequest {
 
     /// A field, to fill its input again. A recovery key in the wrong field is not repeated.
     pub fn echo(&self, name: &str) -> &str {
-        Some(self.field(name)).filter(|text| check_is_none(name, text).is_ok()).unwrap_or_default()
+        // The search also recognises a part of a recovery key.
+        let is_secret =
+            |text: &str| check_is_none(name, text).is_err() || (name == "q" && is_recovery_key(text));
+        Some(self.field(name)).filter(|text| !is_secret(text)).unwrap_or_default()
     }
 }

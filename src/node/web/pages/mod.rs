@@ -159,7 +159,8 @@ pub(super) fn router() -> Router<OpaqueArc<Web>> {
 async fn home(v: &PageRequest) -> PageResult {
     match v.pages().first() {
         Some(("/", _)) => search::page(v).await,
-        Some(_) if v.begins_with_checklist()? => Ok(redirect("/cluster/checklist")),
+        Some(_) if v.is_staff() && !v.echo("q").is_empty() => Ok(redirect(&v.search_link(v.echo("q")))),
+        Some(_) if v.begins_with_checklist().await? => Ok(redirect("/cluster/checklist")),
         Some((path, _)) => Ok(redirect(path)),
         None => Err(ServiceError::permission_denied("no page")),
     }

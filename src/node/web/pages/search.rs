@@ -1,5 +1,7 @@
 //! The search: one field that takes whatever the caller says. [`strongroom_domain::reports::search`] has the rules.
 
+use std::collections::BTreeSet;
+
 use askama::Template;
 use strongroom_domain::latest::{Cause, SplitRecord};
 use strongroom_domain::order::Order as _;
@@ -20,6 +22,7 @@ use super::{DESK, PageResult, approvals, redirect};
 use crate::service::ServiceError;
 use crate::service::desk::ListedRequest;
 use crate::web::form_encoded;
+use crate::web::oversight::access;
 
 #[derive(Template)]
 #[template(path = "search.html", config = "web/askama.toml")]
@@ -32,6 +35,8 @@ struct SearchPage<'a> {
     /// Why the answer may lack something.
     notes: Vec<Text>,
     computers: Vec<FoundComputer>,
+    /// The matching users, if the visitor may open their pages.
+    people: Vec<String>,
     suggestions: Vec<FoundComputer>,
     /// What to try, if nothing matches.
     advice: Vec<Text>,
@@ -69,6 +74,7 @@ pub(super) async fn page(v: &PageRequest) -> PageResult {
         groups: members.scope().groups().collect::<Vec<_>>().join(", "),
         notes: v.is_alone().then(|| v.t("recover.alone")).into_iter().collect(),
         computers: Vec::new(),
+        people: Vec::new(),
         suggestions: Vec::new(),
         advice: Vec::new(),
         recent: Vec::new(),
@@ -100,6 +106,9 @@ pub(super) async fn page(v: &PageRequest) -> PageResult {
     if found.machines.is_empty() {
         page.advice = advice(v, identity, term.shape());
     }
+    let by_user = found.machines.iter().filter(|machine| machine.found_by == FoundBy::User.as_str());
+    let users = BTreeSet::from_iter(by_user.map(|machine| machine.found_as.clone()));
+    page.people = access::people(v.overseer()?, search, users.into_iter().collect()).await;
     let listed = |machine| FoundComputer::new(machine, search);
     page.computers = found.machines.into_iter().map(listed).collect();
     let shown = Vec::from_iter(page.computers.iter().map(|own| own.about.machine.clone()));

@@ -1,13 +1,15 @@
-//! The page of all computers.
+//! The Computers page: the compliance totals, the problems that need attention, and the list with its search.
 
 use std::time::Duration;
 
 use askama::Template;
 use strongroom_domain::compliance::{FindingKind, ReasonKind, Status};
-use strongroom_domain::order::Order as _;
+use strongroom_domain::latest::Condition;
 use strongroom_domain::reports::census::LineOrder;
+use strongroom_domain::reports::search::term::is_recovery_key;
 use strongroom_protocol::proto::latest::RevealWave;
 
+use super::fleet_problems::{Problem, Subset};
 use super::lists::ListTask;
 use super::pictures::{FleetPart, FleetPictures};
 use super::{answer, or_problem};
@@ -16,11 +18,13 @@ use crate::web::oversight::fleet::{self, FILTERS, FleetAnswer, FleetFilter, Grou
 use crate::web::oversight::words;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
-use crate::web::pages::{PageResult, SEE_USERS, STAFF};
+use crate::web::pages::{PageResult, SEE_USERS, STAFF, redirect};
 use crate::web::with_header;
 
 /// Longest wait for the first count of the fleet. After that the page says so, and reloads.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// The entries of "Needs attention" that fit beside the totals. The others are folded away.
+const PROBLEMS_SHOWN: usize = 5;
 
 #[derive(Template)]
 #[template(path = "oversight/fleet.html", config = "web/askama.toml")]
@@ -28,27 +32,45 @@ struct FleetPage<'a> {
     v: &'a PageRequest,
     /// `None` while the node counts.
     counted: Option<(FleetPictures, FleetAnswer)>,
-    /// What the help desk is going through. It is about all computers and today, so other views lack it.
+    /// Bulk reveals and reached limits. They concern all computers and the present, so other views lack them.
     wave: Option<RevealWave>,
+    problems: Vec<Problem>,
+    /// What the filter of the list is set to.
+    requested: Option<Subset>,
     /// What the visitor can do to the computers of the list.
     tasks: Vec<ListTask>,
+    /// Why the request was refused.
     problem: Option<&'a ServiceError>,
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
+    // One option of the filter may stand for several parameters, and the form must work without scripts.
+    if !v.field("show").is_empty() {
+        let others = v.link("/computers", &["at", "group", "sort", "q"], ("", ""));
+        return Ok(redirect(&with_query(others, &Subset::checked_query(v.echo("show")))));
+    }
     let (by, filters) = (v.overseer()?, FleetFilter::read(|name| v.field(name)));
     let (fleet, problem) =
         match or_problem(fleet::list(by, filters, v.field("sort"), v.field("after"), PATIENCE).await)? {
             Ok(fleet) => (fleet, None),
             Err(problem) => (fleet::list(by, Default::default(), "", "", PATIENCE).await?, Some(problem)),
         };
-    let counted = fleet.map(|fleet| (FleetPictures::of(&fleet.course), fleet));
     let wave = match (v.field("at"), v.field("group")) {
         ("", "") => v.service().wave(&v.http.caller(v.identity(STAFF)?)).await,
         _ => None,
     };
-    let tasks = if v.field("at").is_empty() { ListTask::all_of(by) } else { Vec::new() };
-    let page = FleetPage { v, counted, wave, tasks, problem: problem.as_ref() };
+    let after_bulk_reveal =
+        wave.as_ref().is_some_and(|wave| wave.keys_shown > 0 || wave.rotations_left.is_some());
+    let is_of_retired = v.has_chosen("condition", Condition::Retired);
+    let page = FleetPage {
+        v,
+        wave,
+        problems: fleet.iter().flat_map(|fleet| Problem::all_in(v, fleet, after_bulk_reveal)).collect(),
+        counted: fleet.map(|fleet| (FleetPictures::of(&fleet.course), fleet)),
+        requested: Subset::requested(v),
+        tasks: if v.field("at").is_empty() { ListTask::all_of(by, is_of_retired) } else { Vec::new() },
+        problem: problem.as_ref(),
+    };
     let response = answer(&page, page.problem)?;
     Ok(if page.counted.is_some() { response } else { with_header(response, "refresh", "3") })
 }
@@ -57,104 +79,14 @@ pub(in crate::web::pages) async fn export(v: &PageRequest) -> PageResult {
     fleet::export(v.overseer()?, FleetFilter::read(|name| v.field(name))).await
 }
 
-/// An entry of "Needs attention".
-struct Concern {
-    machines: u64,
-    class: &'static str,
-    link: String,
-    title: Text,
-    why: Text,
+/// The address of the list, with more parameters.
+fn with_query(link: String, query: &str) -> String {
+    let separator = if link.contains('?') { '&' } else { '?' };
+    if query.is_empty() { link + "#list" } else { format!("{link}{separator}{query}#list") }
 }
 
+// The totals and "Needs attention".
 impl FleetPage<'_> {
-    /// What can lose data comes first, then what leaves it open, and then the rest. The statuses come last, so that no
-    /// computer which is not known to be well is missing.
-    fn concerns(&self, fleet: &FleetAnswer) -> Vec<Concern> {
-        let v = self.v;
-        let findings = fleet.findings.iter().map(|found| Concern {
-            machines: found.machines,
-            class: v.finding_class(found.finding),
-            link: self.only("finding", found.finding.as_str()),
-            title: match (v.word("finding", found.finding), found.after_days) {
-                (finding, None) => finding,
-                (finding, Some(1)) => v.t("fleet.for_a_day").nested("finding", &finding),
-                (finding, Some(days)) => v.t("fleet.for_days").nested("finding", &finding).with("days", days),
-            },
-            why: v.word("finding_why", found.finding),
-        });
-        let unprotected = fleet.unprotected.iter().map(|(reason, machines)| Concern {
-            machines: *machines,
-            class: "bad",
-            link: v.link("/computers", &["at", "group"], ("reason", reason.as_str()))
-                + "&status=non-compliant#list",
-            title: v.word("reason", reason),
-            why: v.word("reason_why", reason),
-        });
-        let errors = fleet.errors.iter().map(|error| Concern {
-            machines: error.machines,
-            class: "bad",
-            link: self.only("error", &error.text),
-            title: Text::quote(&error.text),
-            why: v.t(if fleet.partly_counted { "problems.agent_says_partly" } else { "problems.agent_says" }),
-        });
-        let statuses = [
-            (Status::NonCompliant, "warn", "problems.why_non_compliant"),
-            (Status::Unknown, "none", "problems.why_unknown"),
-            (Status::NotEnforced, "none", "problems.why_not_enforced"),
-        ];
-        let statuses = statuses.map(|(status, class, why)| Concern {
-            machines: fleet.course.last().and_then(|now| now.machines.get(&status)).copied().unwrap_or(0),
-            class,
-            link: self.only("status", status.as_str()),
-            title: v.word("status", status),
-            why: v.t(why),
-        });
-        let mut all: Vec<_> = findings.chain(errors).chain(unprotected).chain(statuses).collect();
-        all.retain(|concern| concern.machines > 0);
-        all.order_by_key(|concern| concern.class != "bad");
-        all
-    }
-
-    /// What stands in the place of an empty "Needs attention", if that is known to be true.
-    fn all_well(&self, fleet: &FleetAnswer) -> Option<Text> {
-        let is_known = self.wave.is_none() && fleet.outdated.is_none() && !fleet.partly_counted;
-        is_known.then(|| self.v.t(if fleet.total == 0 { "problems.no_computers" } else { "fleet.all_well" }))
-    }
-
-    /// The sentence of a computer's agent, its findings, and the reasons that no finding says already.
-    fn problems(&self, line: &MachineSummary) -> Vec<Text> {
-        let is_said = |kind: &ReasonKind| match kind {
-            ReasonKind::RecoveryKeyMissing => line.findings.contains(&FindingKind::RecoveryKeyMissing.into()),
-            ReasonKind::Stale => line.findings.contains(&FindingKind::MachineSilent.into()),
-            _ => false,
-        };
-        let reasons = line.reasons.iter().zip(&line.reason_kinds).filter(|(_, kind)| !is_said(kind));
-        let findings = line.findings.iter().map(|kind| self.v.word("finding", kind));
-        line.error
-            .iter()
-            .map(Text::quote)
-            .chain(findings)
-            .chain(reasons.map(|(reason, _)| Text::quote(reason)))
-            .collect()
-    }
-
-    /// The filters of the list in words, which a phone shows in place of their fields.
-    fn chosen(&self) -> Vec<Text> {
-        let v = self.v;
-        let values = |name: &'static str| match (name, v.echo(name)) {
-            ("at" | "group", _) | (_, "") => Vec::new(),
-            ("status" | "finding" | "reason", list) => {
-                list.split(',').map(|value| v.word(name, value)).collect()
-            }
-            (_, text) => vec![Text::quote(text)],
-        };
-        FILTERS.into_iter().flat_map(values).collect()
-    }
-
-    fn share(&self, part: &FleetPart, pictures: &FleetPictures) -> String {
-        self.v.share(part.count, pictures.parts.iter().map(|part| part.count).sum())
-    }
-
     /// The group that the page shows; empty for all. After an error, the page falls back to all.
     fn group(&self) -> &str {
         if self.problem.is_some() { "" } else { self.v.echo("group") }
@@ -164,21 +96,132 @@ impl FleetPage<'_> {
         self.v.link("/computers", &["at"], ("group", group))
     }
 
-    /// The heading and the content of each cell in the row of a group.
-    fn group_cells(&self, figures: &GroupFigures) -> [(Text, String); 4] {
-        let (v, missing) = (self.v, FindingKind::RecoveryKeyMissing.into());
-        let with = |status| (v.word("status", status), v.count(figures.machines.get(&status).unwrap_or(&0)));
+    fn today(&self) -> String {
+        self.v.link("/computers", &["group"], ("", ""))
+    }
+
+    /// The list of these computers, within the page's group and on its day.
+    fn list_of(&self, query: &str) -> String {
+        with_query(self.of_group(self.group()), query)
+    }
+
+    fn with_status(&self, part: &FleetPart) -> Subset {
+        Subset::new(&[("status", &part.filter)], self.v.word("status", part.status))
+    }
+
+    fn share(&self, part: &FleetPart, pictures: &FleetPictures) -> String {
+        self.v.share(part.count, pictures.parts.iter().map(|part| part.count).sum())
+    }
+
+    /// The lost and the retired computers, with their numbers.
+    fn out_of_use(&self, fleet: &FleetAnswer) -> [(Subset, u64); 2] {
+        [Condition::Lost, Condition::Retired]
+            .map(|own| (Subset::in_condition(self.v, own), fleet.count_in(own)))
+    }
+
+    /// What stands in the place of an empty "Needs attention", if that is known to be true.
+    fn all_well(&self, fleet: &FleetAnswer) -> Option<Text> {
+        let is_known = self.wave.is_none() && fleet.outdated.is_none() && !fleet.partly_counted;
+        let text = match (fleet.total, fleet.count_in(Condition::Retired)) {
+            (0, 0) => "problems.no_computers",
+            (0, _) => "problems.all_retired",
+            _ => "fleet.all_well",
+        };
+        (is_known && self.problems.is_empty()).then(|| self.v.t(text))
+    }
+
+    /// The heading, the number and the link of each cell in the row of a group.
+    fn group_cells(&self, figures: &GroupFigures) -> [(Text, String, String); 4] {
+        let (v, missing) = (self.v, FindingKind::RecoveryKeyMissing);
+        let cell = |heading, count: Option<&u64>, query: String| {
+            (heading, v.count(count.unwrap_or(&0)), with_query(self.of_group(&figures.group), &query))
+        };
+        let with = |own| cell(v.word("status", own), figures.machines.get(&own), format!("status={own}"));
         [
-            (v.t("common.nav_computers"), v.count(figures.total)),
+            cell(v.t("common.nav_computers"), Some(&figures.total), String::new()),
             with(Status::Compliant),
             with(Status::NonCompliant),
-            (v.t("fleet.no_key"), v.count(figures.findings.get(&missing).unwrap_or(&0))),
+            cell(v.t("fleet.no_key"), figures.findings.get(&missing.into()), format!("finding={missing}")),
         ]
     }
 
-    /// The list with one filter alone.
-    fn only(&self, name: &str, value: &str) -> String {
-        self.v.link("/computers", &["at", "group"], (name, value)) + "#list"
+    fn may_see_users(&self) -> bool {
+        self.v.identity(SEE_USERS).is_ok()
+    }
+}
+
+// The list.
+impl FleetPage<'_> {
+    /// The options of the filter, under their headings.
+    fn options(&self, pictures: &FleetPictures) -> Vec<(Text, Vec<Subset>)> {
+        let v = self.v;
+        let conditions = Condition::ALL.map(|condition| Subset::in_condition(v, condition));
+        let statuses =
+            Vec::from_iter(pictures.parts.iter().map(|part| self.with_status(part)).chain(conditions));
+        let problems = self.problems.iter().map(|problem| problem.subset.clone());
+        let problems =
+            problems.filter(|problem| statuses.iter().all(|own| own.query != problem.query)).collect();
+        let mut options = vec![
+            (v.t("fleet.attention"), problems),
+            (v.t("control.status"), statuses),
+            (v.t("fleet.reason"), Subset::by_reason(v)),
+        ];
+        // A link may ask for a problem that no computer has any more, or for a combination of filters.
+        if !options.iter().flat_map(|(_, subsets)| subsets).any(|subset| self.is_requested(subset)) {
+            options[0].1.extend(self.requested.clone());
+        }
+        options.retain(|(_, subsets)| !subsets.is_empty());
+        options
+    }
+
+    fn is_requested(&self, subset: &Subset) -> bool {
+        self.requested.as_ref().is_some_and(|requested| requested.query == subset.query)
+    }
+
+    fn is_filtered(&self) -> bool {
+        self.requested.is_some() || !self.v.echo("q").is_empty()
+    }
+
+    /// Why the problem that the list shows matters.
+    fn explanation(&self) -> Option<&Text> {
+        self.problems.iter().find(|problem| self.is_requested(&problem.subset)).map(|problem| &problem.why)
+    }
+
+    fn has_key_as_search(&self) -> bool {
+        is_recovery_key(self.v.field("q"))
+    }
+
+    /// What is wrong with a computer, the most important first. A reason is left out if a finding says the same.
+    fn problems_of(&self, line: &MachineSummary) -> Vec<Text> {
+        let v = self.v;
+        let is_called_lost = v.is_well_but_lost(line) && !line.is_retired;
+        let mut problems = Vec::from_iter((line.is_lost && !is_called_lost).then(|| v.t("history.lost")));
+        if line.is_retired {
+            return problems;
+        }
+        let is_said = |kind: &ReasonKind| match kind {
+            ReasonKind::RecoveryKeyMissing => line.findings.contains(&FindingKind::RecoveryKeyMissing.into()),
+            ReasonKind::Stale => line.findings.contains(&FindingKind::MachineSilent.into()),
+            _ => false,
+        };
+        let reasons = line.reasons.iter().zip(&line.reason_kinds).filter(|(_, kind)| !is_said(kind));
+        problems.extend(line.is_revoked.then(|| v.t("problems.revoked")));
+        problems.extend(line.error.iter().map(Text::quote));
+        problems.extend(line.findings.iter().map(|kind| v.word("finding", kind)));
+        problems.extend(reasons.map(|(reason, _)| Text::quote(reason)));
+        problems
+    }
+
+    fn order(&self) -> LineOrder {
+        self.v.field("sort").parse().unwrap_or(LineOrder::Urgency)
+    }
+
+    /// The link of a column's heading, and its `aria-sort`. A second click chooses the column's second order, if it has one.
+    fn sorting(&self, orders: &[LineOrder]) -> (String, &'static str) {
+        let current = orders.iter().position(|order| *order == self.order());
+        let next = orders[current.map_or(0, |place| (place + 1) % orders.len())];
+        let direction = current.map_or("none", |place| ["ascending", "descending"][place]);
+        (self.v.link("/computers", &FILTERS, ("sort", next.as_str())) + "#list", direction)
     }
 
     fn page_after(&self, after: &str) -> String {
@@ -189,8 +232,9 @@ impl FleetPage<'_> {
         fleet.machines.iter().any(|line| !line.users.is_empty())
     }
 
-    fn may_find_people(&self) -> bool {
-        self.v.identity(SEE_USERS).is_ok()
+    /// The problems need the room, unless the visitor may be looking for a model.
+    fn shows_models(&self) -> bool {
+        ["q", "model"].iter().any(|name| !self.v.echo(name).is_empty())
     }
 
     fn all_matches(&self, fleet: &FleetAnswer) -> Text {
@@ -200,7 +244,9 @@ impl FleetPage<'_> {
         }
     }
 
-    fn csv(&self) -> String {
-        self.v.link("/computers/export", &FILTERS, ("", ""))
+    /// `None` for retired computers, which no report has.
+    fn csv(&self) -> Option<String> {
+        let is_of_retired = self.v.has_chosen("condition", Condition::Retired);
+        (!is_of_retired).then(|| self.v.link("/computers/export", &FILTERS, ("", "")))
     }
 }

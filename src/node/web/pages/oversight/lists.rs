@@ -38,17 +38,22 @@ pub(super) struct ListTask {
 }
 
 const EXEMPT: &str = "exempt";
+const REACTIVATE: &str = "reactivate";
 #[rustfmt::skip]
-const TASKS: [ListTask; 3] = [
+const TASKS: [ListTask; 4] = [
     ListTask { name: EXEMPT, title: "lists.exempt", effect: "lists.exempt_effect", reason: Some("lists.exempt_reason"), operation: Operation::RequestExemption },
     ListTask { name: "rotate", title: "machine.rotate", effect: "lists.rotate_effect", reason: None, operation: Operation::Correct },
     ListTask { name: "retire", title: "machine.retire", effect: "lists.retire_effect", reason: Some("lists.retire_reason"), operation: Operation::Correct },
+    ListTask { name: REACTIVATE, title: "lists.reactivate", effect: "lists.reactivate_effect", reason: None, operation: Operation::Correct },
 ];
 
 impl ListTask {
-    /// Those that the visitor may do.
-    pub fn all_of(by: Overseer<'_>) -> Vec<Self> {
-        TASKS.into_iter().filter(|task| by.may(task.operation)).collect()
+    /// Those that the visitor may do. Retired computers can only be returned to service.
+    pub fn all_of(by: Overseer<'_>, for_retired: bool) -> Vec<Self> {
+        TASKS
+            .into_iter()
+            .filter(|task| by.may(task.operation) && (task.name == REACTIVATE) == for_retired)
+            .collect()
     }
 }
 
@@ -172,8 +177,13 @@ impl ReviewedList {
             for read in join_all(reads).await {
                 let Ok(line) = or_problem(read)? else { continue };
                 let findings = line.findings.iter().map(|kind| v.reader().word("finding", kind));
-                let mut problems: Vec<String> =
-                    line.error.into_iter().chain(findings).chain(line.reasons).collect();
+                let conditions = [("lost", line.is_lost), ("retired", line.is_retired)];
+                let conditions = conditions.into_iter().filter(|(_, holds)| *holds);
+                let mut problems =
+                    Vec::from_iter(conditions.map(|(name, _)| v.reader().word("history", name)));
+                if !line.is_retired {
+                    problems.extend(line.error.into_iter().chain(findings).chain(line.reasons));
+                }
                 if problems.is_empty() {
                     problems.push(v.reader().word("status", line.status));
                 }

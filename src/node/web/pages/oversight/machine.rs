@@ -237,10 +237,6 @@ impl MachinePage<'_> {
             .then(|| self.v.link("/", &[], ("q", machine.summary.machine.as_str())))
     }
 
-    fn person_link(&self, user: &str) -> String {
-        self.v.link("/person", &[], ("name", user))
-    }
-
     fn trail_link(&self, machine: &MachineAnswer) -> String {
         self.v.link("/audit", &[], ("machine", machine.summary.machine.as_str()))
     }

@@ -12,6 +12,7 @@ mod exemption_lists;
 pub mod exemptions;
 pub mod first_hour;
 pub mod fleet;
+mod fleet_problems;
 mod group_lines;
 pub mod guarded;
 pub mod lists;
@@ -44,7 +45,7 @@ use crate::web::oversight::words::Reader;
 use crate::web::oversight::{Overseer, UtcTime};
 
 impl PageRequest {
-    fn overseer(&self) -> Result<Overseer<'_>, ServiceError> {
+    pub(super) fn overseer(&self) -> Result<Overseer<'_>, ServiceError> {
         Ok(Overseer { http: &self.http, account: &self.signed_in()?.account, reader: self.reader() })
     }
 
@@ -62,6 +63,15 @@ impl PageRequest {
     /// The page of a computer, on the day that this page shows. A name may be `..`, so it is no part of the path.
     fn machine_link(&self, machine: impl Display) -> String {
         self.link("/computer", &["at"], ("name", &machine.to_string()))
+    }
+
+    /// The list of the computers that the search finds by `text`.
+    pub(super) fn search_link(&self, text: &str) -> String {
+        self.link("/computers", &[], ("q", text)) + "#list"
+    }
+
+    pub(super) fn person_link(&self, name: &str) -> String {
+        self.link("/person", &[], ("name", name))
     }
 
     /// With a thin space between thousands.
@@ -100,6 +110,11 @@ impl PageRequest {
     /// Whether a computer meets the policy, and is lost. It is called lost instead.
     fn is_well_but_lost(&self, line: &MachineSummary) -> bool {
         line.status == compliance::Status::Compliant && line.is_lost
+    }
+
+    /// Whether a computer met the policy when its device was revoked. Nothing confirms that any more.
+    fn is_well_but_revoked(&self, line: &MachineSummary) -> bool {
+        line.status == compliance::Status::Compliant && line.is_revoked
     }
 
     /// Whether a computer meets the policy, and still has a finding or an error. It is not simply called compliant.

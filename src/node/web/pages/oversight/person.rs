@@ -6,17 +6,17 @@ use strongroom_protocol::proto::latest::PersonFacts;
 
 use super::assignments::AssignmentRow;
 use super::{answer, confirm, or_problem};
-use crate::service::ServiceError;
+use crate::service::{ErrorKind, ServiceError};
 use crate::web::oversight::{access, words};
-use crate::web::pages::PageResult;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
+use crate::web::pages::{PageResult, redirect};
 
 #[derive(Template)]
 #[template(path = "oversight/person.html", config = "web/askama.toml")]
 struct PersonPage<'a> {
     v: &'a PageRequest,
-    /// `None` if nobody was asked for, or nobody has the name.
+    /// `None` if nobody has the name.
     person: Option<PersonFacts>,
     is_released: bool,
     may_change: bool,
@@ -34,9 +34,13 @@ pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
         let (request, keeps) = (v.request_id(&[name, v.field("machines")]), v.field("machines") == "keep");
         page.problem = or_problem(access::release_person(by, request, name, keeps).await)?.err();
         page.is_released = page.problem.is_none();
-    } else if !name.is_empty() {
+    } else {
         match or_problem(access::person(by, name).await)? {
             Ok(person) => page.person = Some(person),
+            // It is no whole name of one person, so the search lists whom it may mean.
+            Err(problem) if problem.kind() == ErrorKind::InvalidArgument => {
+                return Ok(redirect(&v.search_link(name)));
+            }
             Err(problem) => page.problem = Some(problem),
         }
     }

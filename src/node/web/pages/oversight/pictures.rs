@@ -29,7 +29,7 @@ pub(super) struct FleetPart {
 
 pub(super) struct FleetPictures {
     pub parts: Vec<FleetPart>,
-    /// Class, x and y of a box for each percent.
+    /// Class, x and y of a box for each percent, in ten rows.
     pub boxes: Vec<(&'static str, usize, usize)>,
     /// The number at the top of the course, which shows the first two parts.
     pub top: u64,
@@ -58,9 +58,12 @@ impl FleetPictures {
         let classes = PARTS
             .into_iter()
             .zip(shares(counts))
+            .rev()
             .flat_map(|((class, _), share)| (0..share).map(move |_| class));
+        // An empty fleet still has its grid.
+        let classes = classes.chain(std::iter::repeat("empty")).take(100);
         let boxes =
-            classes.enumerate().map(|(place, class)| (class, place / 4 * 20, place % 4 * 20)).collect();
+            classes.enumerate().map(|(place, class)| (class, place % 10 * 20, place / 10 * 20)).collect();
         Self { parts: parts.collect(), boxes, top }
     }
 }
