@@ -83,6 +83,9 @@ export class MailServer {
   taken = [];
   /** The text of all mails, without the soft line breaks of quoted-printable. */
   text = "";
+  /** The same text, for each mail.
+   * @type {string[]} */
+  mails = [];
   /** The name in the last `EHLO`. */
   greeted = "";
 
@@ -93,14 +96,17 @@ export class MailServer {
 
   /** @param {net.Socket} socket */
   talk(socket) {
-    let [to, isInData] = ["", false];
+    let [to, text, isInData] = ["", "", false];
     const answer = (/** @type {string} */ line) => {
       const [verb, word, secret] = line.split(" ");
       if (isInData) {
-        this.text += line.endsWith("=") ? line.slice(0, -1) : `${line}\n`;
+        text += line.endsWith("=") ? line.slice(0, -1) : `${line}\n`;
         if (line !== ".") return null;
         isInData = false;
         this.taken.push(to);
+        this.mails.push(text.replaceAll("=3D", "="));
+        this.text += text;
+        text = "";
       } else if (verb === "EHLO") {
         this.greeted = word;
         return "250-mail\r\n250 AUTH PLAIN";
@@ -120,8 +126,8 @@ export class MailServer {
     const lines = readline.createInterface({ input: socket, crlfDelay: Infinity });
     lines.on("error", () => socket.destroy());
     lines.on("line", (line) => {
-      const text = answer(line);
-      if (text) socket.write(`${text}\r\n`);
+      const reply = answer(line);
+      if (reply) socket.write(`${reply}\r\n`);
     });
     socket.write("220 mail\r\n");
   }

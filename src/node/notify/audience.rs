@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings};
+use strongroom_config::{Channel, EVERY_EVENT, ReceiverSettings, WebhookFormat};
 use strongroom_domain::access::MachineAccess;
 use strongroom_domain::access::people::UserNames;
 use strongroom_domain::audit::AuditEvent;
@@ -14,6 +14,7 @@ use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
 use strongroom_domain::values::ids::Timestamp;
 
+use super::bulk::Bulk;
 use super::message::Message;
 
 /// The messages that the receiver with `settings` gets for `record`.
@@ -36,6 +37,9 @@ pub(super) fn messages<R: Rows>(
     if !is_in_groups(rows, policy, &settings.groups, machine.as_ref())? {
         return Ok(Vec::new());
     }
+    if (is_wanted || is_for_users) && is_for_people(settings) {
+        message.bulk = Bulk::of(rows, record)?;
+    }
     let mut messages = Vec::new();
     if is_wanted {
         message.explain(rows, policy, record)?;
@@ -47,6 +51,12 @@ pub(super) fn messages<R: Rows>(
         messages.extend(users.into_iter().map(|address| message.for_user(address)));
     }
     Ok(messages)
+}
+
+/// Whether people read the messages of this receiver. Otherwise a program gets each record, in order.
+pub(super) fn is_for_people(settings: &ReceiverSettings) -> bool {
+    matches!(settings.channel, Channel::Smtp(_) | Channel::Smtps(_))
+        || matches!(settings.format, Some(WebhookFormat::Slack | WebhookFormat::Teams))
 }
 
 /// The mailboxes of a test message. It never goes to users.

@@ -18,9 +18,9 @@ use tokio::time::{Instant, sleep};
 use super::message::Message;
 use super::output::Output;
 use super::queue::{Queue, pause_after};
-use super::{Receiver, audience};
+use super::{Receiver, audience, bulk};
 use crate::duties::{Failure, Next};
-use crate::raft::{Node, NodeError, on_own_thread, unexpected};
+use crate::raft::{Node, NodeError, now, on_own_thread, unexpected};
 
 /// The shortest pause between two looks at the trail.
 const POLL: Duration = Duration::from_millis(500);
@@ -104,7 +104,7 @@ impl Courier {
         if self.node.feature_level()? < FeatureLevel::VERSION_0_2 {
             return Ok(Err(format!("notifications need feature level {}", FeatureLevel::VERSION_0_2)));
         }
-        let name = self.receiver.name.clone();
+        let (name, began) = (self.receiver.name.clone(), Instant::now());
         let read = self.node.read_briefly(move |node| {
             let view = node.view()?;
             Ok((ReceiverRecord::read(&view, &name)?, lookup::heads(&view)?.audit.sequence))
@@ -129,13 +129,22 @@ impl Courier {
             let (node, receiver, after) = (self.node.clone(), self.receiver.clone(), self.queue.last);
             match on_own_thread(move || Ok(Batch::read(&node.view()?, &receiver.settings, after)?)).await? {
                 Ok(Batch { last, unsent, given_up }) => {
-                    self.queue.extend(unsent, last);
+                    self.queue.extend(unsent, last, Instant::now());
                     if let Some(expired) = given_up {
                         self.queue.give_up(expired);
                     }
                 }
                 Err(why) => return Ok(Err(why)),
             }
+        }
+        let requests = self.queue.requests();
+        if !requests.is_empty() {
+            let node = self.node.clone();
+            let lists = on_own_thread(move || Ok(bulk::lists(&node.view()?, &requests, now())?)).await?;
+            self.queue.update_lists(&lists, Instant::now());
+        }
+        if !can_read(&self.queue) {
+            self.queue.catch_up(began);
         }
         let is_due = |queue: &Queue| queue.next(Instant::now()).is_some();
         let sent = if is_due(&self.queue) { self.send().await } else { self.check_files().await };

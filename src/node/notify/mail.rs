@@ -193,10 +193,9 @@ fn subject(message: &Message) -> String {
 
 fn text(sender: &Sender, message: &Message) -> String {
     let facts: Vec<_> = message.facts.iter().map(|(label, value)| format!("{label}: {value}")).collect();
-    let mut paragraphs = vec![format!("{}.", message.headline), facts.join("\n")];
-    if let Some((portal, page)) = sender.portal.as_ref().zip(message.page) {
-        paragraphs.push(format!("Approve or reject it at {portal}{page}"));
-    }
+    let opening = message.opening.as_ref().unwrap_or(&message.headline);
+    let mut paragraphs = vec![format!("{opening}."), facts.join("\n")];
+    paragraphs.extend(sender.links(message).into_iter().map(|(label, url)| format!("{label}:\n{url}")));
     if message.is_for_user {
         let contact = sender.help_contact.as_ref().map(|contact| format!(": {contact}")).unwrap_or_default();
         paragraphs.push("If you asked for the key, there is nothing to do.".to_owned());

@@ -6,20 +6,23 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use strongroom_domain::audit::AuditEvent;
 use strongroom_domain::audit::facts::{AnsweredBy, AuditOutcome, Facts};
+use strongroom_domain::compliance::ExemptionRuling;
 use strongroom_domain::latest::{AddedEvent, AuditRecord, Event, RecoveryCause};
 use strongroom_domain::policy::document::Policy;
 use strongroom_domain::reports::lookup;
 use strongroom_domain::state::{Rows, StateError};
-use strongroom_domain::values::ids::{Identity, Timestamp};
+use strongroom_domain::values::ids::{Identity, RequestId, Timestamp};
 use uuid::Uuid;
 
+use super::bulk::{self, Bulk};
 use crate::approval_cause::{ApprovalCause, unlocks_lost_machine};
 use crate::raft::now;
 
 /// Longest value that is shown to people, in characters. With this bound every message fits into Slack's fields.
 const VALUE_MAX_CHARS: usize = 500;
 /// The facts that a user is told. The reason is for auditors, and may name other people.
-const FOR_USERS: [&str; 3] = ["Computer", "By", "Time"];
+const FOR_USERS: [&str; 3] = ["Computer", "By", TIME];
+const TIME: &str = "Time";
 /// Events that were decided without a quorum, each with the event that it stands for.
 const RECONCILED: [(&str, &str); 3] = [
     ("reveal-reconciled", "reveal"),
@@ -31,7 +34,7 @@ const RECONCILED: [(&str, &str); 3] = [
 pub(super) struct Message {
     /// The same in every attempt. It has the record's hash, because a restored cluster uses numbers again.
     pub id: String,
-    /// The number of the record; 0 if the message is about none.
+    /// The number of the record, or of the first one in a summary; 0 if the message is about none.
     pub sequence: u64,
     /// The event in an export, `test` or `undelivered`.
     pub event: String,
@@ -41,14 +44,36 @@ pub(super) struct Message {
     pub line: String,
     /// A sentence without any text of users.
     pub headline: String,
+    /// A sentence that says who did what, if the headline does not. It has passed [`plain`].
+    pub opening: Option<String>,
     /// Labels and values. The values have passed [`plain`].
     pub facts: Vec<(&'static str, String)>,
-    /// The path of the portal's page where somebody can act on it.
-    pub page: Option<&'static str>,
+    pub links: Vec<Link>,
+    /// It asks somebody for an approval.
+    pub is_request: bool,
     /// The address, if it goes by mail.
     pub mailbox: Option<String>,
     /// It tells a user about their own computer.
     pub is_for_user: bool,
+    /// The bulk action that its record may be a part of. Messages for programs have none.
+    pub bulk: Option<Bulk>,
+    /// The request that it announces, if that may have a list of computers.
+    pub list: Option<RequestList>,
+}
+
+/// A page of the portal.
+#[derive(Debug, Clone)]
+pub(super) struct Link {
+    pub label: &'static str,
+    /// It has no text of users.
+    pub path: String,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RequestList {
+    pub request: RequestId,
+    /// Computers are added one by one, so the message should wait for the rest.
+    pub is_growing: bool,
 }
 
 impl Message {
@@ -57,11 +82,31 @@ impl Message {
         let fields: Value = serde_json::from_str(&line).unwrap_or_default();
         let event = fields["event"].as_str().unwrap_or_default().to_owned();
         let is_denied = facts.outcome == AuditOutcome::Denied;
-        let waits = matches!(
+        let is_request = matches!(
             record.event,
             Event::Released(AuditEvent::ApprovalAsked { .. } | AuditEvent::ExemptionRequested { .. })
                 | Event::Added(AddedEvent::RequestMade { .. })
         );
+        let page = match record.event.released() {
+            _ if is_request => Some(("Approve or deny the request", "/approvals")),
+            Some(AuditEvent::ExemptionDecided { .. }) => Some(("Open the exemptions", "/exemptions")),
+            Some(AuditEvent::MachineLost { .. }) => {
+                Some(("Open the lost computers", "/computers?condition=lost"))
+            }
+            Some(AuditEvent::MachineRetired { .. }) => {
+                Some(("Open the retired computers", "/computers?condition=retired"))
+            }
+            Some(AuditEvent::RotationRequested { .. }) => {
+                Some(("Open the computers that must rotate keys", "/computers?condition=rotation-due"))
+            }
+            _ => None,
+        };
+        let list = match &record.event {
+            Event::Added(AddedEvent::RequestMade { request, kind, .. }) => {
+                Some(RequestList { request: *request, is_growing: bulk::has_growing_list(kind) })
+            }
+            _ => None,
+        };
         Self {
             id: format!("msg_{}_{}", record.sequence, HEXLOWER.encode(&record.hash()[..16])),
             sequence: record.sequence,
@@ -69,11 +114,15 @@ impl Message {
             is_denied,
             line,
             headline: headline(&event, is_denied, &fields["details"]),
+            opening: None,
             facts: shown_facts(record, &facts, &fields["details"]),
-            page: waits.then_some("/approvals"),
+            links: Vec::from_iter(page.map(|(label, path)| Link { label, path: path.to_owned() })),
+            is_request,
             event,
             mailbox: None,
             is_for_user: false,
+            bulk: None,
+            list,
         }
     }
 
@@ -94,6 +143,8 @@ impl Message {
             && record.event.facts().key_id.is_some_and(|key_id| unlocks_lost_machine(rows, key_id))
         {
             self.facts.insert(0, ("Warning", "this key unlocks a LOST OR STOLEN computer".to_owned()));
+            // A summary would lose the warning.
+            self.bulk = None;
         }
         Ok(())
     }
@@ -110,6 +161,33 @@ impl Message {
         }
     }
 
+    /// Takes in `next` if that continues the same bulk action, and returns it otherwise. Only the facts that both have
+    /// in common remain.
+    pub fn absorb(&mut self, mut next: Self) -> Option<Self> {
+        let Some(own) = &mut self.bulk else { return Some(next) };
+        let Some(more) = next.bulk.take_if(|more| own.is_continued_by(more)) else { return Some(next) };
+        own.add(more);
+        self.facts.retain(|fact| fact.0 == TIME || next.facts.contains(fact));
+        None
+    }
+
+    /// This message as it is sent: the summary, if it has absorbed others.
+    pub fn summarised(&self) -> Self {
+        let mut message = self.clone();
+        if let Some(bulk) = message.bulk.take() {
+            bulk.summarise(&mut message);
+        }
+        message
+    }
+
+    /// `audit record 7`, or `audit records 7 to 306` for a summary.
+    pub fn records(&self) -> String {
+        match self.bulk.as_ref().map(Bulk::last_sequence).filter(|last| *last > self.sequence) {
+            Some(last) => format!("audit records {} to {last}", self.sequence),
+            None => format!("audit record {}", self.sequence),
+        }
+    }
+
     pub fn test(mailbox: Option<String>) -> Self {
         let id = format!("msg_test_{}", Uuid::new_v4().simple());
         Self::notice(id, "test", 0, "This is a test message".to_owned(), mailbox)
@@ -117,7 +195,7 @@ impl Message {
 
     /// The message that takes the place of this one if the receiver rejects it.
     pub fn undelivered(&self, mailbox: Option<String>) -> Self {
-        let headline = format!("The message about audit record {} could not be delivered", self.sequence);
+        let headline = format!("The message about {} could not be delivered", self.records());
         Self::notice(format!("{}_undelivered", self.id), "undelivered", self.sequence, headline, mailbox)
     }
 
@@ -137,10 +215,14 @@ impl Message {
             is_denied: false,
             line: line.to_string(),
             headline,
-            facts: vec![("Time", at.to_string())],
-            page: None,
+            opening: None,
+            facts: vec![(TIME, time(at))],
+            links: Vec::new(),
+            is_request: false,
             mailbox,
             is_for_user: false,
+            bulk: None,
+            list: None,
         }
     }
 }
@@ -215,8 +297,27 @@ fn control_facts(event: &Event) -> Vec<(&'static str, String)> {
     }
 }
 
-fn person(identity: &Identity) -> String {
-    format!("{} ({})", identity.name, identity.role)
+/// `ann (officer)` or `CORP\ann (self-service)`, as the portal writes it.
+pub(super) fn person(identity: &Identity) -> String {
+    format!("{} ({})", identity.name.replace('/', r"\"), identity.role)
+}
+
+/// `2030-01-31 09:15:00 UTC`.
+fn time(at: Timestamp) -> String {
+    let text = at.to_string();
+    text.split_once('.')
+        .map_or_else(|| text.clone(), |(seconds, _)| format!("{} UTC", seconds.replace('T', " ")))
+}
+
+/// When the exemption that `event` requests or approves expires.
+fn exemption_end(event: &Event) -> Option<String> {
+    match event.released()? {
+        AuditEvent::ExemptionRequested { until, .. }
+        | AuditEvent::ExemptionDecided { decision: ExemptionRuling::Grant { until }, .. } => {
+            Some(until.map_or_else(|| "never".to_owned(), time))
+        }
+        _ => None,
+    }
 }
 
 /// Together with those of [`Message::explain`], at most ten for any event, which is Slack's limit.
@@ -234,8 +335,9 @@ fn shown_facts(record: &AuditRecord, facts: &Facts<'_>, details: &Value) -> Vec<
         ("Cause", cause.map(str::to_owned)),
         ("Next step", next_step),
         ("Key ID", facts.key_id.map(|id| id.to_string())),
-        ("Time", Some(facts.decided_at.unwrap_or(record.at).to_string())),
-        ("Expires", details["expires_at"].as_u64().map(|at| Timestamp(at).to_string())),
+        ("Exemption expires", exemption_end(&record.event)),
+        (TIME, Some(time(facts.decided_at.unwrap_or(record.at)))),
+        ("Expires", details["expires_at"].as_u64().map(|at| time(Timestamp(at)))),
         ("Note", (facts.source == AnsweredBy::Degraded).then(|| late.to_owned())),
         ("Audit record", Some(record.sequence.to_string())),
     ];

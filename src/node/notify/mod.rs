@@ -9,11 +9,13 @@
 //! | `queue` | the messages that wait for one receiver: their order, pace and retries |
 //! | `audience` | decides who is told about a record |
 //! | `message` | a record as a line for programs, and as words for people |
+//! | `bulk` | recognises the records of one bulk action, and summarises them for people |
 //! | `output` | the result of sending; `webhook`, `syslog` and `mail` are the ways |
 //! | `backlog` | how far each receiver is behind |
 
 mod audience;
 mod backlog;
+mod bulk;
 mod courier;
 mod mail;
 mod message;
@@ -67,6 +69,14 @@ struct Sender {
     /// The URL of the portal, without a path.
     portal: Option<String>,
     help_contact: Option<String>,
+}
+
+impl Sender {
+    /// The label and the URL of each link in `message`. There are none if this node has no portal.
+    fn links(&self, message: &Message) -> Vec<(&'static str, String)> {
+        let Some(portal) = &self.portal else { return Vec::new() };
+        message.links.iter().map(|link| (link.label, format!("{portal}{}", link.path))).collect()
+    }
 }
 
 impl Notifier {

@@ -27,7 +27,6 @@ const REJECTIONS: [StatusCode; 3] =
     [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE, StatusCode::UNPROCESSABLE_ENTITY];
 /// A longer `Retry-After` counts as this, so that one wrong answer cannot silence a receiver for days.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
-const OPEN_PORTAL: &str = "Open the portal";
 
 pub(super) struct Webhook {
     url: Zeroizing<String>,
@@ -105,7 +104,7 @@ pub(super) fn signatures(keys: &[hmac::Key], id: &str, seconds: u64, body: &str)
 
 pub(super) fn body(format: WebhookFormat, sender: &Sender, message: &Message) -> String {
     let title = format!("{} ({})", message.headline, sender.cluster);
-    let link = sender.portal.as_ref().zip(message.page).map(|(portal, page)| format!("{portal}{page}"));
+    let links = sender.links(message);
     match format {
         // By hand, because only the very bytes of the line can be verified against the chain.
         WebhookFormat::Json => format!(
@@ -115,33 +114,40 @@ pub(super) fn body(format: WebhookFormat, sender: &Sender, message: &Message) ->
             sender.cluster,
             message.line
         ),
-        WebhookFormat::Slack => slack(&title, message, link).to_string(),
-        WebhookFormat::Teams => teams(&title, message, link).to_string(),
+        WebhookFormat::Slack => slack(&title, message, &links).to_string(),
+        WebhookFormat::Teams => teams(&title, message, &links).to_string(),
     }
 }
 
 /// Texts of users are only in `plain_text`, in which Slack formats and links nothing.
-fn slack(title: &str, message: &Message, link: Option<String>) -> Value {
+fn slack(title: &str, message: &Message, links: &[(&str, String)]) -> Value {
     let text = |text: &str| json!({ "type": "plain_text", "text": text, "emoji": false });
     let fields: Vec<_> =
         message.facts.iter().map(|(label, value)| text(&format!("{label}: {value}"))).collect();
-    let mut blocks = vec![json!({ "type": "section", "text": text(title), "fields": fields })];
-    blocks.extend(link.map(
-        |url| json!({ "type": "section", "text": { "type": "mrkdwn", "text": format!("<{url}|{OPEN_PORTAL}>") } }),
-    ));
+    let heading =
+        message.opening.as_ref().map_or_else(|| title.to_owned(), |opening| format!("{title}\n{opening}."));
+    let mut blocks = vec![json!({ "type": "section", "text": text(&heading), "fields": fields })];
+    blocks.extend(links.iter().map(|(label, url)| {
+        let link = format!("<{}|{label}>", url.replace('&', "&amp;"));
+        json!({ "type": "section", "text": { "type": "mrkdwn", "text": link } })
+    }));
     json!({ "text": title, "blocks": blocks, "unfurl_links": false })
 }
 
 /// Texts of users are only in a `TextRun`, which has no Markdown. A `TextBlock` and a `FactSet` have.
-fn teams(title: &str, message: &Message, link: Option<String>) -> Value {
+fn teams(title: &str, message: &Message, links: &[(&str, String)]) -> Value {
     let fact = |(label, value): &(&str, String)| {
         let label = json!({ "type": "TextRun", "text": format!("{label}: "), "weight": "Bolder" });
         json!({ "type": "RichTextBlock", "spacing": "Small", "inlines": [label, { "type": "TextRun", "text": value }] })
     };
     let mut body = vec![json!({ "type": "TextBlock", "text": title, "weight": "Bolder", "wrap": true })];
+    body.extend(message.opening.iter().map(
+        |opening| json!({ "type": "RichTextBlock", "inlines": [{ "type": "TextRun", "text": format!("{opening}.") }] }),
+    ));
     body.extend(message.facts.iter().map(fact));
-    let actions =
-        Vec::from_iter(link.map(|url| json!({ "type": "Action.OpenUrl", "title": OPEN_PORTAL, "url": url })));
+    let action =
+        |(label, url): &(&str, String)| json!({ "type": "Action.OpenUrl", "title": label, "url": url });
+    let actions = Vec::from_iter(links.iter().map(action));
     let card = json!({ "type": "AdaptiveCard", "version": "1.2", "body": body, "actions": actions });
     json!({
         "type": "message",

@@ -2,14 +2,20 @@
 //!
 //! Programs get messages in the order of the trail. People get requests for approval first, and a mailbox that fails
 //! delays only its own mail. The queue is in memory: a new leader reads it again from the replicated position.
+//!
+//! For people, the messages of one bulk action are merged into the first, which is held until the action has finished.
+//! It keeps the place of its first record, so the position passes none of them before the summary is delivered.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use strongroom_config::{Channel, ReceiverSettings, WebhookFormat};
 use strongroom_domain::audit::notify::GivenUp;
+use strongroom_domain::values::ids::RequestId;
 use tokio::time::Instant;
 
+use super::audience;
+use super::bulk::{Bulk, LISTED, QUIET};
 use super::message::Message;
 use super::output::{Blame, SendFailure};
 
@@ -22,7 +28,10 @@ const BUSY_TRIES_MAX: u32 = 35;
 const SLACK_PACE: Duration = Duration::from_secs(1);
 /// Teams allows the Flow bot 25 posts in 300 seconds. This pace leaves one for a test message.
 const TEAMS_PACE: Duration = Duration::from_secs(13);
-/// The trail is read ahead for people until the lines of the waiting messages have this size.
+/// Longest time that a message is held for a bulk action that does not pause. It is well below the lag that causes a
+/// warning.
+const HOLD_MAX: Duration = Duration::from_secs(120);
+/// The trail is read ahead for people until the lines and the names of the waiting messages have this size.
 const READ_AHEAD_MAX_BYTES: usize = 8 << 20;
 
 pub(super) struct Queue {
@@ -34,7 +43,9 @@ pub(super) struct Queue {
     /// What was given up, and is not committed yet.
     pub given_up: Option<GivenUp>,
     /// In the order of the trail.
-    unsent: VecDeque<Message>,
+    unsent: VecDeque<Waiting>,
+    /// When there was last nothing more to read. Only that shows a pause: unread records may continue a bulk action.
+    caught_up_at: Option<Instant>,
     /// By mailbox. The key `None` holds up the whole receiver.
     retries: BTreeMap<Option<String>, Retry>,
     /// The index of a rejected message, and the reason. Its notice goes next.
@@ -43,6 +54,13 @@ pub(super) struct Queue {
     quiet_until: Option<Instant>,
     /// How many attempts have succeeded.
     accepted: u64,
+}
+
+struct Waiting {
+    message: Message,
+    added_at: Instant,
+    /// When it last got more records or a longer list.
+    grown_at: Instant,
 }
 
 struct Retry {
@@ -69,6 +87,7 @@ impl Queue {
             last: 0,
             given_up: None,
             unsent: VecDeque::new(),
+            caught_up_at: None,
             retries: BTreeMap::new(),
             rejected: None,
             quiet_until: None,
@@ -84,14 +103,62 @@ impl Queue {
 
     /// Whether to read more of the trail.
     pub fn has_room(&self) -> bool {
-        let bytes = || self.unsent.iter().map(|message| message.line.len()).sum::<usize>();
+        let size = |message: &Message| message.line.len() + message.bulk.as_ref().map_or(0, Bulk::bytes);
+        let bytes = || self.messages().map(size).sum::<usize>();
         self.is_empty() || (self.is_for_people() && bytes() < READ_AHEAD_MAX_BYTES)
     }
 
     /// Adds the messages for the records up to `last`.
-    pub fn extend(&mut self, messages: Vec<Message>, last: u64) {
-        self.unsent.extend(messages);
+    pub fn extend(&mut self, messages: Vec<Message>, last: u64, now: Instant) {
+        let key = |message: &Message| {
+            Some((message.bulk.as_ref()?.key.clone(), message.mailbox.clone(), message.is_for_user))
+        };
+        // A rejected message is about to be given up, and must not take more records with it.
+        let rejected = self.rejected.as_ref().map(|(index, _)| *index);
+        let open = self.messages().enumerate().filter(|(index, _)| Some(*index) != rejected);
+        let mut newest =
+            BTreeMap::from_iter(open.filter_map(|(index, message)| Some((key(message)?, index))));
+        for mut message in messages {
+            if let Some(key) = key(&message) {
+                if let Some(first) = newest.get(&key).map(|index| &mut self.unsent[*index]) {
+                    let Some(separate) = first.message.absorb(message) else {
+                        first.grown_at = now;
+                        continue;
+                    };
+                    message = separate;
+                }
+                newest.insert(key, self.unsent.len());
+            }
+            self.unsent.push_back(Waiting { message, added_at: now, grown_at: now });
+        }
         self.last = last;
+    }
+
+    /// The requests whose lists of computers belong into waiting messages.
+    pub fn requests(&self) -> Vec<RequestId> {
+        self.messages()
+            .filter_map(|message| Some(message.list.filter(|_| self.is_for_people())?.request))
+            .collect()
+    }
+
+    /// Puts the current list of each request into its messages.
+    pub fn update_lists(&mut self, lists: &[(RequestId, String)], now: Instant) {
+        for Waiting { message, grown_at, .. } in &mut self.unsent {
+            let request = message.list.map(|list| list.request);
+            let Some((_, list)) = lists.iter().find(|(id, _)| Some(*id) == request) else { continue };
+            let fact = (LISTED, list.clone());
+            if !message.facts.contains(&fact) {
+                message.facts.retain(|(label, _)| *label != LISTED);
+                // After the description of the change.
+                message.facts.insert(1, fact);
+                *grown_at = now;
+            }
+        }
+    }
+
+    /// Notes that it has all the records from before `at`, or has no room for more.
+    pub fn catch_up(&mut self, at: Instant) {
+        self.caught_up_at = Some(at);
     }
 
     /// Counts messages that the receiver will never get.
@@ -106,7 +173,7 @@ impl Queue {
 
     /// The last record before the first that still has a message to send.
     pub fn done(&self) -> u64 {
-        self.unsent.front().map_or(self.last, |next| next.sequence - 1)
+        self.unsent.front().map_or(self.last, |next| next.message.sequence - 1)
     }
 
     /// Why a message waits for another attempt.
@@ -120,24 +187,29 @@ impl Queue {
             return None;
         }
         if let Some((index, _)) = self.rejected {
-            return Some(Attempt { index, messages: vec![self.notice(&self.unsent[index])] });
+            return Some(Attempt { index, messages: vec![self.notice(&self.unsent[index].message)] });
         }
         let retry_at = |mailbox: &Option<String>| self.retries.get(mailbox).map(|retry| retry.at);
         if retry_at(&None) > Some(now) {
             return None;
         }
-        let due =
-            self.unsent.iter().enumerate().filter(|(_, message)| retry_at(&message.mailbox) <= Some(now));
-        let is_request = |message: &Message| self.is_for_people() && message.page.is_some();
-        // First attempts go before retries, or many failing mailboxes would leave no time for the others.
-        let (index, _) = due.min_by_key(|(_, message)| (!is_request(message), retry_at(&message.mailbox)))?;
+        let is_due =
+            |waiting: &Waiting| retry_at(&waiting.message.mailbox) <= Some(now) && !self.holds(waiting, now);
+        let due = self.unsent.iter().enumerate().filter(|(_, waiting)| is_due(waiting));
+        // First attempts go before retries, or many failing mailboxes would leave no time for the others. A reveal of
+        // many keys mails thousands of users, so those mails go after the others.
+        let (index, _) = due.min_by_key(|(_, Waiting { message, .. })| {
+            let is_request = self.is_for_people() && message.is_request;
+            (!is_request, retry_at(&message.mailbox), message.is_for_user && message.bulk.is_some())
+        })?;
         let count = if matches!(self.settings.channel, Channel::Syslog(_)) {
             // A slow receiver gets fewer at once after each failure, or it would never take them in time.
             self.unsent.len().checked_shr(self.failures(&None)).unwrap_or(0).max(1)
         } else {
             1
         };
-        Some(Attempt { index, messages: self.unsent.range(index..index + count).cloned().collect() })
+        let messages = self.unsent.range(index..index + count).map(|waiting| waiting.message.summarised());
+        Some(Attempt { index, messages: messages.collect() })
     }
 
     /// Takes the result of `attempt`, which ended at `now`. Returns the reason if a message was given up.
@@ -147,7 +219,8 @@ impl Queue {
         result: Result<(), SendFailure>,
         now: Instant,
     ) -> Option<String> {
-        let (mailbox, is_for_user) = (self.unsent[index].mailbox.clone(), self.unsent[index].is_for_user);
+        let first = &self.unsent[index].message;
+        let (mailbox, is_for_user, records) = (first.mailbox.clone(), first.is_for_user, first.records());
         let rejected = self.rejected.take().map(|(_, why)| why);
         let retry_after = result.as_ref().err().map_or(Duration::ZERO, |failure| failure.retry_after);
         self.quiet_until = Some(now + self.pace().max(retry_after));
@@ -187,14 +260,27 @@ impl Queue {
                 }
             },
         };
-        let lost = lost.map(|why| format!("audit record {}: {why}", self.unsent[index].sequence));
+        let lost = lost.map(|why| format!("{records}: {why}"));
         self.unsent.drain(index..index + messages.len());
         self.retries.remove(&None);
         // The other mails of a busy mailbox have waited too, and do not start counting again.
-        if self.retries.contains_key(&mailbox) && !self.unsent.iter().any(|other| other.mailbox == mailbox) {
+        if self.retries.contains_key(&mailbox) && !self.messages().any(|other| other.mailbox == mailbox) {
             self.retries.remove(&mailbox);
         }
         lost.inspect(|why| self.give_up(GivenUp { count: 1, why: why.clone() }))
+    }
+
+    fn messages(&self) -> impl Iterator<Item = &Message> {
+        self.unsent.iter().map(|waiting| &waiting.message)
+    }
+
+    /// Whether a message must still wait for the rest of its bulk action.
+    fn holds(&self, Waiting { message, added_at, grown_at }: &Waiting, now: Instant) -> bool {
+        let may_grow = message.bulk.is_some() || message.list.is_some_and(|list| list.is_growing);
+        may_grow
+            && self.is_for_people()
+            && self.caught_up_at < Some(*grown_at + QUIET)
+            && now < *added_at + HOLD_MAX
     }
 
     fn postpone(&mut self, mailbox: Option<String>, why: String, now: Instant) {
@@ -228,8 +314,7 @@ impl Queue {
     }
 
     fn is_for_people(&self) -> bool {
-        matches!(self.settings.channel, Channel::Smtp(_) | Channel::Smtps(_))
-            || matches!(self.settings.format, Some(WebhookFormat::Slack | WebhookFormat::Teams))
+        audience::is_for_people(&self.settings)
     }
 }
 

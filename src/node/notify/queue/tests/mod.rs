@@ -1,5 +1,7 @@
 //! The order and the pace of messages, with simulated time.
 
+mod bulk;
+
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,12 +19,21 @@ struct Run {
     attempts: Vec<Duration>,
     /// The time and the record of every delivered message, except notices.
     delivered: Vec<(Duration, u64)>,
+    /// Every message that was attempted.
+    sent: Vec<Message>,
 }
 
 impl Run {
     fn new(settings: ReceiverSettings) -> Self {
         let (queue, began) = (Queue::new(settings), Instant::now());
-        Self { queue, began, elapsed: Duration::ZERO, attempts: Vec::new(), delivered: Vec::new() }
+        Self {
+            queue,
+            began,
+            elapsed: Duration::ZERO,
+            attempts: Vec::new(),
+            delivered: Vec::new(),
+            sent: Vec::new(),
+        }
     }
 
     fn mail(to: &[&str]) -> Self {
@@ -42,7 +53,7 @@ impl Run {
     fn add(&mut self, messages: impl IntoIterator<Item = Message>) {
         for message in messages {
             let sequence = self.queue.last + 1;
-            self.queue.extend(vec![Message { sequence, ..message }], sequence);
+            self.queue.extend(vec![Message { sequence, ..message }], sequence, self.began + self.elapsed);
         }
     }
 
@@ -51,7 +62,9 @@ impl Run {
         let end = self.elapsed + time;
         while self.elapsed < end {
             let now = self.began + self.elapsed;
+            self.queue.catch_up(now);
             while let Some(attempt) = self.queue.next(now) {
+                self.sent.extend(attempt.messages.iter().cloned());
                 let result = answer(&attempt.messages[0]);
                 self.attempts.push(self.elapsed);
                 let taken =
@@ -77,7 +90,7 @@ fn events(count: usize) -> Vec<Message> {
 }
 
 fn request(mailbox: Option<&str>) -> Message {
-    Message { page: Some("/approvals"), ..Message::test(mailbox.map(str::to_owned)) }
+    Message { is_request: true, ..Message::test(mailbox.map(str::to_owned)) }
 }
 
 fn to_user(address: &str) -> Message {
