@@ -53,7 +53,7 @@ test("a missing and a full mailbox hold up no other mail", async () => {
   mail.refusals[address(LEAVER)] = "550 5.4.1 Recipient address rejected: Access denied";
   mail.refusals[address(FULL)] = "452 4.2.2 Mailbox full";
   for (const n of [LEAVER, FULL]) await reveal(n);
-  await eventually(async () => assert.match(await warnings(), /a mail to a user has failed with 452/));
+  await eventually(async () => assert.match(await warnings(), /a mail to a user has failed with the SMTP status 452/));
   mail.taken = [];
   for (const n of [OTHER, GUARDED]) await reveal(n);
   await arrived(APPROVERS);
@@ -79,7 +79,7 @@ test("a refused password is tried once, until the file changes or somebody tests
   const refuse = async (/** @type {string} */ password) => {
     Object.assign(mail, { password, signIns: [], taken: [] });
     await reveal(FULL);
-    await eventually(async () => assert.match(await warnings(), /the server refused the password/));
+    await eventually(async () => assert.match(await warnings(), /the mail server refused the password/));
   };
   await refuse("new");
   // The chat is the clock: these take three seconds, in which two retries would be due.

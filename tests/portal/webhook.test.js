@@ -39,13 +39,13 @@ test("a new receiver gets no history, and a test message", async () => {
 test("a receiver that rejects everything loses nothing, and one rejected message blocks no other", async () => {
   hook.answer = () => 400;
   await reveal("waits");
-  await warned(/cannot deliver to the receiver hook: it answered 400/);
+  await warned(/cannot deliver to the receiver hook: the webhook returned HTTP status 400/);
   hook.answer = (body) => (body.includes("poison") ? 400 : 204);
   await reveal("poison");
   await reveal("after");
   await arrived("waits");
   await arrived("after");
-  await warned(/has missed messages, 1 in all/);
+  await warned(/has missed 1 message that could not be delivered/);
   assert.ok(!JSON.stringify(hook.taken).includes(key(1).secret), BROKEN);
 });
 
@@ -68,5 +68,5 @@ test("an export follows the trail through a rotation and an outage, and a node w
   await reveal("rotated");
   await eventually(() => assert.match(fs.readFileSync(file, "utf8"), /"rotated".*\n/));
   await cluster.cli("auditor", "audit", "verify", old, file);
-  await warned(/node 1 lacks the receiver hook/);
+  await warned(/node 1 has no \[notify\.hook\] section/);
 });

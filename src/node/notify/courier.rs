@@ -102,7 +102,10 @@ impl Courier {
             return Ok(Ok(()));
         }
         if self.node.feature_level()? < FeatureLevel::VERSION_0_2 {
-            return Ok(Err(format!("notifications need feature level {}", FeatureLevel::VERSION_0_2)));
+            return Ok(Err(format!(
+                "notifications need feature level {}, so finish upgrading all nodes",
+                FeatureLevel::VERSION_0_2
+            )));
         }
         let (name, began) = (self.receiver.name.clone(), Instant::now());
         let read = self.node.read_briefly(move |node| {
@@ -162,7 +165,11 @@ impl Courier {
         while let Some(attempt) = self.queue.next(Instant::now()) {
             let result = output.send(&attempt.messages).await;
             if let Some(why) = self.queue.settle(attempt, result, Instant::now()) {
-                tracing::error!(receiver = self.receiver.name, why, "a notification was given up");
+                tracing::error!(
+                    receiver = self.receiver.name,
+                    why,
+                    "a notification could not be delivered and was dropped"
+                );
             }
             if began.elapsed() >= COMMIT_EVERY || !self.leads() {
                 break;
@@ -208,7 +215,7 @@ impl Courier {
         match &fault {
             _ if *known == fault => {}
             Some(why) => tracing::warn!(receiver, why, "cannot deliver notifications"),
-            None => tracing::info!(receiver, "the fault of a receiver has ended"),
+            None => tracing::info!(receiver, "notifications can be delivered again"),
         }
         *known = fault;
     }
@@ -230,7 +237,10 @@ impl Batch {
         let policy = lookup::policy(rows)?;
         // Otherwise a misspelt or renamed group would silence the receiver.
         if let Some(group) = settings.groups.iter().find(|group| !policy.groups.contains_key(*group)) {
-            return Ok(Err(format!("the policy has no group {group}")));
+            return Ok(Err(format!(
+                "its `groups` setting names the group {group}, which is not in the policy; correct the setting or \
+                 create the group"
+            )));
         }
         let (mut batch, mut bytes) = (Self { last: after, unsent: Vec::new(), given_up: None }, 0);
         for record in AuditRecord::after(rows, after, lookup::AUDIT_PAGE_MAX)? {

@@ -68,12 +68,17 @@ impl Mail {
         };
         let (mut credentials, mut secret_hash) = (None, None);
         if let Some(secret) = read_secret(settings.secret_file.as_deref()).map_err(|error| chain(&error))? {
-            let (user, password) = secret.split_once(':').ok_or("secret_file: USER:PASSWORD")?;
+            let (user, password) = secret
+                .split_once(':')
+                .ok_or("secret_file must contain the mail account in the form USER:PASSWORD")?;
             credentials = Some(Credentials::new(user.to_owned(), password.to_owned()));
             secret_hash = Some(digest(&SHA256, secret.as_bytes()).as_ref().to_vec());
         }
-        let from =
-            settings.from.as_deref().and_then(|from| from.parse().ok()).ok_or("from: a mail address")?;
+        let from = settings
+            .from
+            .as_deref()
+            .and_then(|from| from.parse().ok())
+            .ok_or("from must be a mail address, such as keys@corp.example")?;
         Ok(Self {
             server: (host.clone(), *port),
             encryption,
@@ -97,10 +102,12 @@ impl Mail {
             }
             // Every role reads faults in the status, and must not learn whose key was shown.
             tracing::warn!(why, "a mail to a user has failed");
-            let answer = if code == 0 { String::new() } else { format!(" with {code}") };
+            let answer = if code == 0 { String::new() } else { format!(" with the SMTP status {code}") };
             SendFailure::new(
                 blame,
-                &format!("a mail to a user has failed{answer}: see the log of the leader"),
+                &format!(
+                    "a mail to a user has failed{answer}; the leader's log has the address and the error"
+                ),
             )
         };
         let mail =
@@ -115,8 +122,9 @@ impl Mail {
             return Err(failure(blame(code, &why), code, &why));
         };
         let why = format!(
-            "the server refused the password, so this node tries it only once an hour; correct secret_file, or \
-             repair the account and run `strongroom notify test` at this node: {why}"
+            "the mail server refused the password. To avoid locking the account, this node retries only once an hour. \
+             Correct secret_file, or unlock the account and run `strongroom notify test` against this node. The server \
+             said: {why}"
         );
         let failure = SendFailure::new(Blame::Receiver, &why);
         *lock(&self.refused) = Some(RefusedPassword { secret_hash, at: Instant::now(), why });
@@ -166,7 +174,11 @@ pub(super) fn blame(code: u16, answer: &str) -> Blame {
 }
 
 pub(super) fn compose(from: &Address, sender: &Sender, message: &Message) -> Result<lettre::Message, String> {
-    let to: Address = message.mailbox.as_deref().and_then(|to| to.parse().ok()).ok_or("it is no address")?;
+    let to: Address = message
+        .mailbox
+        .as_deref()
+        .and_then(|to| to.parse().ok())
+        .ok_or("this is not a valid mail address")?;
     // So that nobody's out-of-office reply comes back (RFC 3834).
     let automatic =
         HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
@@ -198,8 +210,8 @@ fn text(sender: &Sender, message: &Message) -> String {
     paragraphs.extend(sender.links(message).into_iter().map(|(label, url)| format!("{label}:\n{url}")));
     if message.is_for_user {
         let contact = sender.help_contact.as_ref().map(|contact| format!(": {contact}")).unwrap_or_default();
-        paragraphs.push("If you asked for the key, there is nothing to do.".to_owned());
-        paragraphs.push(format!("If you did not, tell your help desk now{contact}."));
+        paragraphs.push("If you asked for this, you do not need to do anything.".to_owned());
+        paragraphs.push(format!("If you did not, contact your help desk immediately{contact}."));
     }
     format!("{}\n\n-- \nStrongroom, cluster {}\n", paragraphs.join("\n\n"), sender.cluster)
 }

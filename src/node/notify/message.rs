@@ -260,16 +260,19 @@ fn headline(event: &str, is_denied: bool, details: &Value) -> String {
 fn advice(event: &Event) -> Option<(&'static str, String)> {
     let Event::Added(AddedEvent::UnusualRecovery { cause, group, .. }) = event else { return None };
     let cause = match cause {
-        RecoveryCause::AfterChange => "its agent changed it in the week before",
-        RecoveryCause::TwiceInAWeek => "it is the second recovery in a week",
+        RecoveryCause::AfterChange => {
+            "the agent changed the drive's encryption settings in the week before the recovery"
+        }
+        RecoveryCause::TwiceInAWeek => "this is the computer's second recovery within a week",
     };
     let whom = group
         .as_ref()
-        .map_or("its group, or for all computers".to_owned(), |name| format!("the group {name}"));
+        .map_or("this computer's group or for all computers".to_owned(), |name| format!("the group {name}"));
     Some((
         cause,
         format!(
-            "if the agent may be at fault, set may_change to nothing for {whom}, in the compliance policy"
+            "if you suspect the agent, stop it from making changes: in the compliance policy, set may_change to nothing \
+             for {whom}"
         ),
     ))
 }
@@ -281,7 +284,10 @@ fn control_facts(event: &Event) -> Vec<(&'static str, String)> {
         AddedEvent::RequestMade { request, what, asked_by, .. } => vec![
             ("Change", what.clone()),
             ("Asked by", person(asked_by)),
-            ("Next step", format!("look at it in the portal, or run: strongroom approval show {request}")),
+            (
+                "Next step",
+                format!("review the request in the portal, or run: strongroom approval show {request}"),
+            ),
         ],
         AddedEvent::RequestDecided { what, asked_by, machines, .. } => {
             let mut facts = vec![("Change", what.clone()), ("Asked by", person(asked_by))];
@@ -289,7 +295,10 @@ fn control_facts(event: &Event) -> Vec<(&'static str, String)> {
             facts
         }
         AddedEvent::ControlSwitched { is_on: false } => {
-            vec![("Next step", "if that was not agreed, run: strongroom approval require on".to_owned())]
+            vec![(
+                "Next step",
+                "if this was not planned, switch it on again with: strongroom approval require on".to_owned(),
+            )]
         }
         AddedEvent::UsersImported { machines, .. } => vec![("Computers", machines.len().to_string())],
         AddedEvent::BlockLifted { name } => vec![("Person", name.clone())],
@@ -325,7 +334,8 @@ fn shown_facts(record: &AuditRecord, facts: &Facts<'_>, details: &Value) -> Vec<
     // A decision without a quorum has its details one level further down.
     let details = ["reveal", "ask"].into_iter().find_map(|inner| details.get(inner)).unwrap_or(details);
     let actor = facts.actor.unwrap_or(&record.by);
-    let late = "decided without a quorum, and recorded later";
+    let late =
+        "this happened during a cluster outage (no quorum) and was added to the audit trail afterwards";
     let (cause, next_step) = advice(&record.event).unzip();
     let all = [
         ("Computer", facts.machine.map(ToString::to_string)),

@@ -145,7 +145,8 @@ impl Notifier {
     pub fn faults(&self, node: &Node) -> Result<Vec<String>, NodeError> {
         let missing = ReceiverRecord::all(&node.view()?)?.into_iter().filter(|known| !self.has(&known.name));
         let missing = missing.map(|ReceiverRecord { name, .. }| {
-            format!("lacks the receiver {name}, which gets nothing while this node leads")
+            format!("has no [notify.{name}] section in its settings, so the receiver {name} gets no notifications while this \
+                 node is the leader")
         });
         let failing = self.receivers.iter().filter_map(|(name, receiver)| {
             lock(&receiver.fault).as_ref().map(|why| format!("cannot deliver to the receiver {name}: {why}"))

@@ -92,12 +92,20 @@ impl Output {
                 (Self::Syslog(syslog), _) => Ok(syslog.send(messages).await?),
                 (Self::Mail(mail), [message]) => mail.send(message).await,
                 (Self::Webhook(webhook), [message]) => webhook.send(message).await,
-                _ => Err(SendFailure::new(Blame::Receiver, "it takes one message at a time")),
+                _ => Err(SendFailure::new(
+                    Blame::Receiver,
+                    "this kind of receiver accepts only one message at a time",
+                )),
             }
         });
         // A mail server may hang on one address, such as while it looks that up elsewhere.
         let blame = if matches!(self, Self::Mail(_)) { Blame::Busy } else { Blame::Receiver };
-        let late = |_| SendFailure::new(blame, &format!("no answer within {} s", SEND_TIMEOUT.as_secs()));
+        let late = |_| {
+            SendFailure::new(
+                blame,
+                &format!("no answer from the server within {} seconds", SEND_TIMEOUT.as_secs()),
+            )
+        };
         timeout(SEND_TIMEOUT, sending).await.map_err(late)?
     }
 }

@@ -46,7 +46,7 @@ impl Syslog {
         stream.flush().await?;
         if let Ok(early) = timeout(SETTLE, closed(&mut stream)).await {
             return early
-                .and(Err(io::Error::other("it closed the connection early; it may refuse the certificate")));
+                .and(Err(io::Error::other("the syslog server closed the connection early; check that it accepts the client certificate in `cert`")));
         }
         stream.shutdown().await?;
         closed(&mut stream).await
@@ -57,7 +57,9 @@ impl Syslog {
 async fn closed(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
     match stream.read(&mut [0]).await {
         Ok(0) => Ok(()),
-        Ok(_) => Err(io::Error::other("it has answered, so it is no syslog server")),
+        Ok(_) => Err(io::Error::other(
+            "the server sent a reply, which syslog servers never do; check the host and port in `url`",
+        )),
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
         Err(error) => Err(error),
     }

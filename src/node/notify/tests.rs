@@ -93,7 +93,7 @@ fn the_message_about_an_unusual_recovery_names_the_next_step() {
             && strongroom_domain::audit::notify::is_event("unusual-recovery")
     );
     let text = webhook::body(WebhookFormat::Slack, &sender(), &message);
-    for part in ["PC-7", "its agent changed it", "set may_change to nothing for the group pilot"] {
+    for part in ["PC-7", "the agent changed the drive", "set may_change to nothing for the group pilot"] {
         assert!(text.contains(part), "{text}");
     }
 }
@@ -258,11 +258,14 @@ fn records_that_expire_unsent_and_an_unknown_group_cause_warnings() {
     let warnings =
         |replica: &TestReplica, at| Backlog::read_all(&replica.state, at).unwrap()[0].warnings(at).join("\n");
     assert_eq!(warnings(&replica, day(1)), "");
-    assert_eq!(warnings(&replica, day(2)), "the receiver siem is 1440 minutes behind: 2 audit records wait");
+    assert_eq!(
+        warnings(&replica, day(2)),
+        "the receiver siem is 1440 minutes behind: 2 audit records have not been sent yet"
+    );
     let misspelt = ReceiverSettings { groups: vec!["bord".to_owned()], ..wanting("*") };
     assert_eq!(
         Batch::read(&replica.state, &misspelt, began).unwrap().unwrap_err(),
-        "the policy has no group bord"
+        "its `groups` setting names the group bord, which is not in the policy; correct the setting or create the group"
     );
 
     let expired = replica.expire_on(100);
@@ -273,7 +276,7 @@ fn records_that_expire_unsent_and_an_unknown_group_cause_warnings() {
         Role::Node,
         Action::Notify(NotifyAction::Advance { receiver: "siem".to_owned(), to: last, given_up }),
     );
-    assert!(warnings(&replica, day(100)).contains("has missed messages, 1 in all"));
+    assert!(warnings(&replica, day(100)).contains("has missed 1 message that"));
     assert!(!warnings(&replica, day(102)).contains("missed"));
     assert_eq!(Batch::read(&replica.state, &wanting("*"), last).unwrap().unwrap().unsent.len(), 2);
 }

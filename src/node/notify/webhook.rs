@@ -42,11 +42,14 @@ impl Webhook {
     pub fn open(settings: &ReceiverSettings, tls: TlsConnector, sender: Sender) -> Result<Self, String> {
         let read = |file: Option<&Path>| read_secret(file).map_err(|error| chain(&error));
         let url = read(settings.url_file.as_deref())?.or_else(|| settings.url.clone().map(Zeroizing::new));
-        let url =
-            url.filter(|url| provider_url(url).is_ok()).ok_or("url_file: one URL that begins with https")?;
+        let url = url
+            .filter(|url| provider_url(url).is_ok())
+            .ok_or("url_file must contain a single URL that begins with https")?;
         let secrets = read(settings.secret_file.as_deref())?.unwrap_or_default();
         let keys: Option<Vec<_>> = secrets.split_whitespace().map(signing_key).collect();
-        let keys = keys.ok_or("secret_file: whsec_ and 24 to 64 bytes in Base64, one secret a line")?;
+        let keys = keys.ok_or(
+            "each line of secret_file must be a signing secret: whsec_ followed by 24 to 64 bytes in Base64",
+        )?;
         let proxy = OutboundProxy::load(settings.proxy.as_deref(), settings.proxy_secret_file.as_deref());
         let proxy = proxy.map_err(|error| error.to_string())?;
         Ok(Self { url, format: settings.format.unwrap_or(WebhookFormat::Json), keys, proxy, tls, sender })
@@ -73,7 +76,10 @@ impl Webhook {
         let retry_after = header.and_then(|text| retry_after(text, SystemTime::now())).unwrap_or_default();
         let is_rejected = REJECTIONS.contains(&status) && retry_after.is_zero();
         let blame = if is_rejected { Blame::Message } else { Blame::Receiver };
-        Err(SendFailure { retry_after, ..SendFailure::new(blame, &format!("it answered {status}")) })
+        Err(SendFailure {
+            retry_after,
+            ..SendFailure::new(blame, &format!("the webhook returned HTTP status {status}"))
+        })
     }
 
     /// A failed lookup names the host, which at some services is the secret part of the URL.
