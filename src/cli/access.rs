@@ -21,47 +21,49 @@ const WARNING_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AccessCommand {
-    /// Approve an invitation that needs a second officer.
+    /// Approve an invitation that needs the approval of a second officer.
     Approve {
-        /// The id of the invitation.
+        /// The ID of the invitation.
         #[arg(value_name = "ID")]
         id: Uuid,
         #[command(flatten)]
         how: AsNode,
     },
-    /// Invite a person or a service: print a token for one `login`.
+    /// Invite a person or a service, and print a one-time token for `strongroom login`.
     Invite {
-        /// The account name, as the audit trail will have it; DOMAIN\NAME for self-service.
+        /// The account name, which the audit trail will show. For the role self-service, use DOMAIN\NAME.
         #[arg(value_name = "NAME", value_parser = Identity::typed_name)]
         name: String,
-        /// helpdesk, helpdesk-advanced, auditor, officer, operator, importer or self-service. May be repeated.
+        /// The role: helpdesk, helpdesk-advanced, auditor, officer (security administrator), operator
+        /// (cluster administrator), importer or self-service. May be repeated.
         #[arg(long = "role", value_name = "ROLE", required = true, num_args = 1.., value_delimiter = ',')]
         roles: Vec<Role>,
-        /// Limit a help desk to the computers in this group of the policy. May be repeated.
+        /// Limit a help desk role to the computers in this policy group. May be repeated.
         #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
         groups: Vec<String>,
         #[command(flatten)]
         how: InviteArgs,
     },
-    /// List the profiles, and the invitations that are open.
+    /// List who has a profile (credentials for the command line), and the open invitations.
     List,
-    /// Revoke all profiles of a person, and the invitations for or by that person.
+    /// Revoke all profiles of a person, and all invitations that they have received or sent.
     Revoke {
-        /// The name in `access list`.
+        /// The account name, as `access list` shows it.
         #[arg(value_name = "NAME", value_parser = Identity::typed_name)]
         name: String,
     },
-    /// Lift the block on a person who was refused too often within an hour.
+    /// Unblock a person who was blocked after too many denied requests within an hour.
     Unblock {
-        /// The account name, as the audit trail has it.
+        /// The account name, as the audit trail shows it.
         #[arg(value_name = "NAME", value_parser = Identity::typed_name)]
         name: String,
         #[command(flatten)]
         how: AsNode,
     },
-    /// Withdraw an invitation of a person or of nodes.
+    /// Cancel an invitation for a person or for new nodes.
+    #[command(visible_alias = "deny")]
     Withdraw {
-        /// The id of the invitation.
+        /// The ID of the invitation.
         #[arg(value_name = "ID")]
         id: Uuid,
     },
@@ -70,10 +72,10 @@ pub(super) enum AccessCommand {
 /// Flags of every invitation.
 #[derive(Debug, Args)]
 pub(super) struct InviteArgs {
-    /// Hours until the token expires.
+    /// The number of hours until the token expires.
     #[arg(long, value_name = "N", default_value_t = 24)]
     hours: u32,
-    /// Ask as root on a node, without a profile.
+    /// Use the credentials of the node on this host instead of a profile. This requires root.
     #[arg(long, value_name = "CONFIG", num_args = 0..=1, default_missing_value = INSTALLED_CONFIG, hide = cfg!(windows))]
     as_node: Option<PathBuf>,
 }

@@ -8,7 +8,8 @@ use strongroom_protocol::proto::Consistency;
 /// The state that answers a read.
 #[derive(Debug, Args)]
 pub(super) struct ConsistencyArgs {
-    /// Answer from the nearest replica as it is, or with everything acknowledged so far.
+    /// With `local`, the nearest node answers from its own data, which may be slightly behind. With `quorum`,
+    /// the answer includes every change that the cluster has acknowledged.
     #[arg(long, value_parser = consistency(), default_value = "local")]
     pub(super) consistency: Consistency,
 }
@@ -23,7 +24,8 @@ fn consistency() -> impl TypedValueParser<Value = Consistency> {
 pub(super) struct ReadArgs {
     #[command(flatten)]
     state: ConsistencyArgs,
-    /// Wait until the answering node has applied this log index, which receipts and other results name.
+    /// Wait until the answering node has applied this log index. Receipts and other results contain such an
+    /// index.
     #[arg(long, value_name = "INDEX", default_value_t = 0)]
     pub(super) min_index: u64,
 }
@@ -40,7 +42,7 @@ pub(super) fn time(text: &str) -> Result<Timestamp, Invalid> {
     let day = text.len() == "2030-01-31".len();
     let parsed: Result<Timestamp, _> = if day { format!("{text}T00:00:00Z").parse() } else { text.parse() };
     parsed.map_err(|_| {
-        Invalid::new("time", "RFC 3339, such as 2030-01-31T12:00:00Z, or a day, such as 2030-01-31")
+        Invalid::new("time", "a date such as 2030-01-31, or a time such as 2030-01-31T12:00:00Z")
     })
 }
 

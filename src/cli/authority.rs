@@ -16,20 +16,21 @@ const NAMED_MAX: usize = 20;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuthorityCommand {
-    /// Give an existing cluster its own CA, and print the CA's certificate.
+    /// Give an existing cluster a built-in CA, and print that CA's certificate.
     #[command(hide = cfg!(windows))]
     Adopt {
         /// The configuration file of the node
         #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
         config: PathBuf,
     },
-    /// Change the cluster's own CA, together with the data key; nobody is locked out
+    /// Rotate the cluster's built-in CA together with the data encryption key. Clients keep their access.
     Rotate {
-        /// Also replace the roots: clients then trust no restore of an earlier backup, and no earlier drill
+        /// Also replace the root certificates. Clients will then not trust a cluster that is restored from an
+        /// earlier backup, including earlier restore tests.
         #[arg(long)]
         roots: bool,
     },
-    /// Show the cluster's own CA, and the devices and people that lack it
+    /// Show the cluster's built-in CA, and which devices and people do not have it yet.
     Status,
 }
 

@@ -11,11 +11,11 @@ use super::{Exit, Failure, Global, Printer, input};
 
 #[derive(Debug, Args)]
 pub(super) struct CustodyCommand {
-    /// The id of the key.
+    /// The ID of the key.
     #[arg(value_name = "KEY_ID")]
     key_id: KeyId,
-    /// Also check that the key is the secret in this file, or on standard input if it is `-`. The secret is
-    /// sent only to the node that answers.
+    /// Also check that the escrowed key matches the one in this file. Use - for standard input. The file's
+    /// content is sent only to the node that answers.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
 }

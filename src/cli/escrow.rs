@@ -12,22 +12,26 @@ use super::{Failure, Global, OutputFormat, Printer, input, receipt};
 
 #[derive(Debug, Args)]
 pub(super) struct EscrowCommand {
-    /// The computer of the key.
+    /// The computer that the key belongs to.
     #[arg(long, value_name = "ID", value_parser = MachineId::called)]
     machine: MachineId,
-    /// The drive that the key unlocks: C:, /dev/nvme0n1p2, …
+    /// The drive that the key unlocks, such as C: or /dev/nvme0n1p2.
     #[arg(long, value_name = "ID")]
     volume: VolumeId,
-    /// bitlocker-password, bitlocker-package, tpm-owner, luks-recovery, filevault-recovery or generic.
+    /// The type of the key: bitlocker-password, bitlocker-package, tpm-owner, luks-recovery,
+    /// filevault-recovery or generic.
     #[arg(long)]
     kind: SecretKind,
-    /// The key's id: for BitLocker, the GUID of the protector. By default the cluster chooses one.
+    /// The key ID. For BitLocker, give the GUID of the key protector. By default, the cluster generates an
+    /// ID.
     #[arg(long, value_name = "UUID")]
     key_id: Option<KeyId>,
-    /// A user of the computer. If the name is invalid, the key is escrowed without it.
+    /// A user of the computer. A name without a domain means a local user. If the name is invalid, the key is
+    /// escrowed without a user.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<String>,
-    /// The computer is about to use the key: keep it beside the current one until `rotation confirm`.
+    /// Escrow a key that is not on the drive yet. The previous key stays current until you run `rotation
+    /// confirm`.
     #[arg(long)]
     pending: bool,
     /// Read the secret from this file instead of standard input.

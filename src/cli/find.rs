@@ -6,12 +6,13 @@ use clap::{ArgGroup, Args};
 use strongroom_domain::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
 use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::Term;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName, VolumeId};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, VolumeId};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::latest as proto;
 
 use super::args::ReadArgs;
 use super::output::{WIDTH, facts, freshness, table};
+use super::user::UserArgument;
 use super::{Failure, Global, Printer};
 
 /// Most keys of one response.
@@ -27,21 +28,22 @@ pub(super) const INCOMPLETE: &str =
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("filter").required(true).multiple(true).args(["key_id", "machine", "user", "text"]))]
 pub(super) struct FindCommand {
-    /// The first digits of a key id, at least 8.
+    /// Find keys by the start of their key ID. Give at least 8 digits.
     #[arg(long, value_name = "PREFIX")]
     key_id: Option<KeyIdPrefix>,
-    /// The computer of the keys.
+    /// Find the keys of this computer.
     #[arg(long, value_name = "ID", value_parser = MachineId::called)]
     machine: Option<MachineId>,
-    /// A user of the computer. A local user, as on Linux or a Mac, is `'.\NAME'`.
-    #[arg(long, value_name = r"DOMAIN\NAME")]
-    user: Option<UserName>,
-    /// Whatever a caller says: a key id, or a part of a computer's name, its serial number or its user.
+    /// Find the keys of this user: 'DOMAIN\NAME', NAME@DOMAIN, or '.\NAME' for a local user. You can leave
+    /// out the domain if only one user has the name.
+    #[arg(long, value_name = "USER")]
+    user: Option<UserArgument>,
+    /// The text to search for: a key ID, or part of a computer name, serial number or user name.
     #[arg(value_name = "TEXT", value_parser = word, conflicts_with_all = ["key_id", "machine", "user"])]
     text: Vec<String>,
     #[command(flatten)]
     read: ReadArgs,
-    /// Show at most this many keys; for a TEXT, this many computers.
+    /// The maximum number of keys to show. In a search for TEXT, the maximum number of computers.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=LIMIT_MAX))]
     limit: u32,
 }
@@ -60,7 +62,17 @@ impl FindCommand {
             return printer.result(&found, || text_of_search(&found));
         }
         let by_id = self.key_id.is_some();
-        let found = global.client()?.find_with_losses(&self.request()).await?;
+        let client = global.client()?;
+        let user = UserArgument::resolve(self.user, &client, printer).await?;
+        let request = proto::FindRequest {
+            key_id_prefix: self.key_id.map(|prefix| prefix.digits().to_owned()).unwrap_or_default(),
+            machine: self.machine.map(String::from).unwrap_or_default(),
+            user: user.map(String::from).unwrap_or_default(),
+            consistency: self.read.consistency(),
+            min_index: self.read.min_index,
+            limit: self.limit,
+        };
+        let found = client.find_with_losses(&request).await?;
         printer.result(&found, || {
             let text = text_of(&found);
             if by_id && found.keys.is_empty() && !found.incomplete {
@@ -69,17 +81,6 @@ impl FindCommand {
                 text
             }
         })
-    }
-
-    fn request(self) -> proto::FindRequest {
-        proto::FindRequest {
-            key_id_prefix: self.key_id.map(|prefix| prefix.digits().to_owned()).unwrap_or_default(),
-            machine: self.machine.map(String::from).unwrap_or_default(),
-            user: self.user.map(String::from).unwrap_or_default(),
-            consistency: self.read.consistency(),
-            min_index: self.read.min_index,
-            limit: self.limit,
-        }
     }
 }
 

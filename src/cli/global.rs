@@ -24,7 +24,7 @@ const TIMEOUT_MAX_SECONDS: u64 = 3_600;
 #[derive(Debug, Args)]
 #[command(next_help_heading = HEADING)]
 pub(super) struct Global {
-    /// Addresses of the nodes' APIs, separated by commas. A profile of `login` knows them.
+    /// The addresses of the nodes, separated by commas. You do not need this option after `strongroom login`.
     #[arg(
         long,
         global = true,
@@ -35,7 +35,7 @@ pub(super) struct Global {
     pub(super) endpoints: Vec<Endpoints>,
     #[arg(
         long, global = true, env = "STRONGROOM_PROFILE", hide_env_values = true, value_name = "DIR",
-        help = format!("Directory with your credentials [default: {}]", system::DEFAULT_PROFILE),
+        help = format!("The directory with your credentials, which `strongroom login` creates [default: {}]", system::DEFAULT_PROFILE),
     )]
     pub(super) profile: Option<PathBuf>,
     /// Output format of results and errors.
@@ -49,13 +49,13 @@ pub(super) struct Global {
         value_name = "FORMAT"
     )]
     pub(super) output: OutputFormat,
-    /// Longest time to wait for an answer, in seconds.
+    /// How many seconds to wait for an answer.
     #[arg(
         long, global = true, default_value_t = 10, value_name = "SECONDS",
         value_parser = clap::value_parser!(u64).range(1..=TIMEOUT_MAX_SECONDS),
     )]
     pub(super) timeout: u64,
-    /// Your site or zone: its nodes are preferred.
+    /// Prefer the nodes in this site or availability zone.
     #[arg(long, global = true, env = "STRONGROOM_ZONE", hide_env_values = true, value_name = "ZONE")]
     pub(super) zone: Option<String>,
     /// The first client of a profile that the cluster has issued, with its credentials.
@@ -78,7 +78,8 @@ impl fmt::Debug for IssuedClient {
 /// The flag of the commands that root on a node can run without a profile.
 #[derive(Debug, Args)]
 pub(super) struct AsNode {
-    /// Ask as root on a node. That is the default for root on an installed node, if there is no profile.
+    /// Use the credentials of the node on this host, which requires root. This is the default for root on an
+    /// installed node if there is no profile.
     #[arg(long, value_name = "CONFIG", num_args = 0..=1, default_missing_value = host::INSTALLED_CONFIG, hide = cfg!(windows))]
     as_node: Option<PathBuf>,
 }
@@ -126,7 +127,9 @@ impl FromStr for Endpoints {
 
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let addresses = text.split(',').map(str::trim).filter(|address| !address.is_empty());
-        addresses.map(str::parse).collect::<Result<_, _>>().map(Self)
+        addresses.map(str::parse).collect::<Result<_, _>>().map(Self).map_err(|_| {
+            Invalid::new("endpoints", "a host with its port, such as host-1:7420 or [2001:db8::1]:7420")
+        })
     }
 }
 

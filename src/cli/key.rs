@@ -11,26 +11,26 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {
-    /// Put a disputed, withdrawn or withheld key back into use.
+    /// Put a conflicting, withdrawn or withheld key back into use.
     ///
-    /// It gets the id that it came with. The key that had this id is withdrawn.
-    #[command(alias = "restore")]
+    /// The key gets its original key ID back. Any other key with that ID is withdrawn.
+    #[command(visible_alias = "use", alias = "restore")]
     Accept(KeyArgs),
     /// Move a key to another computer. The users of that computer can then get it.
     Move {
         #[command(flatten)]
         key: KeyArgs,
-        /// The computer. One that is not known is added.
+        /// The computer to move the key to. It is created if it does not exist.
         #[arg(long, value_name = "MACHINE", value_parser = MachineId::called)]
         to: MachineId,
     },
     #[command(flatten)]
     Host(HostKeyCommand),
-    /// Take a wrong key out of use. Only the advanced help desk still gets it.
+    /// Take an incorrect key out of use. Only the role helpdesk-advanced can still reveal it.
     Withdraw {
         #[command(flatten)]
         key: KeyArgs,
-        /// Why; recorded in the audit trail.
+        /// The reason, which the audit trail records.
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },
@@ -38,9 +38,9 @@ pub(super) enum KeyCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct KeyArgs {
-    /// The id of the key, or at least its first 8 digits.
+    /// The ID of the key, or at least its first 8 digits.
     key_id: KeyIdPrefix,
-    /// Show the result, and change nothing.
+    /// Show the result without changing anything.
     #[arg(long)]
     dry_run: bool,
 }

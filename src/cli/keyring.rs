@@ -11,12 +11,13 @@ use super::{Exit, Failure, Global, Printer};
 pub(super) enum KeyringCommand {
     #[command(flatten)]
     Host(HostKeyringCommand),
-    /// Replace the data key that seals the secrets in the cluster.
+    /// Rotate the data encryption key, which protects the recovery keys at rest.
     ///
-    /// Stored keys are sealed with the new one in the background. Recovery keys do not change: `machine rotate`
-    /// replaces those.
+    /// The escrowed keys are re-encrypted in the background. The recovery keys themselves do not change; to
+    /// rotate those, use `machine rotate`.
     Rotate,
-    /// Show the current data key, and how many keys are still sealed with older ones.
+    /// Show the current data encryption key, and how many recovery keys still need to be re-encrypted with
+    /// it.
     Status,
 }
 
@@ -51,13 +52,13 @@ pub(super) fn text_of(keyring: &KeyringStatus) -> String {
         keyring;
     let older = match keys_under_old_data_keys {
         _ if !has_old_data_keys => "the only one".to_owned(),
-        None => "keys under older ones are not counted yet".to_owned(),
-        Some(0) => "older ones are about to be dropped".to_owned(),
+        None => "counting the keys to re-encrypt".to_owned(),
+        Some(0) => "done; the old data keys will be deleted soon".to_owned(),
         Some(_) if *keys_not_resealed > 0 => {
-            format!("{keys_not_resealed} keys under older ones cannot be sealed anew")
+            format!("{keys_not_resealed} keys cannot be re-encrypted")
         }
-        Some(1) => "1 key is still under an older one".to_owned(),
-        Some(keys) => format!("{keys} keys are still under older ones"),
+        Some(1) => "1 key still needs to be re-encrypted".to_owned(),
+        Some(keys) => format!("{keys} keys still need to be re-encrypted"),
     };
     format!("data key {key_version}: {older}")
 }
@@ -67,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_says_how_far_sealing_anew_is() {
+    fn the_line_says_how_far_the_re_encryption_is() {
         let keyring = KeyringStatus { key_version: 3, has_old_data_keys: true, ..KeyringStatus::default() };
         let line = |old, not_resealed| {
             text_of(&KeyringStatus {
@@ -76,11 +77,11 @@ mod tests {
                 ..keyring
             })
         };
-        assert_eq!(line(None, 0), "data key 3: keys under older ones are not counted yet");
-        assert_eq!(line(Some(1_000), 0), "data key 3: 1000 keys are still under older ones");
-        assert_eq!(line(Some(1), 0), "data key 3: 1 key is still under an older one");
-        assert_eq!(line(Some(2), 2), "data key 3: 2 keys under older ones cannot be sealed anew");
-        assert_eq!(line(Some(0), 0), "data key 3: older ones are about to be dropped");
+        assert_eq!(line(None, 0), "data key 3: counting the keys to re-encrypt");
+        assert_eq!(line(Some(1_000), 0), "data key 3: 1000 keys still need to be re-encrypted");
+        assert_eq!(line(Some(1), 0), "data key 3: 1 key still needs to be re-encrypted");
+        assert_eq!(line(Some(2), 2), "data key 3: 2 keys cannot be re-encrypted");
+        assert_eq!(line(Some(0), 0), "data key 3: done; the old data keys will be deleted soon");
         assert_eq!(
             text_of(&KeyringStatus { has_old_data_keys: false, ..keyring }),
             "data key 3: the only one"

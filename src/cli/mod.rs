@@ -45,10 +45,12 @@ mod reveal_many;
 mod rotation;
 mod status;
 mod steps;
+mod suggest;
 #[cfg_attr(unix, path = "system/unix.rs")]
 #[cfg_attr(windows, path = "system/windows.rs")]
 mod system;
 mod usage;
+mod user;
 mod whole_file;
 
 use std::ffi::OsString;
@@ -61,7 +63,7 @@ use strongroom_domain::mutation;
 use self::failure::{Exit, Failure};
 use self::global::Global;
 use self::output::{OutputFormat, Printer};
-use self::usage::{format_in, usage};
+use self::usage::usage;
 
 /// A replicated escrow for disk-encryption recovery keys.
 #[derive(Debug, Parser)]
@@ -75,99 +77,99 @@ struct Cli {
 
 const LONG_ABOUT: &str = "A replicated escrow for disk-encryption recovery keys.\n\n\
     Three to five nodes store the recovery keys of BitLocker, LUKS and FileVault drives. Any node accepts a key. \
-    Any surviving node reveals it to an authorised person, and the audit trail records that.\n\n\
-    The manual is in docs/ of the source. The package for nodes, but not the agent's, installs it in \
-    /usr/share/doc/strongroom.";
+    Any surviving node can reveal it to an authorised person, and the audit trail records who saw it.\n\n\
+    The manual is in /usr/share/doc/strongroom on the nodes, and in the folder docs of the source code.";
 
 const EXIT_CODES: &str = "Exit codes:\n  \
-    0   done\n  \
-    1   failed\n  \
-    2   bad usage or invalid input\n  \
+    0   success\n  \
+    1   failure\n  \
+    2   invalid arguments or input\n  \
     3   not found\n  \
-    4   denied\n  \
-    5   conflicts with what is stored\n  \
+    4   access denied, or approval is required\n  \
+    5   conflict with existing data\n  \
     75  temporarily unavailable, for example without a quorum; try again";
 
 #[derive(Debug, Subcommand)]
 enum RootCommand {
-    /// Invite people, list who has access, and revoke it.
+    /// Invite staff, list who has access, and revoke it.
     #[command(subcommand)]
     Access(access::AccessCommand),
-    /// Keep the recovery keys of this computer in escrow.
+    /// Run or check the agent that escrows this computer's keys.
     Agent(agent::AgentCommand),
-    /// List, approve and reject requests that need a second person.
+    /// List, approve and deny requests that need approval.
     #[command(subcommand)]
     Approval(approval::ApprovalCommand),
-    /// Read, export and verify the audit trail.
+    /// Search, export and verify the audit trail.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Change the cluster's CA, or run a CA of your own.
+    /// Rotate the cluster's CA, or issue certificates with your own.
     #[command(subcommand)]
     Cert(AnyCertCommand),
     /// Manage the encryption policy, exemptions and compliance reports.
     #[command(subcommand)]
     Compliance(compliance::ComplianceCommand),
-    /// Print a completion script for a shell.
+    /// Print a tab completion script for a shell.
     Completions(manual::CompletionsCommand),
-    /// Check that every node holds a key, without revealing it.
+    /// Verify that every node has a key, without revealing it.
     Custody(custody::CustodyCommand),
     /// Manage enrolment keys and enrolled devices.
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "enrollment")]
     Enrolment(enrolment::EnrolmentCommand),
-    /// Store a recovery key from standard input or a file.
+    /// Escrow a recovery key from standard input or a file.
     Escrow(escrow::EscrowCommand),
     /// Search for keys and computers, without revealing a key.
+    #[command(visible_alias = "search")]
     Find(find::FindCommand),
-    /// Import keys, computers or people; verify or undo an import.
+    /// Import keys, computers or users; verify or undo an import.
     #[command(subcommand)]
     Import(import::ImportCommand),
-    /// Correct a recovery key, or show one from a backup or a disk.
+    /// Correct a key's record, or read a key from a backup or disk.
     #[command(subcommand)]
     Key(key::KeyCommand),
-    /// Manage the cluster's data key and its offline recipients.
+    /// Manage the data encryption key and disaster recovery keys.
     #[command(subcommand)]
     Keyring(keyring::KeyringCommand),
-    /// Log in with the token of an invitation, and save a profile.
+    /// Redeem an invitation, and save your credentials as a profile.
     Login(profile::LoginCommand),
-    /// Show, correct and retire computers, and assign their users.
-    ///
-    /// `strongroom computer` is another name for this command.
+    /// List, rename and retire computers, and assign their users.
     #[command(subcommand, visible_alias = "computer")]
     Machine(machine::MachineCommand),
     /// Print the manual page.
     Man,
-    /// List, add, replace and remove nodes.
-    #[command(subcommand)]
+    /// List, add, replace and remove the nodes of the cluster.
+    #[command(subcommand, visible_alias = "node")]
     Member(member::MemberCommand),
-    /// Test the receivers of notifications, or forget one.
+    /// Test notification channels, or clear the queue of one.
     #[command(subcommand)]
     Notify(notify::NotifyCommand),
-    /// Show, check or erase a person, or free a leaver's name.
-    #[command(subcommand)]
+    /// Look up, offboard or erase a user, or test their sign-in.
+    #[command(subcommand, visible_alias = "user")]
     Person(person::PersonCommand),
-    /// Show or replace the policy for revealing keys.
+    /// Show or replace the policy on who may reveal which keys.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
-    /// Print a link that signs a browser in to the portal as you.
+    /// Print a link that signs you in to the web portal.
     Portal,
     /// Verify the signed receipt of an escrow or a reveal.
     #[command(subcommand)]
     Receipt(receipt::ReceiptCommand),
-    /// Report on compliance, findings, reveals and migration.
+    /// Report on compliance, problems, revealed keys and migration.
     #[command(subcommand)]
     Report(report::ReportCommand),
-    /// Reveal one recovery key or many; the audit trail records it.
+    /// Reveal recovery keys. The audit trail records each one.
     ///
     /// `recover` is an older name of this command.
     #[command(alias = "recover")]
     Reveal(reveal::RevealCommand),
-    /// Check or confirm that a computer has replaced a revealed key.
+    /// Check whether a key rotation is due, or confirm one.
     #[command(subcommand)]
     Rotation(rotation::RotationCommand),
-    /// Show the state of the cluster, and how many nodes may fail.
+    /// Show the health of the cluster, and how many nodes can fail.
     ///
-    /// The term rises with each election of a leader. DIGEST is a hash of a node's data, and is the same for the same
-    /// APPLIED. OVERLAY is how full the memory is that holds changes until they are in the database.
+    /// APPLIED is the last log entry that a node has applied, and LAG is the number of entries that it has
+    /// yet to apply. DIGEST is a checksum of the node's data, so nodes with the same APPLIED must have the
+    /// same DIGEST. DATA is the size of that data on disk, and BUFFER shows how full the node's write buffer
+    /// is.
     Status(status::StatusCommand),
     #[command(flatten)]
     Host(host::HostCommand),
@@ -187,7 +189,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let parsed = command().try_get_matches_from(&arguments);
     let (cli, path) = match parsed.and_then(|found| Ok((Cli::from_arg_matches(&found)?, path_of(&found)))) {
         Ok(parsed) => parsed,
-        Err(error) => return usage(error, format_in(&arguments)),
+        Err(error) => return usage(&error, &arguments),
     };
     let printer = Printer::new(cli.global.output);
     match dispatch(cli, &path, printer) {

@@ -8,12 +8,14 @@ use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NotifyCommand {
-    /// Drop a receiver that is no longer configured, or skip the messages that wait for one.
+    /// Discard the queued messages of a notification channel. If the channel is no longer configured, it is
+    /// removed.
     Forget {
-        /// The name of its section in the settings.
+        /// The name of the channel's section in the node's configuration.
         name: String,
     },
-    /// Send a test message to each receiver. The node that answers sends them; choose it with --endpoints.
+    /// Send a test message to each notification channel. The node that answers sends the messages; use
+    /// --endpoints to choose it.
     Test,
 }
 

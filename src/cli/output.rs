@@ -18,10 +18,10 @@ pub(super) const WIDTH: usize = 80;
 /// How results are printed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
-    /// For people.
+    /// Text and tables for people to read.
     #[default]
     Table,
-    /// For programs: one JSON document.
+    /// One JSON document, for scripts.
     Json,
 }
 

@@ -6,34 +6,39 @@ use strongroom_protocol::proto::latest::{NameFacts, PersonFacts};
 use super::host::HostPersonCommand;
 use super::machine::text::{assignments, day};
 use super::output::{cell, facts, table};
+use super::user::person_name;
 use super::{Failure, Global, Printer, steps};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PersonCommand {
     #[command(flatten)]
     Host(HostPersonCommand),
-    /// Erase a person.
+    /// Erase a user's personal data.
     ///
-    /// It removes all their names from assignments and reports, and forgets their account. The audit trail keeps
-    /// its records.
+    /// All names of the user are removed from assignments and reports, and their account is forgotten. The
+    /// audit trail keeps its records.
     Forget {
-        /// DOMAIN\NAME, NAME@DOMAIN or a SID; for staff also the name alone.
+        /// The user, as 'DOMAIN\NAME', NAME@DOMAIN or a SID. You can leave out the domain if only one user
+        /// has the name.
         name: String,
-        /// List the computers, and change nothing.
+        /// List the affected computers without changing anything.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Free the name of a leaver for another account, and end the assignments under it.
+    /// Offboard a user who has left. Their computers are unassigned, and a new account can reuse the name.
+    #[command(visible_alias = "offboard")]
     Release {
-        /// DOMAIN\NAME, NAME@DOMAIN or a SID; for staff also the name alone.
+        /// The user, as 'DOMAIN\NAME', NAME@DOMAIN or a SID. You can leave out the domain if only one user
+        /// has the name.
         name: String,
-        /// Keep the assignments: the same person comes back with a new account.
+        /// Keep the user's computers assigned, because the same person is returning with a new account.
         #[arg(long)]
         keep_machines: bool,
     },
-    /// Show the names, the account and the computers of a person.
+    /// Show the names, the account and the computers of a user.
     Show {
-        /// DOMAIN\NAME, NAME@DOMAIN or a SID; for staff also the name alone.
+        /// The user, as 'DOMAIN\NAME', NAME@DOMAIN or a SID. You can leave out the domain if only one user
+        /// has the name.
         name: String,
     },
 }
@@ -43,7 +48,8 @@ impl PersonCommand {
         match self {
             Self::Host(host) => host.run(global, printer).await,
             Self::Forget { name, dry_run } => {
-                let (client, name) = (&global.client()?, &name);
+                let client = &global.client()?;
+                let name = &person_name(client, name, printer).await?;
                 steps::run(
                     |after| async move { client.forget_person(name, &after, dry_run).await },
                     dry_run,
@@ -52,7 +58,9 @@ impl PersonCommand {
                 .await
             }
             Self::Release { name, keep_machines } => {
-                let left = global.client()?.release_person(&name, keep_machines).await?;
+                let client = global.client()?;
+                let name = person_name(&client, name, printer).await?;
+                let left = client.release_person(&name, keep_machines).await?;
                 let machines = if keep_machines {
                     "keeps its computers"
                 } else if !left.assignments.is_empty() {
@@ -65,7 +73,9 @@ impl PersonCommand {
                 })
             }
             Self::Show { name } => {
-                let person = global.client()?.show_person_with_state(&name).await?;
+                let client = global.client()?;
+                let name = person_name(&client, name, printer).await?;
+                let person = client.show_person_with_state(&name).await?;
                 printer.result(&person, || text(&person))
             }
         }

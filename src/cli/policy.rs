@@ -21,11 +21,12 @@ use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PolicyCommand {
-    /// Replace the policy for revealing keys with a file.
+    /// Replace the policy for revealing keys with the one in a file.
     ///
-    /// Settings that the file omits get their defaults. With two-person control on, a second person must approve the change.
+    /// Settings that are missing from the file are reset to their defaults. If two-person control is on, a
+    /// second person must approve the change.
     Set(SetArgs),
-    /// Show the policy in force.
+    /// Show the current policy for revealing keys.
     Show(ConsistencyArgs),
 }
 
@@ -35,10 +36,11 @@ pub(super) struct SetArgs {
     /// The policy as JSON, as `policy show --output json` prints it.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The version to replace, as `policy show` prints it; by default the one in force.
+    /// Replace the policy only if it still has this version, which `policy show` prints. The default is the
+    /// current version.
     #[arg(long, value_name = "VERSION")]
     pub(super) replaces: Option<u64>,
-    /// Only check the file; contact no node.
+    /// Only validate the file, without contacting a node.
     #[arg(long, alias = "check", conflicts_with = "replaces")]
     pub(super) dry_run: bool,
 }

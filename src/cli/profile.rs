@@ -40,7 +40,7 @@ const LOOKUP_PATIENCE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(super) struct LoginCommand {
-    /// The token of `access invite`. Without it, or with -, it is read from standard input.
+    /// The token from `access invite`. If you leave it out or use -, it is read from standard input.
     #[arg(value_name = "TOKEN")]
     token: Option<String>,
 }

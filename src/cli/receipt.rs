@@ -24,12 +24,12 @@ const RECEIPT_MAX_BYTES: u64 = 256 * 1024;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ReceiptCommand {
-    /// Verify a receipt with the certificate authority alone; no node is contacted.
+    /// Verify the signature of a receipt. This needs only the CA certificate, and does not contact a node.
     Verify {
         /// The receipt, as JSON.
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// The certificate authority, PEM [default: ca.crt of the profile].
+        /// The CA certificate, as a PEM file. The default is ca.crt in your profile.
         #[arg(long, value_name = "FILE")]
         ca: Option<PathBuf>,
     },

@@ -9,7 +9,7 @@ use serde_json::Value;
 use strongroom_client::{Client, RecoveredKey};
 use strongroom_domain::keys::prefix::KeyIdPrefix;
 use strongroom_domain::policy::ticket;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, UserName};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto;
@@ -21,32 +21,33 @@ use zeroize::Zeroizing;
 use super::output::{OutputFormat, facts, freshness, line, wrapped};
 use super::reveal_caution::{LOST_WARNING, caution_text, is_about_user, refusal, with_lost_warning};
 use super::reveal_many::ManyMachines;
+use super::user::UserArgument;
 use super::whole_file::{IfExists, WholeFile};
 use super::{Exit, Failure, Global, Printer, find, receipt};
 
 #[derive(Debug, Args)]
 pub(super) struct RevealCommand {
-    /// The id of the key, as `find` shows it. With only its first digits (at least 8), matching keys are
-    /// listed and none is revealed.
+    /// The whole key ID, as `find` shows it. If you give only its first digits (at least 8), the matching
+    /// keys are listed and none is revealed.
     #[arg(value_name = "KEY_ID", required_unless_present_any = ["machine", "from", "pattern", "group", "unit"])]
     key_id: Option<KeyReference>,
-    /// List the keys of this computer, to choose from; none is revealed.
+    /// List the keys of this computer so that you can choose one. No key is revealed.
     #[arg(long, value_name = "ID", conflicts_with = "key_id", value_parser = MachineId::called)]
     machine: Option<MachineId>,
-    /// Why the key is needed; recorded in the audit trail.
+    /// Why the key is needed. The audit trail records the reason.
     #[arg(long, value_name = "TEXT", value_parser = reason)]
     reason: String,
-    /// The number of the ticket; recorded at the end of the reason.
+    /// The ticket number, which is appended to the reason.
     #[arg(long, value_name = "NUMBER")]
     ticket: Option<String>,
-    /// The locked-out user; required for the role helpdesk. A local user is `'.\NAME'`.
-    #[arg(long, value_name = r"DOMAIN\NAME")]
-    user: Option<UserName>,
-    /// If the reveal is refused for its user or for a limit, ask a second person to overrule that.
+    /// The user who is locked out: 'DOMAIN\NAME', NAME@DOMAIN, or '.\NAME' for a local user. You can leave
+    /// out the domain if only one user has the name. The role helpdesk must give this option.
+    #[arg(long, value_name = "USER")]
+    user: Option<UserArgument>,
+    /// If the request is denied because of the user or a rate limit, ask an approver to allow it.
     #[arg(long)]
     escalate: bool,
-    /// Write the BitLocker key package that is stored with the key to this new file, readable for its owner
-    /// only.
+    /// Write the BitLocker key package to this new file, which only its owner can read.
     #[arg(long, value_name = "FILE")]
     package_out: Option<PathBuf>,
     /// Also write the signed receipt of the reveal to this file, as JSON.
@@ -70,13 +71,20 @@ impl FromStr for KeyReference {
         if let Ok(id) = whole {
             return Ok(Self::Whole(id));
         }
-        text.parse().map(Self::Prefix)
+        text.parse().map(Self::Prefix).map_err(|_| {
+            let expected = "the key ID from the recovery screen, such as 3F1C0D52. To list the keys of a computer, use --machine";
+            Invalid::new("key_id", expected)
+        })
     }
 }
 
-fn reason(text: &str) -> Result<String, String> {
+fn reason(text: &str) -> Result<String, Invalid> {
     let trimmed = text.trim();
-    if trimmed.is_empty() { Err("reason: it must not be blank".into()) } else { Ok(trimmed.to_owned()) }
+    if trimmed.is_empty() {
+        Err(Invalid::new("reason", "a few words on why the key is needed"))
+    } else {
+        Ok(trimmed.to_owned())
+    }
 }
 
 impl RevealCommand {
@@ -93,7 +101,8 @@ impl RevealCommand {
         // Problems with the files must show up before the reveal is recorded.
         let package_out = self.package_out.as_deref().map(package_file).transpose()?;
         let receipt_out = self.receipt_out.as_deref().map(receipt::prepare).transpose()?;
-        let (user, with_package) = (self.user.as_ref(), package_out.is_some());
+        let user = UserArgument::resolve(self.user, &client, printer).await?;
+        let (user, with_package) = (user.as_ref(), package_out.is_some());
         let answer = if self.escalate {
             client.escalate(key_id, &reason, user, with_package).await
         } else {

@@ -9,21 +9,21 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RotationCommand {
-    /// Confirm that this key opens its drive now, and that no older key of its kind does.
+    /// Confirm that the new key now unlocks its drive, and that older keys of the same type no longer do.
     Confirm {
-        /// The new key.
+        /// The ID of the new key.
         #[arg(value_name = "KEY_ID")]
         key_id: KeyId,
-        /// The computer of the key.
+        /// The computer that the key belongs to.
         #[arg(long, value_name = "ID", value_parser = MachineId::called)]
         machine: MachineId,
     },
-    /// Show whether a computer must replace a recovery key. The nearest node answers.
+    /// Show whether a computer must rotate a recovery key. The nearest node answers.
     Owed {
         /// The computer.
         #[arg(long, value_name = "ID", value_parser = MachineId::called)]
         machine: MachineId,
-        /// Wait until the answering node has applied this log index, which receipts name.
+        /// Wait until the answering node has applied this log index. Receipts contain such an index.
         #[arg(long, value_name = "INDEX", default_value_t = 0)]
         min_index: u64,
     },

@@ -1,12 +1,13 @@
-use super::usage::usage_message;
 use clap::error::ErrorKind;
 use strongroom_client::EndpointAddress;
 
+use super::usage::{format_in, usage_failure};
 use super::*;
 
 fn parse(line: &str) -> Result<Cli, String> {
-    let words = std::iter::once("strongroom").chain(line.split_whitespace());
-    Cli::try_parse_from(words).map_err(|error| usage_message(&error))
+    let words: Vec<_> =
+        std::iter::once("strongroom").chain(line.split_whitespace()).map(OsString::from).collect();
+    Cli::try_parse_from(&words).map_err(|error| usage_failure(&error, &words).render(OutputFormat::Table))
 }
 
 #[test]
@@ -117,6 +118,30 @@ fn an_older_name_means_the_same_as_the_new_one() {
 }
 
 #[test]
+fn the_words_of_the_portal_are_commands_too() {
+    let id = "b0b1c2d3-0000-4000-8000-000000000001";
+    for (line, of_portal, own) in [
+        (format!("approval NAME {id}").as_str(), "approve", "grant"),
+        (&format!("approval NAME {id}"), "deny", "reject"),
+        (&format!("access NAME {id}"), "deny", "withdraw"),
+        ("compliance NAME M", "exemption approve", "exempt grant"),
+        ("compliance exempt NAME M", "deny", "reject"),
+        ("compliance exempt NAME M", "end", "revoke"),
+        ("NAME M ada", "computer user assign", "machine user add"),
+        ("machine user NAME M ada", "unassign", "remove"),
+        ("machine NAME M --into N", "join", "merge"),
+        ("key NAME 3f1c0d52", "use", "accept"),
+        ("NAME ada", "user offboard", "person release"),
+        ("NAME ada", "search", "find"),
+        ("NAME list", "node", "member"),
+        ("NAME list", "enrollment", "enrolment"),
+    ] {
+        let parsed = |name| format!("{:?}", parse(&line.replace("NAME", name)).unwrap());
+        assert_eq!(parsed(of_portal), parsed(own));
+    }
+}
+
+#[test]
 fn the_commands_for_a_node_use_the_installed_configuration_by_default() {
     for line in [
         "server",
@@ -132,50 +157,98 @@ fn the_commands_for_a_node_use_the_installed_configuration_by_default() {
 }
 
 #[test]
-fn bad_arguments_are_refused_by_the_name_of_the_field() {
-    for (line, named) in [
-        ("escrow --volume C: --kind generic", "--machine"),
-        ("escrow --machine a/b --volume C: --kind generic", "machine: 1 to"),
-        ("escrow --machine M --volume C: --kind nonsense", "kind: one of"),
-        ("escrow --machine M --volume C: --kind generic --key-id 12", "key_id: a UUID"),
-        ("find --user user1", r"user: DOMAIN\NAME"),
-        ("find", "--key-id <PREFIX>|--machine <ID>|--user"),
-        ("find --limit 5", "--key-id <PREFIX>|--machine <ID>|--user"),
-        ("find --key-id b0b1c2d", "key_id: the first 8 to 32"),
-        ("find --machine M --limit 1001", "1..=1000"),
-        ("find --machine M --consistency strong", "local, quorum"),
-        ("recover nonsense --reason x", "key_id: the first 8 to 32"),
-        ("recover b0b1c2d3-0000-4000-8000-000000000001", "--reason"),
-        ("custody", "KEY_ID"),
-        ("member add nonsense", "peer_address: host:port"),
-        ("member remove", "ID"),
-        ("member remove 0", "node: the id of a node"),
-        ("member promote host:7421", "node: the id of a node"),
-        ("member replace 3", "NEW"),
-        ("member replace 3 nonsense", "replacement: host:port"),
-        ("member transfer x", "node: the id of a node"),
-        ("status --endpoints nonsense", "endpoints: host:port"),
-        ("status --timeout 0", "1..=3600"),
-        ("status --output xml", "table, json"),
-        ("init --config F --offline-recipient a --offline-identity-out b", "--offline-identity-out"),
-        ("keyring open --data D", "--identity"),
-        ("keyring open --data D --identity F --key-id b0b1c2d", "key_id: the first 8 to 32"),
-        ("keyring open --data D --identity F --machine M --export E", "--export"),
-        ("salvage --data D --apply", "--identity"),
-        ("bench escrow --clients 0", "1..=4096"),
-        ("nonsense", "no such command"),
-        ("custoddy", "a similar command exists: 'custody'"),
-        ("member lst", "a similar command exists: 'list'"),
-        ("help nonsense", "no such command"),
-        ("server --check node.toml", "Usage: strongroom server"),
-        ("salvage --data D --identity F --dry-run --apply", "cannot be used with"),
-        ("recover-cluster", "<--dry-run|--apply>"),
+fn bad_arguments_get_a_sentence_with_the_mistake_and_the_remedy() {
+    for (line, said) in [
+        ("escrow --volume C: --kind generic", "`strongroom escrow` also needs --machine."),
+        ("escrow --volume C:", "also needs --machine and --kind."),
+        (
+            "escrow --machine a/b --volume C: --kind generic",
+            "The value of --machine is not valid. Expected 1 to",
+        ),
+        ("escrow --machine M --volume C: --kind nonsense", "--kind is not valid. Expected one of"),
+        (
+            "escrow --machine M --volume C: --kind generic --key-id 12",
+            "--key-id is not valid. Expected a UUID",
+        ),
+        (
+            "escrow --machine M --volume C: --kind generic x",
+            "must come from standard input or from --secret-file",
+        ),
+        (r"find --user CORP\", r"--user is not valid. Expected a user name such as ada, 'CORP\ada'"),
+        ("find", "also needs --key-id, --machine, --user or TEXT."),
+        ("find --limit 5", "also needs --key-id, --machine, --user or TEXT."),
+        ("find --key-id b0b1c2d", "--key-id is not valid. Expected the first 8 to 32"),
+        ("find --machine", "--machine needs a value."),
+        ("find --machine M --machine N", "--machine is given more than once."),
+        ("find --machin M", "`strongroom find` has no option --machin. Did you mean --machine?"),
+        ("find --machine M --limit 1001", "Expected a number from 1 to 1000."),
+        ("find --machine M --consistency strong", "Use local or quorum."),
+        ("report stale --limit 0", "Expected a number of at least 1."),
+        ("recover PC-0142 --reason x", "To list the keys of a computer, use --machine."),
+        ("recover b0b1c2d3-0000-4000-8000-000000000001", "`strongroom reveal` also needs --reason."),
+        ("reveal 3f1c0d52 --reason locked out", "put quotes around a value with spaces"),
+        ("approval grant b0b1c2d3", "Expected the whole ID"),
+        ("custody", "also needs KEY_ID."),
+        ("member add nonsense", "Expected a host with its peer port"),
+        ("member remove", "also needs ID."),
+        ("member remove 0", "Expected the ID of a node"),
+        ("member promote host:7421", "Expected the ID of a node"),
+        ("member replace 3", "also needs NEW."),
+        ("member replace 3 nonsense", "NEW is not valid. Expected a host with its peer port"),
+        ("member transfer x", "Expected the ID of a node"),
+        ("status --endpoints nonsense", "Expected a host with its port, such as host-1:7420"),
+        ("status --timeout 0", "Expected a number from 1 to 3600."),
+        ("status --timeout 5s", "Expected a positive whole number, without a unit."),
+        ("health --admin host-1", "Expected a numeric IP address"),
+        ("status --output xml", "Use table or json."),
+        ("status --steps=yes", "--steps takes no further value."),
+        ("init --config F --offline-recipient a --offline-identity-out b", "with --offline-identity-out."),
+        ("keyring open --data D", "also needs --identity."),
+        ("keyring open --data D --identity F --key-id b0b1c2d", "Expected the first 8 to 32"),
+        ("keyring open --data D --identity F --machine M --export E", "cannot be used with --export."),
+        ("salvage --data D --apply", "also needs --identity."),
+        ("bench escrow --clients 0", "Expected a number from 1 to 4096."),
+        ("server --check node.toml", "hint: `strongroom server --help` shows"),
+        (
+            "salvage --data D --identity F --dry-run --apply",
+            "--dry-run cannot be used with --apply. Remove one",
+        ),
+        ("recover-cluster", "also needs --dry-run or --apply."),
         ("recover-cluster --plan --apply", "cannot be used with"),
         ("policy set F --check --replaces 2", "cannot be used with"),
-        ("escrow --machine M --volume C: --kind generic x", "secrets are read from standard input or a file"),
+        ("--output json machine user", "A command is missing after `strongroom machine user`."),
     ] {
         let message = parse(line).err().unwrap_or_default();
-        assert!(message.contains(named), "{line}: {message}");
+        assert!(message.contains(said), "{line}: {message}");
+    }
+}
+
+#[test]
+fn an_unknown_command_gets_the_likely_ones_and_all_choices() {
+    for (line, said) in [
+        ("nonsense", "`strongroom` has no such command.\nhint: `strongroom --help` lists all commands."),
+        ("help nonsense", "`strongroom` has no such command.\n"),
+        ("custoddy", "Did you mean `strongroom custody`?"),
+        ("nodes list", "Did you mean `strongroom member`?"),
+        ("Status", "Did you mean `strongroom status`?"),
+        ("retire PC-1", "Did you mean `strongroom machine retire`?"),
+        (
+            "approve",
+            "`strongroom approval grant`, `strongroom access approve` or `strongroom compliance exempt grant`?",
+        ),
+        ("show PC-1", "`strongroom machine show`"),
+        ("machine assign PC-1 ada", "Did you mean `strongroom machine user add`?"),
+        ("--profile status member lst", "Did you mean `strongroom member list`?"),
+        ("help member lst", "Did you mean `strongroom member list`?"),
+        ("import keys.csv", "Did you mean `strongroom import csv FILE`?"),
+        ("import Export.LDF", "Did you mean `strongroom import ldif FILE`?"),
+        (
+            "approval accept",
+            "hint: The commands of `strongroom approval` are grant, list, reject, require and show.",
+        ),
+    ] {
+        let message = parse(line).err().unwrap_or_default();
+        assert!(message.contains(said), "{line}: {message}");
     }
 }
 
@@ -225,11 +298,19 @@ fn an_argument_that_may_be_a_secret_is_not_repeated() {
         format!("status --output {secret}"),
         format!("status --endpoints {secret}"),
         format!("status --timeout {secret}"),
+        "status --timeout 111111".to_owned(),
+        format!("status --steps={secret}"),
+        format!("status --{secret}"),
+        format!("import {secret}.csv"),
+        format!("approval grant {secret}"),
+        format!("machine user add M {secret}"),
         secret.to_owned(),
     ] {
         let message = parse(&line).err().unwrap();
         assert!(!message.contains("111111"), "{message}");
     }
+    let luks_key = ["cbdefghi"; 8].join("-");
+    assert!(!parse(&format!("status --{luks_key}")).unwrap_err().contains("cbdefghi"));
 }
 
 #[test]

@@ -54,6 +54,7 @@ mod setup;
 mod succession;
 mod survivors;
 mod upgrade;
+mod user_names;
 mod without_quorum;
 
 use strongroom_testing as common;

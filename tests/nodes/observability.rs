@@ -565,7 +565,7 @@ async fn status_and_readiness_follow_nodes_that_fail_and_return() {
         .output()
         .expect("runs");
     let table = String::from_utf8(table.stdout).expect("text");
-    assert!(table.contains("degraded: 1 of 3 voters away, tolerates no more"), "{table}");
+    assert!(table.contains("degraded: 1 of 3 voting nodes is offline\nFault tolerance  none: "), "{table}");
     assert!(table.contains(&format!("warning: {away}")), "{table}");
     assert!(table.lines().all(|line| line.chars().count() <= 80), "80 columns:\n{table}");
 

@@ -29,7 +29,7 @@ def parses(strongroom, line):
     """Whether the program accepts the words of `line`. It only prints help, and runs no command."""
     ask = [] if "help" in line[:-1] else ["--help"]
     answer = subprocess.run([strongroom, *line, *ask], stdin=subprocess.DEVNULL, capture_output=True, text=True)
-    lacks_value = line[-1].startswith("-") and "the value of --" in answer.stderr
+    lacks_value = line[-1].startswith("-") and " needs a value" in answer.stderr
     return answer.returncode == 0 or lacks_value
 
 

@@ -25,7 +25,7 @@ const KEY_FILE_MAX_BYTES: usize = 8 * 1024 * 1024;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct AgentCommand {
-    /// The configuration; by default /etc/strongroom/agent.toml, if that exists.
+    /// The agent's configuration file. The default is /etc/strongroom/agent.toml, if that file exists.
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(subcommand)]
@@ -34,11 +34,11 @@ pub(in crate::cli) struct AgentCommand {
 
 #[derive(Debug, Subcommand)]
 enum AgentAction {
-    /// Answer the agent's open question, or set a new passphrase after a recovery.
+    /// Respond to the agent's pending prompt, or set a new passphrase after a recovery.
     Answer,
-    /// Wait in a graphical session, and show the service's questions.
+    /// Run in a graphical session, and show the agent's prompts to the user.
     Dialog {
-        /// Only print a line if a question is open, and end.
+        /// Print one line if a prompt is pending, and then exit.
         #[arg(long)]
         notice: bool,
     },
@@ -46,13 +46,14 @@ enum AgentAction {
     Encrypt {
         /// A block device or a plain file. It must not be in use.
         device: PathBuf,
-        /// Also let this file open the drive. Every byte counts, a line end too.
+        /// Also allow this key file to unlock the drive. The whole file is the key, including any line break
+        /// at its end.
         #[arg(long, value_name = "FILE")]
         new_key_file: Option<PathBuf>,
-        /// Also let a passphrase open the drive; it is asked for before the encryption.
+        /// Also allow a passphrase to unlock the drive. The command prompts for it before encryption starts.
         #[arg(long, conflicts_with = "new_key_file")]
         new_passphrase: bool,
-        /// Withdraw an order that still waits for a node.
+        /// Cancel an encryption that has not started because no node was reachable.
         #[arg(long, conflicts_with_all = ["new_key_file", "new_passphrase"])]
         cancel: bool,
         #[command(flatten)]
@@ -65,31 +66,32 @@ enum AgentAction {
         #[command(flatten)]
         unlock: UnlockArgs,
     },
-    /// Replace this computer's recovery key now. A drive without one gets its first.
+    /// Rotate this computer's recovery keys now. A drive that has no recovery key gets one.
     Rotate {
-        /// A LUKS volume; by default all in the agent's care.
+        /// The LUKS volume. By default, all volumes that the agent manages.
         device: Option<PathBuf>,
-        /// This is the same computer after a repair, and no copy: end the warning about other hardware.
+        /// Confirm that this is the same computer after a repair and not a clone. This clears the warning
+        /// about changed hardware.
         #[arg(long)]
         new_hardware: bool,
         #[command(flatten)]
         unlock: UnlockArgs,
     },
-    /// Run the agent, as its service does: escrow, check and rotate keys, and report compliance.
+    /// Run the agent as its service does: escrow, verify and rotate keys, and report compliance.
     Run {
-        /// Run one round at once, and end.
+        /// Check in once now, and then exit.
         #[arg(long)]
         once: bool,
     },
     /// Show the drives of this computer and the state of their keys, without contacting a node.
     Status,
-    /// Give the agent its own key to a drive, so that it never asks the user.
+    /// Give the agent its own key to a drive, so that it never has to prompt the user.
     ///
-    /// This is for installers. It contacts no node.
+    /// This command is meant for installation scripts. It does not contact a node.
     TakeOver {
-        /// A LUKS volume; by default all that are built in and in use.
+        /// The LUKS volume. By default, all internal volumes that are in use.
         device: Option<PathBuf>,
-        /// A passphrase or key that opens the drive; - for standard input.
+        /// A file with a passphrase or key that unlocks the drive. Use - for standard input.
         #[arg(long, value_name = "FILE")]
         unlock_key_file: PathBuf,
     },
@@ -97,7 +99,8 @@ enum AgentAction {
 
 #[derive(Debug, Args)]
 struct UnlockArgs {
-    /// A passphrase or key that opens the drive now, in case the agent has none; - for standard input.
+    /// A file with a passphrase or key that unlocks the drive, in case the agent has no key of its own. Use -
+    /// for standard input.
     #[arg(long, value_name = "FILE")]
     unlock_key_file: Option<PathBuf>,
 }

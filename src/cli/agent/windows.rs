@@ -28,18 +28,19 @@ pub(in crate::cli) struct AgentCommand {
 enum AgentAction {
     /// Encrypt a drive or resume its protection, once its recovery password is escrowed.
     Encrypt {
-        /// Its letter, such as C:
+        /// The drive letter, such as C:
         drive: String,
-        /// Withdraw an order that still waits.
+        /// Cancel an encryption that has not started yet.
         #[arg(long)]
         cancel: bool,
     },
     /// Enrol this computer now. If no node answers, the service keeps the key and enrols later.
     Enrol {
-        /// The file that `enrolment create` wrote; by default the agent's settings say how to enrol.
+        /// The enrolment key file from `enrolment create`. By default, the agent enrols as its settings
+        /// specify.
         #[arg(long, value_name = "FILE")]
         key_file: Option<PathBuf>,
-        /// The name to enrol under with a key; by default the computer's DNS name.
+        /// The computer name to use when enrolling with a key. The default is the computer's DNS name.
         #[arg(long, value_name = "NAME")]
         machine: Option<String>,
     },
@@ -48,14 +49,15 @@ enum AgentAction {
         /// The letter of a drive that no other computer uses.
         drive: String,
     },
-    /// Replace the recovery password now.
+    /// Rotate the recovery password now.
     Rotate {
-        /// The letter of a drive; by default all of this computer.
+        /// The drive letter. By default, all drives of this computer.
         drive: Option<String>,
     },
-    /// Do the work of the service in this window: escrow, rotate, encrypt by policy and report.
+    /// Run the agent in this window: escrow and rotate keys, encrypt according to the policy, and report
+    /// compliance.
     Run {
-        /// Run one round at once, and end.
+        /// Check in once now, and then exit.
         #[arg(long)]
         once: bool,
     },
@@ -66,7 +68,7 @@ enum AgentAction {
     /// Run as the service. Only Windows can start this.
     #[command(hide = true)]
     Service,
-    /// Wait for the service's questions, and show them. Windows starts this at each sign-in.
+    /// Show the agent's prompts to the user. Windows starts this command at each sign-in.
     Dialog,
     /// Show the window in which a user changes the PIN.
     #[command(hide = true)]

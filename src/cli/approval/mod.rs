@@ -28,36 +28,39 @@ const MACHINES_SHOWN_MAX: usize = 5;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ApprovalCommand {
-    /// Approve a request. Its sender then repeats the command.
+    /// Approve a request. The requester then runs their command again.
+    #[command(visible_alias = "approve")]
     Grant(RequestArgs),
-    /// List the requests that wait for a second person, or are approved and not used yet.
+    /// List the pending requests, and those that are approved but not used yet.
     List {
         #[command(flatten)]
         state: ConsistencyArgs,
         #[command(flatten)]
         how: AsNode,
     },
-    /// Reject a request, also an approved one that was not used yet.
+    /// Deny a request. This also cancels an approval that has not been used yet.
+    #[command(visible_alias = "deny")]
     Reject(RequestArgs),
-    /// Switch two-person control on or off, or show whether it is on.
+    /// Turn two-person control on or off, or show whether it is on.
     ///
-    /// When it is on, these need a second person: switching it off, changing the policy for keys or the offline
-    /// recipients, admitting people and nodes, purges, large changes by imports, and reveals beyond the daily
-    /// limit. Root on a node counts as the second person.
+    /// While it is on, these actions need a second person's approval: turning it off, changing the policy for
+    /// revealing keys, changing the disaster recovery keys, admitting people and nodes, purging computers,
+    /// imports that change many records, and revealing keys beyond the daily limit. Root on a node can also
+    /// approve.
     Require {
-        /// The new state. Without it, nothing changes.
+        /// The new state. If you leave it out, the command only shows the current state.
         #[arg(value_enum, value_name = "STATE")]
         switch: Option<Switch>,
         #[command(flatten)]
         how: AsNode,
     },
-    /// Show a request with all its computers.
+    /// Show a request and all computers that it covers.
     Show(RequestArgs),
 }
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RequestArgs {
-    /// The id of the request, as `approval list` shows it.
+    /// The ID of the request, as `approval list` shows it.
     #[arg(value_name = "REQUEST_ID")]
     approval: Uuid,
     #[command(flatten)]

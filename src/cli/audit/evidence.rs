@@ -23,13 +23,14 @@ const BEGINNING_BYTES: u64 = 64;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct EvidenceCommand {
-    /// The beginning of the period: RFC 3339, or a day (UTC) [default: 90 days before its end].
+    /// The start of the period, such as 2030-01-31 (UTC) or 2030-01-31T12:00:00Z. The default is 90 days
+    /// before its end.
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<Timestamp>,
-    /// The first time or day after the period [default: now].
+    /// The end of the period, which is not included. The default is now.
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<Timestamp>,
-    /// The new file for the signed report, which is JSON.
+    /// Write the signed report to this new file, as JSON.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
 }

@@ -30,16 +30,18 @@ const RELOAD_EVERY: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExportCommand {
-    /// Only records after this number, to standard output.
+    /// Print only the records after this sequence number.
     #[arg(long, value_name = "SEQ", default_value_t = 0, conflicts_with = "append")]
     after: u64,
-    /// Continue the export in this file after its last record; a missing file is created.
+    /// Append the new records to this file, continuing after its last record. The file is created if it does
+    /// not exist.
     #[arg(long, value_name = "FILE")]
     append: Option<PathBuf>,
-    /// Remember the last exported record in this file, and continue after it. The output can then be rotated.
+    /// Store the position of the last exported record in this file, and resume from it next time. This lets
+    /// you rotate the exported files.
     #[arg(long, value_name = "FILE")]
     cursor: Option<PathBuf>,
-    /// Keep running and export new records as they come, also after an outage.
+    /// Keep running, and export new records as they arrive. The export resumes after an outage.
     #[arg(long)]
     follow: bool,
     #[command(flatten)]

@@ -28,25 +28,26 @@ const MACHINES_SHOWN_MAX: usize = 5;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ListCommand {
-    /// Only records from this time on: RFC 3339, or a day (UTC).
+    /// Only records from this time on, such as 2030-01-31 (UTC) or 2030-01-31T12:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = time)]
     since: Option<Timestamp>,
     /// Only records before this time.
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<Timestamp>,
-    /// Only actions of this person or service, in any letter case: a name, ROLE/NAME, or a whole identity.
+    /// Only actions by this person or service. Give a name, ROLE/NAME or a full SPIFFE ID, in upper or lower
+    /// case.
     #[arg(long, value_name = "WHO")]
     actor: Option<String>,
     /// Only records about this computer.
     #[arg(long, value_name = "ID", value_parser = MachineId::called)]
     machine: Option<MachineId>,
-    /// Only records about this key: its id, or at least its first 8 digits.
+    /// Only records about this key. Give its ID, or at least the first 8 digits.
     #[arg(long, value_name = "PREFIX", value_parser = key_id)]
     key_id: Option<String>,
-    /// Only records about this user of a computer. A name without a domain counts in every domain.
+    /// Only records about this end user. A name without a domain matches in every domain.
     #[arg(long, value_name = r"DOMAIN\NAME")]
     user: Option<String>,
-    /// Take --actor, --machine and --user as parts of names.
+    /// Match --actor, --machine and --user against parts of names.
     #[arg(long)]
     partial: bool,
     /// Only these kinds of events: keys-shown, keys-denied, approvals, exemptions, policy, access, sign-ins,
@@ -56,7 +57,7 @@ pub(in crate::cli) struct ListCommand {
     /// Only allowed or only denied actions.
     #[arg(long, value_name = "allowed|denied")]
     outcome: Option<AuditOutcome>,
-    /// Only decisions of a quorum, or only those of single nodes without one.
+    /// Only actions that a quorum decided, or only those that a single node decided during an outage.
     #[arg(long, value_name = "quorum|degraded")]
     source: Option<AnsweredBy>,
     /// Show the oldest first.

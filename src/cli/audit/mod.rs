@@ -23,15 +23,16 @@ const RECORDS_TEMPLATE: &str = "{bar:20} {pos} of {len} records, {eta} left";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AuditCommand {
-    /// Write a signed report for a period: figures, exemptions, reveals, changes, backups and drills.
+    /// Create a signed report for auditors. It covers compliance totals, exemptions, revealed keys, changes,
+    /// backups and restore tests in a period.
     Evidence(evidence::EvidenceCommand),
-    /// Write the whole trail as JSON lines, or continue an earlier export.
+    /// Export the audit trail as JSON Lines, or continue an earlier export.
     Export(export::ExportCommand),
-    /// Show records of the trail, the newest first.
+    /// Search the audit trail. The newest records come first.
     List(list::ListCommand),
-    /// Verify the audit trail of the cluster, exported files, or a file of evidence.
+    /// Verify the cluster's audit trail, exported files, or a report from `audit evidence`.
     ///
-    /// It finds records that were altered, deleted, inserted, moved or cut off.
+    /// The command detects records that were altered, deleted, inserted, reordered or cut off.
     Verify(verify::VerifyCommand),
 }
 

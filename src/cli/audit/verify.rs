@@ -24,24 +24,24 @@ const CHECKPOINTS_MAX: usize = 100_000;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct VerifyCommand {
-    /// Exported files, in the order of their records, or one file of evidence. Without any, the trail of the cluster
-    /// is verified.
+    /// The exported files in the order of their records, or one report from `audit evidence`. If you give no
+    /// file, the cluster's audit trail is verified.
     #[arg(value_name = "FILE", num_args = 0..=FILES_MAX)]
     files: Vec<PathBuf>,
-    /// The certificate authority, PEM [default: ca.crt of the profile].
+    /// The CA certificate, as a PEM file. The default is ca.crt in your profile.
     #[arg(long, value_name = "FILE", requires = "files")]
     ca: Option<PathBuf>,
-    /// The files begin after this record; the records up to it are not checked.
+    /// The sequence number after which the files begin. Earlier records are not checked.
     #[arg(long, value_name = "SEQ", default_value_t = 0, requires = "files")]
     after: u64,
-    /// Fail if the trail ends before this record.
+    /// Fail if the audit trail ends before this sequence number.
     #[arg(long, value_name = "SEQ", default_value_t = 0)]
     expect_seq: u64,
-    /// Also compare the end of the files with the cluster: they must have all its records.
+    /// Also check that the files are complete, by comparing their end with the cluster's audit trail.
     #[arg(long, requires = "files")]
     against: bool,
-    /// Check only the hash chain, not the signatures: this finds damage, but no attacker who rewrote the
-    /// chain.
+    /// Check only the hash chain, and not the signatures. This detects corruption, but not an attacker who
+    /// rewrote the chain.
     #[arg(long, requires = "files", conflicts_with = "ca")]
     chain_only: bool,
 }

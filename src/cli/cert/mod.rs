@@ -33,7 +33,7 @@ pub enum CertCommand {
     Revoke(RevokeArgs),
     /// List the certificates that your CA has issued.
     List {
-        /// Directory of the authority
+        /// The directory of your CA.
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
@@ -43,13 +43,13 @@ pub enum CertCommand {
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
-    /// Show or change which CAs a bundle (ca.crt) holds
+    /// Show or change the CA certificates in a trust bundle (ca.crt).
     Trust(TrustArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct CaArgs {
-    /// Directory of the new authority; keep it private, and off the nodes
+    /// The directory for the new CA. Keep it private, and do not store it on a node.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
     /// Name of the cluster
@@ -62,13 +62,14 @@ pub struct CaArgs {
 
 #[derive(Debug, Args)]
 pub struct IssueArgs {
-    /// Directory of the authority
+    /// The directory of your CA.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
     /// agent, auditor, helpdesk, helpdesk-advanced, importer, node, officer, operator or self-service
     #[arg(long)]
     pub role: Role,
-    /// The name: the computer id of an agent, the id of a node, otherwise a person or service
+    /// The computer's name for an agent, the node ID for a node, and otherwise the name of a person or
+    /// service.
     #[arg(long)]
     pub name: String,
     /// Additional host name; may be repeated
@@ -88,20 +89,20 @@ pub struct IssueArgs {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("which").required(true).args(["file", "identity"]))]
 pub struct RenewArgs {
-    /// Directory of the authority
+    /// The directory of your CA.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// Certificate file to renew, or the directory of a profile or node. The certificate may be from another
-    /// CA, if the bundle beside it has this one
+    /// The certificate file to renew, or the directory of a profile or node. The certificate may come from
+    /// another CA, if the trust bundle in the same directory contains your CA.
     #[arg(value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Identity to renew instead
+    /// Renew the certificate of this SPIFFE ID, instead of a file.
     #[arg(long, value_name = "spiffe://CLUSTER/ROLE/NAME", requires = "out")]
     pub identity: Option<Identity>,
     /// Validity in days [default: 365 for nodes, otherwise 90]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=DAYS_MAX))]
     pub days: Option<u64>,
-    /// Directory whose files are replaced [default: that of FILE]
+    /// The directory in which to replace the files. The default is the directory of FILE.
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
 }
@@ -109,13 +110,13 @@ pub struct RenewArgs {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("which").required(true).args(["serial", "identity", "file"]))]
 pub struct RevokeArgs {
-    /// Directory of the authority
+    /// The directory of your CA.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
     /// Serial number of one certificate
     #[arg(long, value_name = "HEX")]
     pub serial: Option<String>,
-    /// Identity whose certificates are all revoked
+    /// Revoke all certificates of this SPIFFE ID.
     #[arg(long, value_name = "spiffe://CLUSTER/ROLE/NAME")]
     pub identity: Option<Identity>,
     /// File of the certificate to revoke, or the directory of a profile or node
@@ -125,7 +126,7 @@ pub struct RevokeArgs {
 
 #[derive(Debug, Args)]
 pub struct TrustArgs {
-    /// The bundle: ca.crt of a node or profile
+    /// The trust bundle, which is the file ca.crt of a node or profile.
     #[arg(long, value_name = "FILE")]
     pub bundle: PathBuf,
     /// File with a CA to add; may be repeated

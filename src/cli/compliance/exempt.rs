@@ -14,51 +14,57 @@ use crate::cli::{Exit, Failure, Global, Printer};
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum ExemptCommand {
     /// Approve a requested exemption.
+    #[command(visible_alias = "approve")]
     Grant {
         #[command(flatten)]
         which: ExemptionArgs,
-        /// The end, RFC 3339 or a day (UTC); by default as requested.
+        /// When the exemption expires, such as 2030-01-31 (UTC) or 2030-01-31T12:00:00Z. The default is the
+        /// requested date.
         #[arg(long, value_name = "TIME", value_parser = time)]
         until: Option<Timestamp>,
-        /// Approve it without an end, whatever was requested.
+        /// Make the exemption permanent, even if the request has an expiry date.
         #[arg(long, conflicts_with = "until")]
         for_good: bool,
     },
-    /// List exemptions: requested, approved, ended and rejected.
+    /// List the requested, approved, expired and denied exemptions.
     List {
-        /// Only exemptions that wait for a decision.
+        /// Only exemptions that are awaiting a decision.
         #[arg(long)]
         waiting: bool,
-        /// Also revoked exemptions, shown as ended.
+        /// Include revoked exemptions. They are shown as ended.
         #[arg(long, conflicts_with = "waiting")]
         revoked: bool,
         /// Only exemptions of this computer.
         #[arg(long, value_name = "MACHINE", value_parser = MachineId::called)]
         machine: Option<MachineId>,
-        /// Only computers after this one in the order of ids: where an earlier list ended.
+        /// Continue an earlier list after this computer. Computers are sorted by ID.
         #[arg(long, value_name = "MACHINE", conflicts_with = "machine")]
         after: Option<MachineId>,
-        /// About how many to show.
+        /// The approximate number of exemptions to show.
         #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
         limit: u32,
         #[command(flatten)]
         state: ConsistencyArgs,
     },
-    /// Reject a requested exemption.
+    /// Deny a requested exemption.
+    #[command(visible_alias = "deny")]
     Reject(ExemptionArgs),
-    /// Request an exemption of a computer; an officer decides.
+    /// Request that a computer be exempt from the encryption policy. An officer approves or denies the
+    /// request.
     Request {
         /// The computer.
         #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
         machine: MachineId,
-        /// Why the computer need not comply.
+        /// Why the computer does not need to comply.
         #[arg(long, value_name = "TEXT")]
         reason: String,
-        /// The end, RFC 3339 or a day (UTC); by default there is none.
+        /// When the exemption should expire, such as 2030-01-31 (UTC) or 2030-01-31T12:00:00Z. By default, it
+        /// is permanent.
         #[arg(long, value_name = "TIME", value_parser = time)]
         until: Option<Timestamp>,
     },
-    /// End an approved exemption.
+    /// Revoke an approved exemption.
+    #[command(visible_alias = "end")]
     Revoke(ExemptionArgs),
 }
 
@@ -67,8 +73,9 @@ pub(in crate::cli) struct ExemptionArgs {
     /// The computer.
     #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
     machine: MachineId,
-    /// The id of the exemption, as `compliance exempt list` shows it. By default the computer's current one,
-    /// even if it was requested after you looked: the result says who asked for it and why.
+    /// The ID of the exemption, as `compliance exempt list` shows it. Without an ID, the command applies to
+    /// the computer's current request, even if that is newer than the one you reviewed. The output shows who
+    /// requested it and why.
     #[arg(value_name = "EXEMPTION")]
     exemption: Option<Uuid>,
 }

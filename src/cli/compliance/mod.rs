@@ -19,15 +19,16 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ComplianceCommand {
-    /// Request, decide and list exemptions from the compliance policy.
-    #[command(subcommand)]
+    /// Request, approve, deny and list exemptions from the compliance policy.
+    #[command(subcommand, visible_alias = "exemption")]
     Exempt(exempt::ExemptCommand),
-    /// Show a computer's last report, and whether the computer complies.
+    /// Show a computer's latest report, and whether the computer is compliant.
     Get {
         /// The computer.
         #[arg(value_name = "MACHINE", value_parser = MachineId::called)]
         machine: MachineId,
-        /// Show its compliance at this time: RFC 3339, or a day (UTC). The report is always the newest.
+        /// Show the compliance status at this time, such as 2030-01-31 (UTC) or 2030-01-31T12:00:00Z. The
+        /// report itself is always the latest one.
         #[arg(long, value_name = "TIME", value_parser = time)]
         as_of: Option<Timestamp>,
         #[command(flatten)]
@@ -36,9 +37,9 @@ pub(super) enum ComplianceCommand {
     /// Show or replace the compliance policy.
     #[command(subcommand)]
     Policy(policy::CompliancePolicyCommand),
-    /// Upload the compliance report of one computer, or those of many.
+    /// Upload compliance reports for one or more computers.
     Put(put::PutCommand),
-    /// Print the JSON Schema of the reports that `put` takes.
+    /// Print the JSON Schema of the reports that `compliance put` accepts.
     Schema,
 }
 

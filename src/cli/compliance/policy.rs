@@ -18,13 +18,15 @@ use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum CompliancePolicyCommand {
-    /// Replace the compliance policy with a file, and check every computer against it.
+    /// Replace the compliance policy with the one in a file, and evaluate every computer against it.
     ///
-    /// Settings that the file omits get their defaults. Only `may_change` must be removed by name, with null.
+    /// Settings that are missing from the file are reset to their defaults. The exception is `may_change`: to
+    /// remove it, set it to null.
     Set(SetArgs),
-    /// Show the policy in force.
+    /// Show the current compliance policy.
     Show {
-        /// Show only the settings that apply to this computer, as its agent gets them from the nearest replica.
+        /// Show only the settings that apply to this computer, as its agent would receive them from the
+        /// nearest node.
         #[arg(long, value_name = "NAME", conflicts_with = "consistency")]
         machine: Option<String>,
         #[command(flatten)]

@@ -31,10 +31,11 @@ const REFUSALS_PRINTED_MAX: u64 = 100;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct PutCommand {
-    /// The report as JSON, as `compliance schema` describes it; `-` for standard input.
+    /// The report, as JSON in the format of `compliance schema`. Use - for standard input.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The file has a report on each line, or a list of reports. A refused report does not hold up the others.
+    /// Read several reports, either one on each line or as a JSON array. If one is rejected, the others are
+    /// still uploaded.
     #[arg(long)]
     many: bool,
     /// Start at this line.

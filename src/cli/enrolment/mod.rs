@@ -20,14 +20,14 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum EnrolmentCommand {
-    /// Make an enrolment key and write it to a file.
+    /// Create an enrolment key, with which agents register, and write it to a file.
     ///
-    /// For a rollout, use --known-machines. A key with neither that flag nor --machine enrols only names that the
-    /// cluster does not know, so it refuses imported and reinstalled computers.
+    /// For a rollout, use --known-machines. Without that option or --machine, the key enrols only computers
+    /// that the cluster does not know yet, so imported and reinstalled computers are refused.
     Create(CreateKeyArgs),
-    /// List the enrolled devices.
+    /// List the enrolled devices. A device is one installation of the agent.
     Devices {
-        /// Only those that this enrolment key enrolled.
+        /// Only the devices that enrolled with this enrolment key.
         #[arg(long = "key", value_name = "ID")]
         id: Option<Uuid>,
     },
@@ -37,13 +37,13 @@ pub(super) enum EnrolmentCommand {
     Refused,
     /// Revoke an enrolment key or an enrolled device.
     Revoke {
-        /// The id of the enrolment key.
+        /// The ID of the enrolment key.
         #[arg(value_name = "ID", required_unless_present = "machine")]
         id: Option<Uuid>,
         /// Also revoke every device that the key has enrolled.
         #[arg(long)]
         with_devices: bool,
-        /// Revoke this device instead of a key.
+        /// Revoke this computer's enrolment instead of an enrolment key.
         #[arg(long, value_name = "NAME", conflicts_with_all = ["id", "with_devices"], value_parser = MachineId::called)]
         machine: Option<MachineId>,
     },
@@ -51,19 +51,21 @@ pub(super) enum EnrolmentCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct CreateKeyArgs {
-    /// The new file for the key. The cluster keeps no copy.
+    /// Write the key to this new file. The cluster does not keep a copy.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// How many devices it may enrol.
+    /// The maximum number of devices that can enrol with the key.
     #[arg(long, value_name = "N", default_value_t = 1)]
     devices: u32,
-    /// Days until it expires.
+    /// The number of days until the key expires.
     #[arg(long, value_name = "N", default_value_t = 7)]
     days: u32,
-    /// Make a rollout key: it enrols every name, also imported and reinstalled computers, and revokes no device.
+    /// Create a key for a rollout. It can enrol any computer, including imported and reinstalled ones.
+    /// Existing enrolments are not revoked.
     #[arg(long)]
     known_machines: bool,
-    /// Enrol only this computer, and trust its device. It revokes no other device.
+    /// Create a key that enrols only this computer, and marks its new device as trusted. Existing enrolments
+    /// are not revoked.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["devices", "known_machines"], value_parser = MachineId::called)]
     machine: Option<MachineId>,
 }

@@ -5,7 +5,7 @@ use strongroom_domain::policy::Operation::*;
 
 use super::Needs::{self, Other, RoleFor, RoleWithNote};
 
-const AS_NODE: &str = "With --as-node, it needs root on a node instead.";
+const AS_NODE: &str = "With --as-node, run it as root on a node instead.";
 const ROOT_ON_A_NODE: &str = "Root on a node needs no profile.";
 const FILE_ONLY: &str = "--dry-run needs no role.";
 
@@ -27,7 +27,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
     (Other("root on the host, except with --dir"), &["setup --cluster acme", "join TOKEN"]),
     (Other("a token from `access invite`"), &["login TOKEN"]),
     // Help desk.
-    (RoleFor(Find), &["find 3f1c0d52", "find --machine PC-0142", r"find --user 'CORP\ada'", "portal"]),
+    (RoleFor(Find), &["find 3f1c0d52", "find --machine PC-0142", "find --user ada", "portal"]),
     (
         RoleFor(Recover),
         &[
@@ -227,11 +227,11 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
     ),
     // Disaster recovery.
     (
-        Other("root on the host, except with --dir. A SOURCE also needs an offline identity"),
+        Other("root on the host, except with --dir. A SOURCE also needs the disaster recovery key"),
         &["restore --dry-run", "restore /var/backups/strongroom", "restore /mnt/old", "restore --identity -"],
     ),
     (
-        Other("no role, only an offline identity"),
+        Other("no role, only the disaster recovery key"),
         &[
             "key show /var/backups/strongroom --machine PC-0142",
             "key show /mnt/old --key-id 3f1c0d52 --reason 'locked out'",
@@ -239,7 +239,7 @@ pub(super) const EXAMPLES: &[(Needs, &[&str])] = &[
         ],
     ),
     (
-        RoleWithNote(Salvage, "Root on a node needs no role. Both need an offline identity."),
+        RoleWithNote(Salvage, "Root on a node needs no role. Both need the disaster recovery key."),
         &["salvage /mnt/old --identity - --dry-run", "salvage /mnt/old --identity - --apply"],
     ),
     // The host of a node.

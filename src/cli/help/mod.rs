@@ -12,6 +12,7 @@ use strongroom_domain::values::ids::Role;
 
 use self::examples::{AGENT_EXAMPLES, EXAMPLES};
 use super::global;
+use super::usage::listed;
 
 /// The commands by who uses them, in the order of the help, the manual page and the reference.
 const GROUPS: [(&str, &[&str]); 8] = [
@@ -20,7 +21,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Security officers", &["machine", "person", "key", "access", "enrolment", "policy", "compliance"]),
     ("Auditors", &["audit", "report", "receipt"]),
     ("Computers and imports", &["agent", "escrow", "rotation", "import"]),
-    ("Operators", &["status", "health", "member", "backup", "keyring", "cert", "notify"]),
+    ("Cluster operators", &["status", "health", "member", "backup", "keyring", "cert", "notify"]),
     ("Disaster recovery", &["restore", "salvage"]),
     ("Other commands", &["server", "init", "install", "uninstall", "bench", "completions", "man"]),
 ];
@@ -51,7 +52,7 @@ pub(super) struct Guide {
 
 /// Lists the commands of `root` in groups, and ends the help of each with its guide.
 pub(super) fn explain(root: Command) -> Command {
-    let more = "`strongroom help COMMAND` shows its flags, the needed role and an example.";
+    let more = "`strongroom help COMMAND` shows its options, the required role and an example.";
     let daily = list(&root, |name| DAILY.contains(&name));
     let all = list(&root, |_| true);
     // clap has only one heading for all subcommands, so the lists stand in the text that depends on the length of the help.
@@ -100,12 +101,22 @@ pub(super) fn is_common(argument: &Arg) -> bool {
 /// `parent` is the path of the command above, with a space at its end.
 fn with_guides(command: Command, parent: &str) -> Command {
     let path = format!("{parent}{}", command.get_name());
+    let command = with_other_name(command, parent);
     if command.has_subcommands() {
         return command.mut_subcommands(|next| with_guides(next, &format!("{path} ")));
     }
     let Some(Guide { needs, examples }) = Guide::of(&path) else { return command };
     let title = if examples.len() == 1 { "Example" } else { "Examples" };
     command.after_help(format!("{needs}\n\n{title}:\n  {}", examples.join("\n  ")))
+}
+
+/// Adds the alias of `command` to its own help, where clap does not show it.
+fn with_other_name(command: Command, parent: &str) -> Command {
+    let Some(alias) = command.get_visible_aliases().next() else { return command };
+    let about = command.get_long_about().or(command.get_about()).unwrap_or_default().to_string();
+    let about = about.trim_end_matches('.');
+    let about = format!("{about}.\n\n`strongroom {parent}{alias}` is another name for this command.");
+    command.long_about(about)
 }
 
 /// Whether an operator may run the command at `path`. Root on a node then needs no profile.
@@ -148,10 +159,9 @@ impl Needs {
 fn roles_for(operation: Operation) -> String {
     let of_clients = Role::ALL.into_iter().filter(|role| *role != Role::Node);
     let (allowed, denied): (Vec<_>, Vec<_>) = of_clients.partition(|role| allows(*role, operation));
-    let names: Vec<_> = allowed.into_iter().map(Role::as_str).collect();
-    match names.as_slice() {
-        _ if denied.is_empty() => "a profile with any role".to_owned(),
-        [first @ .., last] if !first.is_empty() => format!("the role {} or {last}", first.join(", ")),
-        _ => format!("the role {}", names.concat()),
+    if denied.is_empty() {
+        return "a profile with any role".to_owned();
     }
+    let names: Vec<_> = allowed.into_iter().map(|role| role.as_str().to_owned()).collect();
+    format!("the role {}", listed(&names, "or"))
 }

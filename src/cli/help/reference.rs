@@ -16,7 +16,7 @@ This page lists every command with its flags, the role that it needs and an exam
 The page is generated from the program, so do not edit it. Windows has no commands for the host of a node, and
 [its `agent`](agents.md) differs.
 
-In an example, a word in capitals stands for an id or a token. A trial run is always `--dry-run`.
+In an example, a word in capitals stands for an ID or a token. The option that previews a change is always called `--dry-run`.
 ";
 
 #[test]

@@ -110,7 +110,7 @@ fn the_help_says_computer_and_approve() {
 }
 
 #[test]
-fn the_help_of_restore_offers_a_copy_for_a_drill() {
+fn the_help_of_restore_offers_a_copy_for_a_restore_test() {
     assert!(help("strongroom restore --help").contains("--copy"));
 }
 

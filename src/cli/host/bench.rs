@@ -31,11 +31,11 @@ const LATENCY_MAX_MICROSECONDS: u64 = 3_600_000_000;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum BenchCommand {
-    /// Measure escrows. The new keys and computers stay in the cluster.
+    /// Measure how fast keys are escrowed. The test keys and computers remain in the cluster.
     Escrow(LoadArgs),
     /// Measure lookups. Each client asks the node that it is connected to.
     Find(KeysArgs),
-    /// Measure reveals. Every reveal stays in the audit trail.
+    /// Measure how fast keys are revealed. The audit trail records every reveal.
     ///
     /// `bench recover` is an older name of this command.
     #[command(alias = "recover")]

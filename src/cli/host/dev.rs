@@ -14,14 +14,14 @@ use crate::cli::{Failure, Printer};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DevCommand {
-    /// The directory of the cluster. If there is one already, it is started again.
+    /// The directory for the cluster. If it already contains a cluster, that cluster is started again.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Nodes of a new cluster, 1 to 7.
+    /// The number of nodes in a new cluster, from 1 to 7.
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=NODES_MAX))]
     nodes: u64,
-    /// Port of the first node's API. Its peer, admin and web ports follow; the next node's ports are ten
-    /// further on. By default free ports are chosen.
+    /// The API port of the first node. The next three ports are its peer, admin and web ports. Each further
+    /// node adds 10 to all four. By default, free ports are chosen.
     #[arg(long, value_name = "PORT")]
     base_port: Option<u16>,
     /// Name of a new cluster.

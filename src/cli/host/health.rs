@@ -26,10 +26,11 @@ pub(in crate::cli) struct HealthCommand {
     /// The node's admin port.
     #[arg(long, value_name = "IP:PORT", default_value_t = SocketAddr::from(([127, 0, 0, 1], ADMIN_PORT)))]
     admin: SocketAddr,
-    /// Keep asking for this many seconds until the node is ready.
+    /// Wait up to this many seconds for the node to become ready.
     #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=3_600))]
     wait: u64,
-    /// The node's configuration. If no node answers, it serves to find out whether the identity is the reason.
+    /// The node's configuration file. If the node does not respond, the command uses this file to check
+    /// whether the node's private key is the cause.
     #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
     config: PathBuf,
 }

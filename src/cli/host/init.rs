@@ -18,10 +18,12 @@ use crate::cli::{Exit, Failure, Printer};
 pub(in crate::cli) struct InitCommand {
     #[command(flatten)]
     node: NodeConfig,
-    /// The organisation's offline recovery recipient: the keyring is also sealed to it.
+    /// The public key (offline recipient) of your disaster recovery key. The cluster's keyring is also
+    /// encrypted to this key.
     #[arg(long, value_name = "age1…")]
     offline_recipient: Option<String>,
-    /// Make a new offline identity and write its private key to this new file. Keep the file off the nodes.
+    /// Generate a disaster recovery key (offline identity), and write it to this new file. Do not keep the
+    /// file on a node.
     #[arg(long, value_name = "FILE")]
     offline_identity_out: Option<PathBuf>,
 }

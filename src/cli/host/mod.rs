@@ -42,33 +42,33 @@ use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum HostCommand {
-    /// Make and verify backups.
+    /// Create, verify and test backups.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
-    /// Measure a cluster under load.
+    /// Measure the performance of a cluster under load.
     #[command(subcommand)]
     Bench(bench::BenchCommand),
     /// Try Strongroom on a temporary cluster on this computer.
     Demo(demo::DemoCommand),
-    /// Run a local cluster until Ctrl-C.
+    /// Run a test cluster on this computer until you press Ctrl-C.
     Dev(dev::DevCommand),
-    /// Check whether a node is ready.
+    /// Check whether a node is ready to serve requests.
     Health(health::HealthCommand),
-    /// Create a cluster from a configuration that you have written.
+    /// Create a cluster from your own configuration file.
     Init(init::InitCommand),
     /// Install or upgrade this program without a package.
     Install(install::InstallCommand),
-    /// Add this host to a cluster as a node.
+    /// Add this host to an existing cluster as a node.
     ///
-    /// The token comes from `setup` or `member invite`.
+    /// `setup` and `member invite` print the token that this command needs.
     Join(setup::JoinCommand),
     RecoverCluster(recover_cluster::RecoverClusterCommand),
     Restore(restore::RestoreCommand),
     Salvage(salvage::SalvageCommand),
     Server(server::ServerCommand),
-    /// Create a cluster on this host.
+    /// Create a new cluster with this host as its first node.
     Setup(setup::SetupCommand),
-    /// Remove the program; keep configuration, data and backups.
+    /// Remove the program, but keep its settings, data and backups.
     Uninstall(install::UninstallCommand),
 }
 

@@ -64,7 +64,8 @@ pub(super) struct NodeConfig {
     /// The configuration file of the node.
     #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
     pub(super) config: PathBuf,
-    /// Override a field of the file and the environment, such as listen.api=0.0.0.0:7420. May be repeated.
+    /// Override a setting from the file or the environment, for example listen.api=0.0.0.0:7420. May be
+    /// repeated.
     #[arg(long, value_name = "FIELD=VALUE")]
     pub(super) set: Vec<String>,
 }

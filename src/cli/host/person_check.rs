@@ -25,10 +25,11 @@ impl HostPersonCommand {
     }
 }
 
-/// Show the roles that a domain account would get at the portal.
+/// Test the portal sign-in of a domain account, and show the roles that it would get.
 ///
-/// It tries every controller in the node's settings, and then looks the account up. It needs neither the person's
-/// password nor a running node. The exit code is 3 for an unknown account, and 4 for one that cannot sign in.
+/// The command tests every domain controller in the node's settings, and then looks up the account. It needs
+/// neither the user's password nor a running node. The exit code is 3 if the account is unknown, and 4 if it
+/// cannot sign in.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct CheckCommand {
     /// NAME, DOMAIN\NAME or NAME@DOMAIN, as the person would type it.

@@ -35,7 +35,7 @@ pub(in crate::cli) struct RecoverClusterCommand {
     apply: bool,
     #[command(flatten)]
     node: NodeConfig,
-    /// The id of the node's cluster, as --dry-run shows it.
+    /// The ID of the node's cluster, as --dry-run shows it.
     #[arg(long, value_name = "CLUSTER_ID", requires = "apply")]
     confirm: Option<Uuid>,
     #[command(flatten)]
@@ -45,8 +45,9 @@ pub(in crate::cli) struct RecoverClusterCommand {
 /// The risks that the operator accepts in a restore from the node's own data.
 #[derive(Debug, Args)]
 pub(super) struct Risks {
-    /// Use this node's data although the survivor NODE has more of the log: its additional entries are lost. May be repeated.
-    /// With the id of this node: proceed although its log is damaged, and lose the entries behind the damage.
+    /// Use this node's data although the survivor NODE has more of the log: its additional entries are lost.
+    /// May be repeated. With the ID of this node: proceed although its log is damaged, and lose the entries
+    /// behind the damage.
     #[arg(long, value_name = "NODE")]
     allow_losing_entries_of: Vec<NodeId>,
     /// Use this node's data although it is a learner: only if no voter survives.

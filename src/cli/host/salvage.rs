@@ -41,11 +41,12 @@ pub(super) const KEEP_OLD_DISKS: &str =
 /// Most keys in the table.
 const SHOWN_MAX: usize = 1_000;
 
-/// Bring back lost keys and revocations from an old disk or a backup.
+/// Recover lost keys and revocations from an old disk or a backup.
 ///
-/// The cluster gets the keys, reveals and enrolments that it lacks, and everything that has ended a right, each with an audit
-/// record. Nobody gets a right, and no key is deleted. No node may be using the disk. It is safe to repeat the command, also
-/// after an interruption. The source may be damaged, and is not changed.
+/// The command copies what the cluster is missing: keys, records of reveals, enrolments, and all changes that
+/// removed access, such as revocations. Each gets an audit record. Nobody gains access, and no key is
+/// deleted. The disk must not be in use by a node. It may be damaged, and the command does not change it. It
+/// is safe to run the command again, also after an interruption.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SalvageCommand {
     /// The data directory of a stopped node or a copy of it, a backup, or a folder of backups.
@@ -53,16 +54,19 @@ pub(in crate::cli) struct SalvageCommand {
     source: Option<PathBuf>,
     #[arg(long, hide = true, conflicts_with = "source")]
     data: Option<PathBuf>,
-    /// The file of an identity that the keyring is sealed to, or - to type it or pipe it in.
+    /// The file with a private key that can decrypt the source, such as the disaster recovery key. Use - to
+    /// type the key or pipe it in.
     #[arg(long, value_name = "FILE")]
     identity: PathBuf,
-    /// Ask as root on a node. That is the default for root on an installed node, if no profile works.
+    /// Use the credentials of the node on this host, which requires root. This is the default for root on an
+    /// installed node if no profile works.
     #[arg(long, value_name = "CONFIG", num_args = 0..=1, default_missing_value = INSTALLED_CONFIG)]
     as_node: Option<PathBuf>,
-    /// List what the cluster lacks, and change nothing. This is the default.
+    /// List the keys and changes that are missing from the cluster, without changing anything. This is the
+    /// default.
     #[arg(long = "dry-run", conflicts_with = "apply")]
     _dry_run: bool,
-    /// Give the cluster what it lacks.
+    /// Copy the missing keys and changes into the cluster.
     #[arg(long)]
     apply: bool,
 }

@@ -30,8 +30,8 @@ const PARENT_POLL: Duration = Duration::from_millis(500);
 pub(in crate::cli) struct ServerCommand {
     #[command(flatten)]
     node: NodeConfig,
-    /// Check the configuration, the files that it names and the data directory, and print the effective
-    /// settings. Opens no socket and changes nothing.
+    /// Check the configuration, the files that it refers to and the data directory, and print the effective
+    /// settings. This opens no port and changes nothing.
     #[arg(long, alias = "check")]
     dry_run: bool,
     /// Stop when this process is no longer the parent: the nodes of a local cluster must not outlive its

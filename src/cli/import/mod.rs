@@ -36,24 +36,25 @@ use crate::import::{ColumnMapping, ImportFormat};
 pub(super) enum ImportCommand {
     /// Import keys or computers from a CSV file.
     ///
-    /// The first line names the columns. The column names of common exports are known. Commas, semicolons or tabs
-    /// separate the columns.
+    /// The first line must contain the column names. The names in common exports are recognised
+    /// automatically. Columns may be separated by commas, semicolons or tabs.
     ///
     /// A table of keys needs the columns machine and secret. It may also have volume, kind, key_id, package
     /// (base64), user and serial.
     ///
-    /// A table of computers needs the column machine. It may also have domain, name, serial, make, model, type, os
-    /// and users (separated by ;).
+    /// A table of computers needs the column machine. It may also have domain, name, serial, make, model,
+    /// type, os and users (separated by ;).
     Csv(ImportArgs),
     /// Import keys and computers from a JSON file.
     ///
     /// It reads the exports of Microsoft Graph, Fleet, Jamf and Crypt-Server, and objects with the column names of
     /// `import csv`.
     Json(ImportArgs),
-    /// Import people, computers and BitLocker keys from Active Directory.
+    /// Import users, computers and BitLocker keys from Active Directory.
     ///
-    /// It reads the domain that the section `directory` of a node's configuration names, and sends only what has
-    /// changed. A disabled or expired account then gets no key. Nothing ends because the directory no longer has it.
+    /// The command reads the domain in the `directory` section of a node's configuration, and sends only what
+    /// has changed. Users whose account is disabled or expired can then no longer get keys. Nothing is
+    /// removed from the cluster merely because it is missing from the directory.
     #[cfg(unix)]
     Ldap(ldap::LdapArgs),
     /// Import BitLocker keys and computers from an LDIF export of Active Directory.
@@ -62,29 +63,29 @@ pub(super) enum ImportCommand {
     Ldif(ImportArgs),
     /// List the imports, the newest first.
     List,
-    /// Import the names of people from a CSV file.
+    /// Import user accounts from a CSV file, so that the different names of one user are linked.
     ///
-    /// Each line has the names of one person, in columns such as UserPrincipalName, SamAccountName, SID,
-    /// AzureAD_name and other_names (separated by ;). The columns Enabled and AccountExpirationDate say whether the
-    /// account still gets keys.
+    /// Each line has the names of one user, in columns such as UserPrincipalName, SamAccountName, SID,
+    /// AzureAD_name and other_names (separated by ;). The columns Enabled and AccountExpirationDate determine
+    /// whether the user can still get keys.
     People(people::PeopleArgs),
     /// Undo an import.
     ///
-    /// It withdraws the keys that only this import has brought, and restores the keys and users that the import
-    /// replaced. A key that a device has sent since then stays.
+    /// Keys that came only from this import are withdrawn, and the keys and users that it replaced are
+    /// restored. A key that an agent has escrowed since then is kept.
     Undo {
-        /// The id of the import, or at least its first 8 characters.
+        /// The ID of the import, or at least its first 8 characters.
         #[arg(value_name = "ID")]
         import: String,
-        /// List the changes, and make none.
+        /// List the changes without making them.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Check that the cluster has every secret of a file, and can open it. Nothing is changed.
+    /// Check that every key in a file is escrowed and can be decrypted, without changing anything.
     Verify {
         #[command(flatten)]
         file: FileArgs,
-        /// The format of the file; by default it is recognised by its beginning.
+        /// The format of the file. By default, it is detected from the content.
         #[arg(long, value_enum)]
         format: Option<FileFormat>,
     },
@@ -94,38 +95,41 @@ pub(super) enum ImportCommand {
 pub(super) struct ImportArgs {
     #[command(flatten)]
     file: FileArgs,
-    /// Check the file, and show what it would change if a node answers. No secret is sent, unless --correct asks for the
-    /// keys that the cluster has otherwise.
+    /// Check the file without changing anything. If a node is reachable, show what the import would change.
+    /// Recovery keys are not sent, except with --correct, which lists the keys that differ from those in the
+    /// cluster.
     #[arg(long)]
     dry_run: bool,
-    /// Let this file overrule earlier imports: their secrets, computers and users. It overrules no device.
+    /// Overwrite keys, computers and users from earlier imports where this file differs. Data that an agent
+    /// has reported is never overwritten.
     #[arg(long)]
     correct: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct FileArgs {
-    /// The file; - for standard input.
+    /// The file to read. Use - for standard input.
     #[arg(id = "path", value_name = "FILE")]
     file: PathBuf,
-    /// Start at this line: records that begin before it are skipped.
+    /// Skip the records that begin before this line.
     #[arg(long, value_name = "LINE", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
-    /// Write rejected records to this new file: JSON lines with line, machine, key_id, code, field and
-    /// reason; never a secret.
+    /// Write the rejected records to this new file, as JSON Lines with the fields line, machine, key_id,
+    /// code, field and reason. The file never contains a recovery key.
     #[arg(long, value_name = "FILE")]
     rejected_out: Option<PathBuf>,
-    /// The name that a column has in the file: machine="Asset tag". May be repeated.
+    /// Map a field to a column of the file, for example machine="Asset tag". May be repeated.
     #[arg(long, value_name = "COLUMN=NAME")]
     map: Vec<ColumnMapping>,
-    /// The kind of keys for which the file names none. By default, recovery keys of BitLocker, LUKS and
-    /// FileVault are recognised by their format.
+    /// The key type for rows that do not specify one. By default, BitLocker, LUKS and FileVault recovery keys
+    /// are recognised by their format.
     #[arg(long)]
     kind: Option<SecretKind>,
-    /// The drive of keys for which the file names none.
+    /// The drive for rows that do not specify one.
     #[arg(long, value_name = "ID")]
     volume: Option<VolumeId>,
-    /// The domain of users for which the file names none; by default they are local users of the computer.
+    /// The domain for user names that have none. By default, such names are treated as local users of the
+    /// computer.
     #[arg(long, value_name = "DOMAIN")]
     default_domain: Option<String>,
 }

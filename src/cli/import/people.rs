@@ -31,13 +31,14 @@ const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct PeopleArgs {
-    /// The file; - for standard input.
+    /// The file to read. Use - for standard input.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Check the file, and say who would end if a node answers. Nothing is changed.
+    /// Check the file without changing anything. If a node is reachable, list the users who would lose
+    /// access.
     #[arg(long)]
     dry_run: bool,
-    /// The domain of names that have none, such as those in the column SamAccountName.
+    /// The domain for names that have none, such as those in the column SamAccountName.
     #[arg(long, value_name = "DOMAIN")]
     default_domain: Option<String>,
     #[command(flatten)]
@@ -46,7 +47,8 @@ pub(in crate::cli) struct PeopleArgs {
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct LeaverLimit {
-    /// If more people than this would lose a computer, a sign-in or a profile, list them and end none of them.
+    /// A safety limit. If more users than this would lose a computer, a sign-in or a profile, the command
+    /// lists them and none of them loses access.
     #[arg(long, value_name = "COUNT", default_value_t = LEAVERS_MAX)]
     max_leavers: u64,
 }

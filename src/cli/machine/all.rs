@@ -20,10 +20,10 @@ use crate::cli::{Failure, Printer};
 pub(in crate::cli) struct ListArgs {
     #[command(flatten)]
     machines: Machines,
-    /// Only computers whose model has this text.
+    /// Only computers whose model contains this text.
     #[arg(long, value_name = "TEXT")]
     model: Option<String>,
-    /// Only computers that are not exempt, and whose agent reports exactly this sentence.
+    /// Only computers that are not exempt and whose agent reports exactly this error message.
     #[arg(long, value_name = "SENTENCE")]
     error: Option<String>,
 }
@@ -44,7 +44,7 @@ impl ListArgs {
         let details = DetailFilter::new(&self.model.unwrap_or_default(), &self.error.unwrap_or_default());
         let request = ReportRequest {
             report: ReportKind::EnterpriseDetails.to_string(),
-            filter: Some(self.machines.filter()),
+            filter: Some(self.machines.filter(client, printer).await?),
             ..ReportRequest::default()
         };
         let (mut report, mut machines) = (client.report(&request).await?, Vec::new());

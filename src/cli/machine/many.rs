@@ -15,23 +15,25 @@ use super::list::read;
 use super::text::print;
 use crate::cli::failure::approval_of;
 use crate::cli::output::table;
-use crate::cli::{Exit, Failure, Printer};
+use crate::cli::user::unknown_warning;
+use crate::cli::{Exit, Failure, OutputFormat, Printer};
 
 /// Machines that are changed at once.
 const AT_ONCE: usize = 8;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Machines {
-    /// Any name of the computer, or its serial number.
+    /// The computer's name or serial number.
     #[arg(value_parser = MachineId::called, required_unless_present = "from")]
     machine: Option<MachineId>,
-    /// A file with a computer on each line, a table with a column of names, or the JSON of a report; - for standard input.
+    /// Read the computers from this file: a list with one name on each line, a CSV file with a column of
+    /// names, or the JSON output of a report. Use - for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "machine")]
     from: Option<PathBuf>,
-    /// Show the result, and change nothing.
+    /// Show the result without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// If several computers have the name, change the one whose ID it is.
+    /// If several computers have this name, choose the one that has it as its ID.
     #[arg(long)]
     exact: bool,
 }
@@ -60,13 +62,24 @@ impl Machines {
     ) -> Result<(), Failure> {
         let Self { dry_run, exact, .. } = self;
         let of = |machine: String| ChangeMachineRequest { machine, dry_run, exact, ..request.clone() };
+        // Programs expect at most one document on standard error, the failure.
+        let checks_users = request.change == "add-user" && printer.format() == OutputFormat::Table;
+        let warning_about = async |users: Vec<&String>| {
+            let users = users.into_iter().filter(|_| checks_users).filter_map(|user| user.parse().ok());
+            unknown_warning(client, users.collect()).await
+        };
         let names = match (self.machine, self.from) {
             (Some(machine), _) => {
+                let warning = warning_about(vec![&request.target]).await;
                 let changed = client.change_machine_with_reasons(&of(machine.into())).await?;
-                return print(&changed, dry_run, printer);
+                print(&changed, dry_run, printer)?;
+                warning.inspect(|warning| printer.note(warning));
+                return Ok(());
             }
             (None, path) => read(&path.unwrap_or_default(), Purpose::Change(column))?.computers,
         };
+        let targets = names.iter().map(|row| if column.is_some() { &row.target } else { &request.target });
+        let warning = warning_about(targets.collect()).await;
         let (count, of) = (names.len(), &of);
         let change = |named: ListedComputer| async move {
             let answer = async {
@@ -111,6 +124,7 @@ impl Machines {
         printer.result(&document, || {
             format!("{before}{}", outcomes(&request.change, &changed, &waiting.machines))
         })?;
+        warning.inspect(|warning| printer.note(warning));
         match waiting.failure(count, refused) {
             Some(failure) => Err(failure),
             None if refused == 0 => Ok(()),

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_domain::values::ids::{MachineId, UserName};
+use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::computer_list::TargetColumn;
 use strongroom_protocol::proto::latest::{
     AssignmentFacts, ChangeMachineRequest, Departure, UnassignedMachine,
@@ -19,86 +19,92 @@ use self::all::ListArgs;
 use self::many::Machines;
 use self::text::{day, encrypted_then, print};
 use super::output::{cell, table};
+use super::user::UserArgument;
 use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MachineCommand {
-    /// Accept or reject a device that chose its own name.
+    /// Accept or reject an unverified device: an agent that has not proved which computer it runs on.
     #[command(subcommand)]
     Device(DeviceCommand),
-    /// List the users who have lapsed, or who do not get every current key of their computer.
+    /// List the users whose access has expired, or who cannot get every current key of their computer.
     Lapsed,
-    /// List the computers in use, each with its status, its model and its problems.
+    /// List the active computers with their compliance status, model and problems.
     ///
-    /// With --output json, the list is input for the commands that take --from.
+    /// You can pass the output of --output json to any command that has --from.
     List(ListArgs),
     /// List the computers that are retired or lost.
     Departed,
     /// Mark computers as lost or stolen.
     ///
-    /// Self-service closes for them, and a reveal of their keys needs a second person.
+    /// Their keys are no longer available in self-service, and revealing one requires approval.
     Lost {
         #[command(flatten)]
         machines: Machines,
-        /// Why; recorded in the audit trail.
+        /// The reason, which the audit trail records.
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
-        /// The day or the time of the loss; by default now.
+        /// The date or time of the loss. The default is now.
         #[arg(long, value_name = "DAY")]
         on: Option<String>,
     },
-    /// Join two records of one computer. The keys, users and reports of both stay.
+    /// Merge two records of the same computer. The keys, users and reports of both are kept.
+    #[command(visible_alias = "join")]
     Merge {
         #[command(flatten)]
         machine: OneMachine,
-        /// The computer that remains.
+        /// The record to keep.
         #[arg(long, value_name = "MACHINE", value_parser = MachineId::called)]
         into: MachineId,
     },
-    /// Delete retired computers with their keys. It takes two people.
+    /// Permanently delete retired computers and their keys. A second person must approve.
     ///
-    /// A second officer runs the same command. Or they run `approval grant`, and you repeat the command.
+    /// Either a second officer runs the same command, or they run `approval grant` and you repeat the
+    /// command.
     Purge(Machines),
     /// Put retired or lost computers back into service.
     Reactivate(Machines),
-    /// Give a computer another name.
+    /// Rename a computer.
     Rename {
         #[command(flatten)]
         machine: OneMachine,
         /// The new name.
         #[arg(value_parser = MachineId::called)]
         name: MachineId,
-        /// If several computers have the present name, rename the one whose ID it is.
+        /// If several computers have the current name, choose the one that has it as its ID.
         #[arg(long)]
         exact: bool,
     },
-    /// Retire computers: leave them out of reports, and end their assignments. Their keys stay.
+    /// Retire computers. They are excluded from reports and their users are unassigned, but their keys are
+    /// kept.
     Retire {
         #[command(flatten)]
         machines: Machines,
-        /// Why; recorded in the audit trail.
+        /// The reason, which the audit trail records.
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },
-    /// Ask computers to replace their recovery keys, without revealing the old ones.
+    /// Have computers rotate their recovery keys at their next check-in. No key is revealed.
     Rotate(Machines),
-    /// Free a computer's name for another device.
+    /// Release a computer's name, so that another device can enrol with it.
     ///
-    /// It revokes and forgets the devices that have enrolled under the name, and frees the computer's former names.
+    /// The devices that enrolled with this name are revoked and removed. The computer's former names are
+    /// released too.
     Release {
-        /// The name.
+        /// The name to release.
         #[arg(value_parser = MachineId::called)]
         machine: MachineId,
     },
-    /// Show the names, devices, assignments and keys of a computer.
+    /// Show the names, devices, users and keys of a computer.
     Show {
-        /// Any name of the computer, or its serial number.
+        /// The computer's name or serial number.
         #[arg(value_parser = MachineId::called)]
         machine: MachineId,
     },
-    /// List the computers in use whose current key goes to nobody.
+    /// List the active computers whose current key is not available to any user.
     ///
-    /// Give them their users with `machine user add`. With --output json, the list is input for its --from.
+    /// Assign users with `machine user add`. Its option --from accepts the output of this command with
+    /// --output json.
     Unassigned,
     /// Assign a user to a computer, or remove one.
     #[command(subcommand)]
@@ -107,19 +113,20 @@ pub(super) enum MachineCommand {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct OneMachine {
-    /// Any name of the computer, or its serial number.
+    /// The computer's name or serial number.
     #[arg(value_parser = MachineId::called)]
     machine: MachineId,
-    /// Show the result, and change nothing.
+    /// Show the result without changing anything.
     #[arg(long)]
     dry_run: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DeviceCommand {
-    /// Trust the device: its users get all keys of the computer.
+    /// Trust the device. Its users can then get all keys of the computer.
     Accept(DeviceArgs),
-    /// End the assignments that the device made, and revoke it if it is enrolled. Its keys stay in escrow.
+    /// Unassign the users that the device has reported, and revoke its enrolment if it has one. Its keys stay
+    /// in escrow.
     Reject(DeviceArgs),
 }
 
@@ -127,18 +134,21 @@ pub(super) enum DeviceCommand {
 pub(super) struct DeviceArgs {
     #[command(flatten)]
     machines: Machines,
-    /// The id of the device, as `machine show` lists it; by default the computer's only unproved device.
+    /// The ID of the device, as `machine show` lists it. You can leave it out if the computer has only one
+    /// unverified device.
     ///
-    /// With --from, a row may have the id after its computer, or in a column `device`.
+    /// With --from, each row may have the ID after its computer, or in a column `device`.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     device: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
-    /// Assign a user. The assignment does not lapse.
+    /// Assign a user to a computer. The assignment does not expire.
+    #[command(visible_alias = "assign")]
     Add(UserArgs),
-    /// End all assignments of a user, and ask the computer for new keys.
+    /// Unassign a user from a computer, and have the computer rotate its keys.
+    #[command(visible_alias = "unassign")]
     Remove(UserArgs),
 }
 
@@ -146,14 +156,15 @@ pub(super) enum UserCommand {
 pub(super) struct UserArgs {
     #[command(flatten)]
     machines: Machines,
-    /// DOMAIN\NAME or NAME@DOMAIN.
+    /// The user, as 'DOMAIN\NAME' or NAME@DOMAIN. You can leave out the domain if only one known user has the
+    /// name.
     ///
-    /// With --from, each row has the user after its computer, or in a column `user`.
+    /// With --from, each row has the user, including the domain, after its computer or in a column `user`.
     #[arg(required_unless_present_any = ["from", "user_of_all"])]
-    user: Option<UserName>,
-    /// The one user for all computers of --from. Users in the file are then ignored.
+    user: Option<UserArgument>,
+    /// Use this user for all computers in --from, and ignore any users in the file.
     #[arg(long = "user", value_name = "USER", conflicts_with = "user")]
-    user_of_all: Option<UserName>,
+    user_of_all: Option<UserArgument>,
 }
 
 impl MachineCommand {
@@ -188,16 +199,26 @@ impl MachineCommand {
             Self::Retire { machines, reason } => (machines, "retire", None, reason),
             Self::Rotate(machines) => (machines, "rotate", None, None),
             Self::User(UserCommand::Add(args)) => {
-                (args.machines, "add-user", args.user.or(args.user_of_all).map(String::from), None)
+                let user = args.named_user(&client, printer).await?;
+                (args.machines, "add-user", user, None)
             }
             Self::User(UserCommand::Remove(args)) => {
-                (args.machines, "remove-user", args.user.or(args.user_of_all).map(String::from), None)
+                let user = args.named_user(&client, printer).await?;
+                (args.machines, "remove-user", user, None)
             }
         };
         let (change, target, reason) =
             (change.to_owned(), target.unwrap_or_default(), reason.unwrap_or_default());
         let request = ChangeMachineRequest { change, target, reason, ..Default::default() };
         machines.change(&client, request, column, printer).await
+    }
+}
+
+impl UserArgs {
+    /// The user on the command line, with the domain. `None` if each row of a file has its own.
+    async fn named_user(&self, client: &Client, printer: Printer) -> Result<Option<String>, Failure> {
+        let Some(user) = self.user.as_ref().or(self.user_of_all.as_ref()) else { return Ok(None) };
+        Ok(Some(user.clone().resolve_person(client, printer).await?.into()))
     }
 }
 

@@ -24,67 +24,69 @@ use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MemberCommand {
-    /// Add a running node that has a certificate of your own CA.
+    /// Add a running node that has a certificate from your own CA.
     ///
-    /// In a cluster from `setup`, use `member invite` instead.
+    /// If you created the cluster with `setup`, use `member invite` instead.
     Add {
-        /// Host and port of the peer service of the node to add.
+        /// The host and peer port of the new node, such as host-4:7421.
         #[arg(value_name = "PEER_ADDRESS", value_parser = peer_address)]
         peer_address: String,
-        /// Add it as a learner: it receives the log and does not vote.
+        /// Add the node as a learner, which replicates all data but does not vote.
         #[arg(long)]
         learner: bool,
         #[command(flatten)]
         how: ChangeArgs,
     },
-    /// Make a voter a learner: it receives the log and does not vote.
+    /// Turn a voting node into a learner, which replicates all data but does not vote.
     Demote(NodeArgs),
-    /// Invite new hosts: print a token for `join`.
+    /// Print a token with which new hosts can `join` the cluster.
     Invite {
-        /// How many nodes it admits.
+        /// The number of nodes that can join with the token.
         #[arg(long, value_name = "N", default_value_t = 1)]
         nodes: u32,
-        /// Admit learners: they receive the log and do not vote.
+        /// Add the nodes as learners, which replicate all data but do not vote.
         #[arg(long)]
         learner: bool,
-        /// The new node takes the place of the node with this id, which is removed for good.
+        /// Replace the node with this ID by the new node. The old node is removed permanently.
         #[arg(long, value_name = "ID", value_parser = node_id, conflicts_with_all = ["nodes", "learner"])]
         replace: Option<NodeId>,
         #[command(flatten)]
         how: InviteArgs,
     },
-    /// Show the nodes of the cluster.
+    /// List the nodes of the cluster.
     List(AsNode),
-    /// Tell a node where the other nodes are, after all hosts have moved at once.
+    /// Tell a node the new addresses of the other nodes, after all addresses have changed at once.
     ///
-    /// It needs no quorum. As long as one node has its old address, the nodes find each other without it.
+    /// This works without a quorum. You do not need it if at least one node has kept its address, because the
+    /// nodes then find each other.
     Locate {
-        /// Host and port of the peer service of each other node.
+        /// The host and peer port of each other node, such as host-2:7421.
         #[arg(value_name = "PEER_ADDRESS", value_parser = peer_address, required = true)]
         peer_addresses: Vec<String>,
         #[command(flatten)]
         how: AsNode,
     },
-    /// Make a learner a voter, once it has caught up.
+    /// Turn a learner into a voting node, once it has caught up.
     Promote(NodeArgs),
-    /// Remove a node for good, and rotate the data key.
+    /// Remove a node permanently, and rotate the data encryption key.
     Remove(NodeArgs),
-    /// Replace a node with a learner or another running node, and remove the old one for good.
+    /// Replace a node with a learner or another running node. The old node is removed permanently.
     ///
-    /// For a new host in a cluster from `setup`, use `member invite --replace` instead.
+    /// To bring a new host into a cluster that you created with `setup`, use `member invite --replace`
+    /// instead.
     Replace {
-        /// The id of the node to remove.
+        /// The ID of the node to remove.
         #[arg(value_name = "OLD_ID", value_parser = node_id)]
         old: NodeId,
-        /// The new node: host and port of its peer service, or the id of a learner.
+        /// The new node: its host and peer port, or the ID of a learner.
         #[arg(value_name = "NEW", value_parser = replacement)]
         new: Replacement,
         #[command(flatten)]
         how: ChangeArgs,
     },
-    /// Revoke a former node that was stolen, and the profiles that it has invited.
+    /// Revoke the credentials of a removed node that was stolen, and the profiles that were invited from it.
     Revoke {
-        /// The id of the node.
+        /// The ID of the node.
         #[arg(value_name = "ID", value_parser = node_id)]
         node: NodeId,
         #[command(flatten)]
@@ -94,7 +96,7 @@ pub(super) enum MemberCommand {
     // A transfer leaves the voters as they are. The flag stays, because it is released.
     #[command(mut_arg("any_voter_count", |flag| flag.hide(true)))]
     Transfer {
-        /// The id of the new leader; by default the voter with most of the log.
+        /// The ID of the new leader. The default is the most up-to-date voting node.
         #[arg(value_name = "ID", value_parser = node_id)]
         to: Option<NodeId>,
         #[command(flatten)]
@@ -104,7 +106,7 @@ pub(super) enum MemberCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
-    /// The id of the node.
+    /// The ID of the node.
     #[arg(value_name = "ID", value_parser = node_id)]
     node: NodeId,
     #[command(flatten)]
@@ -114,10 +116,10 @@ pub(super) struct NodeArgs {
 /// Flags of every change.
 #[derive(Debug, Args)]
 pub(super) struct ChangeArgs {
-    /// Show the result or the refusal of the change, without making it.
+    /// Show whether the change is possible and what it would do, without making it.
     #[arg(long)]
     dry_run: bool,
-    /// Allow fewer than three voters, or more than five.
+    /// Allow fewer than three or more than five voting nodes.
     #[arg(long)]
     any_voter_count: bool,
 }
@@ -126,11 +128,14 @@ fn peer_address(text: &str) -> Result<String, String> {
     let address: Result<EndpointAddress, _> = text.parse();
     address
         .map(|address| address.to_string())
-        .map_err(|invalid| format!("peer_address: {}", invalid.expected))
+        .map_err(|_| "a host with its peer port, such as host-4:7421".to_owned())
 }
 
 fn node_id(text: &str) -> Result<NodeId, String> {
-    text.parse().ok().filter(|id| *id > 0).ok_or_else(|| "node: the id of a node, from 1".to_owned())
+    text.parse()
+        .ok()
+        .filter(|id| *id > 0)
+        .ok_or_else(|| "the ID of a node, as `member list` shows it".to_owned())
 }
 
 fn replacement(text: &str) -> Result<Replacement, String> {
@@ -139,7 +144,7 @@ fn replacement(text: &str) -> Result<Replacement, String> {
     }
     peer_address(text)
         .map(Replacement::PeerAddress)
-        .map_err(|_| "replacement: host:port of a node's peer service, or the id of a learner".to_owned())
+        .map_err(|_| "a host with its peer port, such as host-4:7421, or the ID of a learner".to_owned())
 }
 
 impl MemberCommand {

@@ -9,14 +9,16 @@ pub(super) mod render;
 mod terminal;
 
 use clap::{Args, Subcommand, ValueEnum};
+use strongroom_client::Client;
 use strongroom_domain::latest::FindingKind;
 use strongroom_domain::machines::reported::words::Status;
 use strongroom_domain::reports::{MachinePattern, ReportKind};
-use strongroom_domain::values::ids::{MachineId, Timestamp, UserName};
+use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto;
 
 use self::render::Render;
 use super::args::{ReadArgs, time};
+use super::user::UserArgument;
 use super::{Failure, Global, OutputFormat, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -31,9 +33,9 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Report how many computers comply, or the status of each computer.
+    /// Report how many computers are compliant, or list the status of each computer.
     Enterprise {
-        /// A row for each computer.
+        /// Show one row for each computer instead of the totals.
         #[arg(long)]
         details: bool,
         #[command(flatten)]
@@ -43,7 +45,8 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// List findings: encrypted drives without a key, keys without a drive, and rotations that are due.
+    /// List problems with keys, such as encrypted drives without an escrowed key, keys without a drive, and
+    /// pending rotations.
     Findings {
         #[command(flatten)]
         machines: Machines,
@@ -52,9 +55,9 @@ pub(super) enum ReportCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// List computers with imported keys, and whether their devices have proved those keys.
+    /// List the computers with imported keys, and whether their agents have verified those keys.
     ///
-    /// The old system can be switched off once no computer is waiting.
+    /// You can switch off the old system once no computer is waiting.
     Migration {
         #[command(flatten)]
         machines: Machines,
@@ -63,27 +66,28 @@ pub(super) enum ReportCommand {
     },
     /// List the requests to reveal a key, with their outcomes.
     RecoveryAudit {
-        /// Only requests from this time on: RFC 3339, or a day (UTC).
+        /// Only requests from this time on, such as 2030-01-31 (UTC) or 2030-01-31T12:00:00Z.
         #[arg(long, value_name = "TIME", value_parser = time)]
         since: Option<Timestamp>,
         /// Only requests before this time.
         #[arg(long, value_name = "TIME", value_parser = time)]
         until: Option<Timestamp>,
-        /// Only requests of this person: a name, ROLE/NAME, or a whole identity.
+        /// Only requests by this person. Give a name, ROLE/NAME or a full SPIFFE ID.
         #[arg(long, value_name = "WHO")]
         actor: Option<String>,
-        /// Only computers whose id matches: `*` stands for any characters, `?` for one.
+        /// Only computers whose ID matches this pattern. `*` matches any characters, and `?` matches one.
         #[arg(long, value_name = "PATTERN", value_parser = pattern)]
         machine: Option<String>,
-        /// Only requests for this user of a computer.
-        #[arg(long, value_name = r"DOMAIN\NAME")]
-        user: Option<UserName>,
+        /// Only requests for this end user. You can leave out the domain if only one current user has the
+        /// name.
+        #[arg(long, value_name = "USER")]
+        user: Option<UserArgument>,
         #[command(flatten)]
         common: Common,
     },
-    /// List the computers that have not reported recently.
+    /// List the computers that have not checked in recently.
     Stale {
-        /// Days without a report; by default those of the compliance policy.
+        /// The number of days without a report. The default comes from the compliance policy.
         #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3_650))]
         days: Option<u32>,
         #[command(flatten)]
@@ -102,26 +106,26 @@ pub(super) struct Machines {
     /// Only computers with this finding. May be repeated.
     #[arg(long, value_name = "FINDING", value_delimiter = ',')]
     finding: Vec<FindingKind>,
-    /// Only computers whose id or name matches: `*` stands for any characters, `?` for one.
+    /// Only computers whose ID or name matches this pattern. `*` matches any characters, and `?` matches one.
     #[arg(long, value_name = "PATTERN", value_parser = pattern)]
     machine: Option<String>,
     /// Only computers in this domain.
     #[arg(long, value_name = "DOMAIN")]
     domain: Option<String>,
-    /// Only computers in this group of the policy.
+    /// Only computers in this policy group.
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
-    /// Only computers that report this user.
-    #[arg(long, value_name = r"DOMAIN\NAME")]
-    user: Option<UserName>,
-    /// Only computers after this one in the order of ids: where an earlier report ended.
+    /// Only computers that report this user. You can leave out the domain if only one user has the name.
+    #[arg(long, value_name = "USER")]
+    user: Option<UserArgument>,
+    /// Continue an earlier report after this computer. Computers are sorted by ID.
     #[arg(long, value_name = "MACHINE", conflicts_with = "sort")]
     after: Option<MachineId>,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Past {
-    /// Show the state at this time, by the history of each computer: RFC 3339, or a day (UTC).
+    /// Show each computer as it was at this time, such as 2030-01-31 (UTC) or 2030-01-31T12:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "at")]
     as_of: Option<Timestamp>,
 }
@@ -129,19 +133,20 @@ pub(super) struct Past {
 /// Flags of every report.
 #[derive(Debug, Args)]
 pub(super) struct Common {
-    /// The output format: by default a table, or JSON with --output json.
+    /// The output format. The default is a table, or JSON with --output json.
     #[arg(long, value_enum, value_name = "FORMAT")]
     format: Option<ReportFormat>,
-    /// Sort by this column, named as in CSV; by default computers are in the order of their ids.
+    /// Sort by this column, using its name in the CSV output. By default, computers are sorted by ID.
     #[arg(long, value_name = "COLUMN")]
     sort: Option<String>,
-    /// The largest first.
+    /// Sort in descending order.
     #[arg(long, requires = "sort")]
     descending: bool,
-    /// End after this many rows. The rows of a computer stay together, so there may be a few more.
+    /// Stop after this many rows. The rows of one computer are kept together, so there may be a few more.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Judge as at this time instead of now: two nodes at the same log index then give identical reports.
+    /// Evaluate the current data as if it were this time. Two nodes at the same log index then produce
+    /// identical reports.
     #[arg(long, value_name = "TIME", value_parser = time)]
     at: Option<Timestamp>,
     #[command(flatten)]
@@ -151,11 +156,11 @@ pub(super) struct Common {
 /// The output format of a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum ReportFormat {
-    /// For people: the most important columns, 80 characters wide.
+    /// The most important columns, in a table that is 80 characters wide.
     Table,
-    /// All columns; the header goes to standard error.
+    /// All columns as CSV. The report's title and details go to standard error.
     Csv,
-    /// All columns, a document on each line: the header, the rows, and the totals.
+    /// All columns as JSON Lines: first the header, then the rows, then the totals.
     Json,
 }
 
@@ -165,7 +170,8 @@ fn pattern(text: &str) -> Result<String, strongroom_domain::values::ids::Invalid
 
 impl ReportCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let (kind, common, request) = self.request();
+        let client = global.client()?;
+        let (kind, common, request) = self.request(&client, printer).await?;
         if let Some(sort) = &common.sort {
             kind.column(sort)?;
         }
@@ -173,10 +179,8 @@ impl ReportCommand {
             OutputFormat::Table => ReportFormat::Table,
             OutputFormat::Json => ReportFormat::Json,
         });
-        let mut report = global
-            .client()?
-            .report(&proto::ReportRequest { csv: format == ReportFormat::Csv, ..request })
-            .await?;
+        let mut report =
+            client.report(&proto::ReportRequest { csv: format == ReportFormat::Csv, ..request }).await?;
         let mut render = Render::begin(kind, format, report.header(), printer)?;
         while let Some(batch) = report.next_batch().await? {
             // The reader has seen enough.
@@ -187,7 +191,11 @@ impl ReportCommand {
         render.finish(&report.totals().cloned().unwrap_or_default())
     }
 
-    fn request(self) -> (ReportKind, Common, proto::ReportRequest) {
+    async fn request(
+        self,
+        client: &Client,
+        printer: Printer,
+    ) -> Result<(ReportKind, Common, proto::ReportRequest), Failure> {
         let nothing = proto::ReportFilter::default;
         let (kind, machine, filter, past, common) = match self {
             Self::Computer { machine, past, common } => {
@@ -195,19 +203,27 @@ impl ReportCommand {
             }
             Self::Enterprise { details, machines, past, common } => {
                 let kind = if details { ReportKind::EnterpriseDetails } else { ReportKind::Enterprise };
-                (kind, String::new(), machines.filter(), Some(past), common)
+                (kind, String::new(), machines.filter(client, printer).await?, Some(past), common)
             }
-            Self::Findings { machines, past, common } => {
-                (ReportKind::Findings, String::new(), machines.filter(), Some(past), common)
-            }
+            Self::Findings { machines, past, common } => (
+                ReportKind::Findings,
+                String::new(),
+                machines.filter(client, printer).await?,
+                Some(past),
+                common,
+            ),
             Self::Migration { machines, common } => {
-                (ReportKind::Migration, String::new(), machines.filter(), None, common)
+                (ReportKind::Migration, String::new(), machines.filter(client, printer).await?, None, common)
             }
             Self::Stale { days, machines, common } => {
-                let filter = proto::ReportFilter { stale_days: days.unwrap_or(0), ..machines.filter() };
+                let filter = proto::ReportFilter {
+                    stale_days: days.unwrap_or(0),
+                    ..machines.filter(client, printer).await?
+                };
                 (ReportKind::Stale, String::new(), filter, None, common)
             }
             Self::RecoveryAudit { since, until, actor, machine, user, common } => {
+                let user = UserArgument::resolve(user, client, printer).await?;
                 let filter = proto::ReportFilter {
                     machine: machine.unwrap_or_default(),
                     user: user.map(String::from).unwrap_or_default(),
@@ -232,14 +248,19 @@ impl ReportCommand {
             min_index: common.read.min_index,
             csv: false,
         };
-        (kind, common, request)
+        Ok((kind, common, request))
     }
 }
 
 impl Machines {
-    pub(super) fn filter(self) -> proto::ReportFilter {
+    pub(super) async fn filter(
+        self,
+        client: &Client,
+        printer: Printer,
+    ) -> Result<proto::ReportFilter, Failure> {
         let Self { status, finding, machine, domain, group, user, after } = self;
-        proto::ReportFilter {
+        let user = UserArgument::resolve(user, client, printer).await?;
+        Ok(proto::ReportFilter {
             statuses: status.iter().map(ToString::to_string).collect(),
             findings: finding.iter().map(ToString::to_string).collect(),
             machine: machine.unwrap_or_default(),
@@ -248,6 +269,6 @@ impl Machines {
             user: user.map(String::from).unwrap_or_default(),
             after: after.map(String::from).unwrap_or_default(),
             ..Default::default()
-        }
+        })
     }
 }

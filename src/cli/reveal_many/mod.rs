@@ -22,28 +22,31 @@ const PROGRESS: &str = "{bar:30} {pos} of {len} computers, {eta} left";
 #[derive(Debug, Args)]
 #[group(conflicts_with_all = ["key_id", "machine", "user", "escalate", "package_out", "receipt_out"])]
 pub(super) struct ManyMachines {
-    /// Reveal the keys of all computers in this file, which is read as for `machine retire`; - for standard input.
-    /// Many keys need the role helpdesk-advanced, and one approval by a second person.
+    /// Reveal the keys of all computers in this file, which has the same format as for `machine retire
+    /// --from`. Use - for standard input. Revealing keys in bulk requires the role helpdesk-advanced and one
+    /// approval.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["pattern", "group", "unit"])]
     from: Option<PathBuf>,
-    /// Reveal the keys of all computers with such a name: * stands for any characters, ? for one.
+    /// Reveal the keys of all computers whose name matches this pattern. `*` matches any characters, and `?`
+    /// matches one.
     #[arg(long, value_name = "PATTERN")]
     pattern: Option<String>,
-    /// Reveal the keys of all computers in this group of the policy.
+    /// Reveal the keys of all computers in this policy group.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// Reveal the keys of all computers in or below this organisational unit, such as corp.example/Sites/Berlin.
+    /// Reveal the keys of all computers in or below this OU, such as corp.example/Sites/Berlin.
     #[arg(long, value_name = "PATH")]
     unit: Option<String>,
-    /// Write the keys of many computers to this new, private file, as CSV. It also has a row for each computer without
-    /// a key. After an interruption, the same command continues the file.
+    /// Write the keys to this new CSV file, which only its owner can read. Computers without a key also get a
+    /// row. If the command is interrupted, run it again to complete the file.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["boot_media_out", "sheets_out"])]
     csv_out: Option<PathBuf>,
-    /// As --csv-out, but write only BitLocker passwords, as recovery boot media need them. CrowdStrike's image builder
-    /// looks for the name BitLockerKeys.csv. The command lists the computers that it omits.
+    /// Like --csv-out, but write only BitLocker passwords, in the format that recovery boot media need.
+    /// CrowdStrike's image builder expects the name BitLockerKeys.csv. The command lists the computers that
+    /// it leaves out.
     #[arg(long, value_name = "FILE", conflicts_with = "sheets_out")]
     boot_media_out: Option<PathBuf>,
-    /// As --csv-out, but write sheets with barcodes, as HTML to print.
+    /// Like --csv-out, but write printable HTML sheets with barcodes.
     #[arg(long, value_name = "FILE")]
     sheets_out: Option<PathBuf>,
 }

@@ -9,7 +9,7 @@ use strongroom_protocol::proto::latest::{FailingDuty, RevealWave, RoundTrip, War
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 
 use super::global::AsNode;
-use super::output::{age, cell, table, wrapped};
+use super::output::{age, cell, facts, table, wrapped};
 use super::{Failure, Global, Printer, keyring};
 
 /// Digits of a digest in the table: enough to see a difference.
@@ -21,7 +21,7 @@ const PAUSED: &str = "this node is paused";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusCommand {
-    /// Show every step for each warning, not only the first one.
+    /// Show all troubleshooting steps for each warning, instead of only the first.
     #[arg(long)]
     steps: bool,
     #[command(flatten)]
@@ -145,7 +145,7 @@ impl<'a> StatusReport<'a> {
             term: status.term,
             answered_by: status.answered_by,
             failure_tolerance: tolerated
-                .checked_sub(voters_away(&nodes))
+                .checked_sub(voters_offline(&nodes))
                 .filter(|_| status.health != "no-quorum"),
             health: known(&status.health),
             warnings: &status.warnings,
@@ -203,70 +203,83 @@ impl<'a> StatusReport<'a> {
                 has_more |= place > 0 && !self.shows_all_steps;
             }
         }
-        lines
-            .extend(has_more.then(|| {
-                "If that is not enough, add --steps to this command for the next steps.".to_owned()
-            }));
+        lines.extend(
+            has_more.then(|| {
+                "If that does not help, run this command with --steps for further steps.".to_owned()
+            }),
+        );
         lines
     }
 
     fn text(&self) -> String {
         let Some(cluster) = self.cluster else {
             return format!(
-                "node {} belongs to no cluster: after `join` it adds itself; else run `init` or `member add`",
+                "Node {} does not belong to a cluster yet. If you ran `strongroom join`, it will\n\
+                 add itself shortly. Otherwise run `strongroom init` or `strongroom member add`.",
                 self.answered_by
             );
         };
-        let leader = self.leader.map_or("no leader".to_owned(), |leader| format!("leader is node {leader}"));
-        // Older nodes do not report their health.
-        let health = self.health.or_else(|| self.failure_tolerance.is_none().then_some("no-quorum"));
-        let health = match health {
-            // The tolerance alone would read as the cause.
-            Some("degraded") if voters_away(&self.nodes) == 0 => {
-                "degraded: see the warnings below; every voter answers, ".to_owned()
-            }
-            Some(health) => format!("{health}: "),
-            None => String::new(),
-        };
+        let name = ("Cluster", format!("{} ({cluster})", self.cluster_name.unwrap_or_default()));
         // An end user is told only the addresses of the nodes.
         if !self.nodes.is_empty() && self.nodes.iter().all(|node| node.role.is_empty()) {
-            let name = self.cluster_name.unwrap_or_default();
-            return format!("cluster {name} ({cluster})\n{}", self.health.unwrap_or_default());
+            return facts(&[name, ("Health", cell(self.health))]);
         }
+        let leader = self.leader.map_or("none".to_owned(), |leader| format!("node {leader}"));
+        let backup = self.backup.map_or("no verified backup exists".to_owned(), |backup| {
+            format!("{} ago on node {}, verified", age(backup.age_ms), backup.node)
+        });
+        let mut summary = vec![
+            name,
+            ("Health", self.health_text()),
+            ("Fault tolerance", self.tolerance()),
+            (
+                "Leader",
+                format!("{leader} (election term {}), according to node {}", self.term, self.answered_by),
+            ),
+            ("Last backup", backup),
+        ];
         // Shown only until the old data keys are gone.
         let keyring = self.keyring.filter(|keyring| keyring.has_old_data_keys);
-        let keyring = keyring.map(|keyring| format!("\n{}", keyring::text_of(keyring))).unwrap_or_default();
-        let backup = self.backup.map_or("no verified backup".to_owned(), |backup| {
-            format!("last verified backup {} ago, at node {}", age(backup.age_ms), backup.node)
-        });
-        let warnings = self.warning_lines().into_iter();
-        let advice = self.advice.iter().map(|advice| wrapped("advice: ", advice));
-        let wave = self.wave.into_iter().flat_map(wave_lines).map(|line| wrapped("reveals: ", &line));
-        let warnings: String = warnings.chain(wave).chain(advice).map(|text| format!("\n{text}")).collect();
-        format!(
-            "cluster {} ({cluster})\n{leader} in term {}, as node {} sees it\n{health}{}\n{backup}{keyring}{warnings}\n\n{}\n\n{}{}",
-            self.cluster_name.unwrap_or_default(),
-            self.term,
-            self.answered_by,
-            self.tolerance(),
-            nodes_text(&self.nodes),
-            maintenance_text(&self.nodes),
-            round_trips_text(&self.nodes).map(|text| format!("\n\n{text}")).unwrap_or_default(),
-        )
+        summary.extend(keyring.map(|keyring| ("Re-encryption", keyring::text_of(keyring))));
+
+        let mut notes = self.warning_lines();
+        notes.extend(self.wave.into_iter().flat_map(wave_lines).map(|line| wrapped("reveals: ", &line)));
+        notes.extend(self.advice.iter().map(|advice| wrapped("advice: ", advice)));
+        let mut parts = vec![facts(&summary)];
+        parts.extend((!notes.is_empty()).then(|| notes.join("\n")));
+        parts.extend([nodes_text(&self.nodes), maintenance_text(&self.nodes)]);
+        parts.extend(round_trips_text(&self.nodes));
+        parts.join("\n\n")
     }
 
-    /// The failure tolerance in words. Unreachable voters count as lost.
-    fn tolerance(&self) -> String {
-        let away = voters_away(&self.nodes);
+    /// The code of the health, and how many voters are offline.
+    fn health_text(&self) -> String {
         let all = self.nodes.iter().filter(|node| node.voter).count();
-        match (self.failure_tolerance, away) {
-            // The text before this one says that there is no quorum.
-            (None, _) => format!("{away} of {all} voters away"),
-            (Some(0), 0) => "tolerates no failure".to_owned(),
-            (Some(1), 0) => "tolerates 1 failure".to_owned(),
-            (Some(left), 0) => format!("tolerates {left} failures"),
-            (Some(0), _) => format!("{away} of {all} voters away, tolerates no more"),
-            (Some(left), _) => format!("{away} of {all} voters away, tolerates {left} more"),
+        let offline = voters_offline(&self.nodes);
+        let voters = match (offline, all) {
+            (0, 1) => "the only voting node is online".to_owned(),
+            (0, _) => format!("all {all} voting nodes are online"),
+            (1, _) => format!("1 of {all} voting nodes is offline"),
+            _ => format!("{offline} of {all} voting nodes are offline"),
+        };
+        // Older nodes do not report their health.
+        match self.health.or_else(|| self.failure_tolerance.is_none().then_some("no-quorum")) {
+            Some(health) if health != "healthy" && offline == 0 => {
+                format!("{health}: see the warnings; {voters}")
+            }
+            Some(health) => format!("{health}: {voters}"),
+            None => voters,
+        }
+    }
+
+    /// The failure tolerance in words. Offline voters count as failed.
+    fn tolerance(&self) -> String {
+        let more = if voters_offline(&self.nodes) == 0 { "" } else { " more" };
+        match self.failure_tolerance {
+            None => "none: no key can be escrowed until there is a quorum again".to_owned(),
+            Some(0) => format!("none: if one{more} node fails, no key can be escrowed"),
+            Some(1) => format!("1{more} node can fail"),
+            Some(left) => format!("{left}{more} nodes can fail"),
         }
     }
 }
@@ -331,14 +344,16 @@ impl<'a> NodeReport<'a> {
         }
     }
 
-    /// The most important fact about the node's state, in a word.
+    /// The most important fact about the node's state, in a word or two.
     fn state(&self) -> Option<&str> {
         match self {
             _ if self.quarantine.is_some() => Some("quarantined"),
-            _ if self.doubt.is_some() => Some("in doubt"),
+            _ if self.doubt.is_some() => Some("catching up"),
             _ if self.draining == Some(true) => Some("stopping"),
             _ if self.frozen == Some(true) => Some("frozen"),
-            _ if self.agreement == Some("unknown") => Some("unchecked"),
+            _ if self.agreement == Some("agrees") => Some("in sync"),
+            _ if self.agreement == Some("differs") => Some("diverged"),
+            _ if self.agreement == Some("unknown") => Some("not checked"),
             _ => self.agreement,
         }
     }
@@ -346,12 +361,13 @@ impl<'a> NodeReport<'a> {
 
 /// What the help desk is going through, a sentence each.
 fn wave_lines(RevealWave { keys_shown, limits_reached, rotations_left }: &RevealWave) -> Vec<String> {
-    let shown = (*keys_shown > 0).then(|| format!("{keys_shown} keys were revealed in bulk within a day"));
+    let shown =
+        (*keys_shown > 0).then(|| format!("{keys_shown} keys were revealed in bulk in the last 24 hours"));
     let left = rotations_left.map(|left| format!("{left} computers must still rotate a key"));
     shown.into_iter().chain(limits_reached.iter().cloned()).chain(left).collect()
 }
 
-fn voters_away(nodes: &[NodeReport<'_>]) -> usize {
+fn voters_offline(nodes: &[NodeReport<'_>]) -> usize {
     nodes.iter().filter(|node| node.voter && !node.reachable).count()
 }
 
@@ -376,14 +392,14 @@ fn nodes_text(nodes: &[NodeReport<'_>]) -> String {
 
 /// The state of each node's disk, certificate and agreement, as a table.
 fn maintenance_text(nodes: &[NodeReport<'_>]) -> String {
-    let header = ["NODE", "VERSION", "STATE", "HEARD", "FREE", "USED", "OVERLAY", "CERTIFICATE"];
-    let percent = |(part, all): (u64, u64)| format!("{} %", part.saturating_mul(100) / all.max(1));
+    let header = ["NODE", "VERSION", "STATE", "LAST SEEN", "DISK FREE", "DATA", "BUFFER", "CERT EXPIRY"];
+    let percent = |(part, all): (u64, u64)| format!("{}%", part.saturating_mul(100) / all.max(1));
     let rows = nodes.iter().map(|node| {
         vec![
             node.id.to_string(),
             cell(node.version),
             cell(node.state()),
-            cell(node.last_contact_ms.map(heard)),
+            cell(node.last_contact_ms.map(|ms| if ms < 1_000 { "now".to_owned() } else { age(ms) })),
             cell(node.disk_free_bytes.map(size)),
             cell(node.disk_used_bytes.map(size)),
             cell(node.overlay_bytes.zip(node.overlay_max_bytes).map(percent)),
@@ -398,24 +414,14 @@ fn round_trips_text(nodes: &[NodeReport<'_>]) -> Option<String> {
     nodes.iter().find(|node| !node.round_trips_ms.is_empty())?;
     let voters = || nodes.iter().filter(|node| node.voter).map(|node| node.id);
     let header: Vec<_> =
-        ["ROUND TRIP".to_owned()].into_iter().chain(voters().map(|id| format!("TO {id}"))).collect();
+        ["ROUND TRIP".to_owned()].into_iter().chain(voters().map(|id| format!("TO NODE {id}"))).collect();
     let time = |ms: &u64| if *ms == 0 { "<1 ms".to_owned() } else { format!("{ms} ms") };
     let rows = nodes.iter().map(|node| {
         let times = voters().map(|id| cell(node.round_trips_ms.get(&id).map(time)));
-        [format!("from {}", node.id)].into_iter().chain(times).collect()
+        [format!("from node {}", node.id)].into_iter().chain(times).collect()
     });
     let numbers: Vec<_> = (1..header.len()).collect();
     Some(table(&header.iter().map(String::as_str).collect::<Vec<_>>(), &numbers, rows.collect()))
-}
-
-/// The time since the last contact.
-fn heard(ms: u64) -> String {
-    match ms / 1_000 {
-        0 => "now".to_owned(),
-        seconds @ 1..=119 => format!("{seconds} s"),
-        seconds @ 120..=7_199 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3_600),
-    }
 }
 
 /// A size in bytes, for people.

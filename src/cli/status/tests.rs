@@ -134,7 +134,7 @@ fn each_warning_has_its_first_step_once_and_a_pause_hides_the_other_warnings() {
     let outage = ["no leader", "2 is away"];
     assert!(
         shown(&outage, false)
-            .starts_with("warning: no leader Run: start warning: 2 is away If that is not enough")
+            .starts_with("warning: no leader Run: start warning: 2 is away If that does not help")
     );
     assert_eq!(
         shown(&outage, true),
@@ -166,7 +166,7 @@ fn the_advice_of_the_node_is_shown_and_is_no_warning() {
 fn an_end_user_reads_the_health_and_no_empty_table() {
     let nodes = vec![NodeStatus { id: 1, api_address: "node1:7420".into(), ..NodeStatus::default() }];
     let text = text_of(&StatusResponse { nodes, ..status() });
-    assert_eq!(text, "cluster demo (b0b1c2d3-0000-4000-8000-000000000001)\ndegraded");
+    assert_eq!(text, "Cluster  demo (b0b1c2d3-0000-4000-8000-000000000001)\nHealth   degraded");
 }
 
 #[test]
@@ -176,28 +176,31 @@ fn sizes_are_readable_and_nothing_is_divided_by_zero() {
 }
 
 #[test]
-fn nodes_that_are_away_count_as_failures() {
+fn offline_nodes_count_as_failures() {
     let (up, away) = (|id| node(id, "follower", 7), |id| node(id, "unreachable", 0));
     let told = |nodes| StatusReport::of(&StatusResponse { nodes, ..status() }).tolerance();
-    assert_eq!(told(vec![up(1), up(2), up(3)]), "tolerates 1 failure");
+    assert_eq!(told(vec![up(1), up(2), up(3)]), "1 node can fail");
     let alone = StatusResponse { nodes: vec![up(1)], failure_tolerance: 0, ..status() };
-    assert_eq!(StatusReport::of(&alone).tolerance(), "tolerates no failure");
-    assert_eq!(told(vec![up(1), up(2), away(3)]), "1 of 3 voters away, tolerates no more");
-    assert_eq!(told(vec![up(1), away(2), away(3)]), "2 of 3 voters away");
+    assert_eq!(StatusReport::of(&alone).tolerance(), "none: if one node fails, no key can be escrowed");
+    assert_eq!(told(vec![up(1), up(2), away(3)]), "none: if one more node fails, no key can be escrowed");
+    assert_eq!(
+        told(vec![up(1), away(2), away(3)]),
+        "none: no key can be escrowed until there is a quorum again"
+    );
     for health in ["no-quorum", ""] {
         let nodes = vec![up(1), away(2), away(3)];
         let text = text_of(&StatusResponse { nodes, health: health.into(), ..status() });
-        assert!(text.contains("\nno-quorum: 2 of 3 voters away\n"), "{text}");
+        assert!(text.contains("  no-quorum: 2 of 3 voting nodes are offline\n"), "{text}");
     }
     let learner = NodeStatus { voter: false, ..away(4) };
-    assert_eq!(told(vec![up(1), up(2), up(3), learner]), "tolerates 1 failure");
+    assert_eq!(told(vec![up(1), up(2), up(3), learner]), "1 node can fail");
 }
 
 #[test]
 fn a_degraded_cluster_with_all_its_voters_points_at_the_warnings() {
     let nodes = [1, 2, 3].map(|id| node(id, "follower", 7)).to_vec();
     let text = text_of(&StatusResponse { nodes, ..status() });
-    let line = "\ndegraded: see the warnings below; every voter answers, tolerates 1 failure\n";
+    let line = "  degraded: see the warnings; all 3 voting nodes are online\n";
     assert!(text.contains(line), "{text}");
 }
 

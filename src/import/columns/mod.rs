@@ -156,7 +156,7 @@ impl std::str::FromStr for ColumnMapping {
             let ours: Vec<&str> = own_names().collect();
             Invalid::new(
                 "map",
-                format!("write COLUMN=NAME IN THE FILE, where COLUMN is one of {}", ours.join(", ")),
+                format!("COLUMN=NAME IN THE FILE, where COLUMN is one of {}", ours.join(", ")),
             )
         };
         let (column, name) = text.split_once('=').ok_or_else(wrong)?;

@@ -22,13 +22,14 @@ const ATTEMPTS_MAX: usize = 3;
 /// A file is synced in steps of this size. One large sync at the end would stall a node on the same disk.
 const SYNC_BYTES: usize = 4 << 20;
 
-/// Save keys, compliance and the audit trail in one file.
+/// Back up the keys, compliance data and audit trail to one file.
 ///
-/// Any node makes it, without holding up writes. Without a quorum the backup is marked so. Secrets stay sealed;
-/// names and the audit trail are readable. A file gets its name once it is verified.
+/// Any node can create the backup, and writes continue meanwhile. A backup that was made without a quorum is
+/// marked as such. Recovery keys are encrypted in the file, but names and the audit trail are readable. The
+/// file gets its final name only after it has been verified.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct CreateBackupCommand {
-    /// The new file, or - for standard output.
+    /// The backup file to create. Use - for standard output.
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Replace the file if it exists, once the new backup is verified.

@@ -20,7 +20,7 @@ const FINGERPRINT_DIGITS: usize = 64;
 /// The CA that a backup must be signed under.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ExpectedCa {
-    /// The certificate of the CA at the time of the backup, if it has changed since.
+    /// The CA certificate from the time of the backup. You need it only if the CA has changed since then.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// Trust the CA in the backup, if it has this SHA-256 fingerprint.
@@ -136,7 +136,7 @@ fn parse_fingerprint(text: &str) -> Result<String, String> {
     if digits.len() == FINGERPRINT_DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Ok(digits);
     }
-    Err(format!("fingerprint: the {FINGERPRINT_DIGITS} hexadecimal digits of a SHA-256"))
+    Err(format!("the {FINGERPRINT_DIGITS} hexadecimal digits of a SHA-256 fingerprint"))
 }
 
 #[cfg(test)]

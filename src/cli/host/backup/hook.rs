@@ -19,14 +19,14 @@ use crate::cli::{Exit, Failure, Global, Printer};
 /// Time beyond `--timeout` for connecting and for handing over the leadership.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Freeze the node before backup software takes an image of this host, or thaw it afterwards.
+/// Prepare the node for a snapshot by your backup software (freeze), or resume afterwards (thaw).
 ///
-/// Freeze writes a fresh backup to the node's folder, waits for it up to --timeout, and hands over the leadership.
-/// The node goes on serving, and thaws by itself after a minute. The command needs the node's own credentials.
-/// If no node runs, it succeeds.
+/// `freeze` writes a new backup to the node's backup folder, waits up to --timeout for it, and makes another
+/// node the leader. The node keeps serving requests, and thaws automatically after a minute. The command
+/// needs the node's own credentials. It also succeeds if the node is not running.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct HookCommand {
-    /// The step of the backup software.
+    /// The stage that the backup software has reached.
     #[arg(value_enum, ignore_case = true)]
     step: HookStep,
     #[command(flatten)]
@@ -35,9 +35,9 @@ pub(in crate::cli) struct HookCommand {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum HookStep {
-    /// Before the image.
+    /// The snapshot is about to be taken.
     Freeze,
-    /// After the image, or after it failed (freezeFail).
+    /// The snapshot has been taken, or has failed (freezeFail).
     #[value(alias = "freezeFail")]
     Thaw,
 }

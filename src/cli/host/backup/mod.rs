@@ -30,10 +30,10 @@ pub(in crate::cli) enum BackupCommand {
     Verify(verify::VerifyBackupCommand),
     Show(ShowBackupCommand),
     Restore(restore::RestoreCommand),
-    /// Have a node restore its newest backup for practice.
+    /// Run a restore test with a node's newest backup.
     ///
-    /// The first endpoint that has a backup restores it in a scratch directory, opens a sample of its keys, and
-    /// compares them with the running cluster. The outcome goes to the audit trail.
+    /// The first reachable node that has a backup restores it into a temporary directory, decrypts a sample
+    /// of its keys, and compares them with the running cluster. The audit trail records the result.
     Drill,
     Hook(hook::HookCommand),
 }

@@ -11,19 +11,19 @@ use super::{BackupReport, load_identity, open_keyring};
 use crate::cli::output::facts;
 use crate::cli::{Failure, Global, Printer};
 
-/// Check a backup, without any node.
+/// Verify a backup file, without contacting a node.
 ///
-/// Ends with 1 if the backup is damaged, or not signed by a node of the CA, by default the profile's. It writes nothing,
-/// and shows no secret.
+/// The exit code is 1 if the backup is damaged, or was not signed by a node of the CA. By default, the CA of
+/// your profile is used. The command writes nothing and shows no recovery key.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct VerifyBackupCommand {
-    /// The backup.
+    /// The backup file.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// How much to check; by default keys with --identity, and otherwise state.
+    /// How thoroughly to check. The default is `keys` with --identity, and `state` without it.
     #[arg(long, value_enum)]
     depth: Option<VerifyDepth>,
-    /// The file of an offline identity, or - to type it or pipe it in.
+    /// The file with the disaster recovery key (offline identity). Use - to type the key or pipe it in.
     #[arg(long, value_name = "FILE", required_if_eq_any = [("depth", "keys"), ("depth", "3")])]
     identity: Option<PathBuf>,
     #[command(flatten)]
@@ -33,13 +33,13 @@ pub(in crate::cli) struct VerifyBackupCommand {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum VerifyDepth {
-    /// The file is whole and signed.
+    /// Check that the file is complete and signed.
     #[value(alias = "1")]
     File,
-    /// Also: its state has the digest that it names, and its audit chain holds.
+    /// Also check the checksum of the data, and the hash chain of the audit trail.
     #[value(alias = "2")]
     State,
-    /// Also: every key opens.
+    /// Also check that every key can be decrypted.
     #[value(alias = "3")]
     Keys,
 }

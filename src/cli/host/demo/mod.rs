@@ -42,10 +42,10 @@ const USER: &str = r"CORP\user1";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DemoCommand {
-    /// Keep the directory with configurations, certificates, data and logs.
+    /// Keep the demo's directory with its settings, certificates, data and logs.
     #[arg(long)]
     keep: bool,
-    /// Add a sample fleet, print links to the portal, and leave the cluster running until Ctrl-C.
+    /// Add sample computers, print links to the portal, and keep the cluster running until you press Ctrl-C.
     #[arg(long)]
     stay: bool,
 }

@@ -31,25 +31,27 @@ pub(in crate::cli) enum HostKeyCommand {
     Show(ShowCommand),
 }
 
-/// Show keys out of a backup or a node's disk, without a cluster.
+/// Read keys from a backup or a node's disk, without a running cluster.
 ///
-/// With --machine or --key-id, it shows the keys of one computer. Without them, it tests that every key opens, and shows
-/// none. A disk may be damaged or read-only, and no node may be using it.
+/// With --machine or --key-id, the command shows the keys of one computer. Without them, it tests that every
+/// key can be decrypted, and shows none. The disk may be damaged or read-only, but must not be in use by a
+/// node.
 ///
-/// Before it shows or exports a key, it appends a line to SOURCE.shown that says who saw what. If it cannot write there,
-/// it uses the current directory. The cluster does not learn of the reveal, so rotate the key afterwards.
+/// Before it shows or exports a key, the command records who saw what in the file SOURCE.shown, or in the
+/// current directory if it cannot write there. The cluster does not know that the key was revealed, so rotate
+/// the key afterwards.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ShowCommand {
     /// A backup, a folder of backups, or the data directory of a node.
     source: PathBuf,
     #[command(flatten)]
     wanted: Wanted,
-    /// Write every key with its secret to this new file, a JSON document a line.
+    /// Export all keys unencrypted to this new file, as JSON Lines.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["machine", "key_id"])]
     export: Option<PathBuf>,
     #[command(flatten)]
     record: RecordFlags,
-    /// Also check the signature of a backup, with this certificate of the CA.
+    /// Also verify the backup's signature with this CA certificate.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
 }
@@ -60,20 +62,21 @@ struct Wanted {
     /// Show the keys of this computer.
     #[arg(long, value_name = "ID", value_parser = MachineId::called)]
     machine: Option<MachineId>,
-    /// Show the key whose id begins with these digits, as the locked screen shows them.
+    /// Show the key whose ID starts with these digits, as the recovery screen shows them.
     #[arg(long, value_name = "PREFIX")]
     key_id: Option<KeyIdPrefix>,
-    /// The file of an offline identity. Without it, or with -, it is typed or piped in.
+    /// The file with the disaster recovery key (offline identity). If you leave it out or use -, type the key
+    /// or pipe it in.
     #[arg(long, value_name = "FILE", default_value = "-", hide_default_value = true)]
     identity: PathBuf,
 }
 
 #[derive(Debug, Args)]
 struct RecordFlags {
-    /// The reason, for the record.
+    /// Why the key is needed. This is written to the local record of the access.
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Another file for the record.
+    /// Write the record of the access to this file instead of the default one.
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
 }

@@ -11,7 +11,8 @@ use crate::cli::{Failure, Global, Printer};
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum HostKeyringCommand {
     Open(OpenCommand),
-    /// Add, remove or list the offline recipients, whose identities open backups and disks.
+    /// Add, remove or list offline recipients. These are the public halves of the disaster recovery keys,
+    /// which decrypt backups and the disks of nodes.
     #[command(subcommand)]
     Recipient(recipient::RecipientCommand),
     ResealIdentity(reseal_identity::ResealIdentityCommand),

@@ -14,28 +14,29 @@ use crate::cli::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum RecipientCommand {
-    /// Add an offline recipient. It takes two people, within 7 days.
+    /// Add a disaster recovery key by its public key. A second person must approve within 7 days.
     ///
-    /// A second officer runs the same command. Or they run `approval grant`, and you repeat the command.
+    /// Either a second officer runs the same command, or they run `approval grant` and you repeat the
+    /// command.
     ///
-    /// Its identity then opens every key in every later backup. If the recipient needs an age plugin, install that on
-    /// every node first.
+    /// The private key can then decrypt every recovery key in all later backups. If it needs an age plugin,
+    /// install the plugin on every node first.
     Add {
         /// The public key, as age-keygen or an age plugin prints it.
         #[arg(value_name = "age1…")]
         recipient: String,
     },
-    /// List the offline recipients, and those that wait for a second officer.
+    /// List the offline recipients, including those that are awaiting approval.
     List(ConsistencyArgs),
-    /// Remove offline recipients and rotate the data key, or withdraw a request.
+    /// Remove offline recipients and rotate the data encryption key, or cancel a request to add one.
     ///
-    /// A removed identity still opens the backups and copies of disks from before. The last recipient cannot be
-    /// removed.
+    /// A removed key can still decrypt earlier backups and disk images. The last recipient cannot be removed.
     Remove {
         /// The public keys, as `list` shows them.
         #[arg(value_name = "age1…", required = true)]
         recipients: Vec<String>,
-        /// Remove them only if this offline identity stays: its file, or - to type it.
+        /// As a safety check, give the file of a disaster recovery key that must remain valid. Use - to type
+        /// the key.
         #[arg(long, value_name = "FILE")]
         identity: Option<PathBuf>,
     },

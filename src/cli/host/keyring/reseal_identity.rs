@@ -8,15 +8,16 @@ use serde_json::json;
 use crate::cli::host::tpm;
 use crate::cli::{Failure, Printer};
 
-/// Seal this node's identity to the TPM again, without PCR 7.
+/// Seal this node's private key to the TPM again, without binding it to PCR 7.
 ///
-/// An upgrade does this by itself. Run it if that has failed. The node needs no restart.
+/// An upgrade does this automatically, so you need this command only if that has failed. The node does not
+/// need a restart.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ResealIdentityCommand {
-    /// The sealed identity.
+    /// The file with the node's sealed private key.
     #[arg(long, value_name = "FILE", default_value = tpm::SEALED_IDENTITY)]
     file: PathBuf,
-    /// Say whether it is needed, and change nothing.
+    /// Only report whether the key needs to be sealed again.
     #[arg(long)]
     dry_run: bool,
 }

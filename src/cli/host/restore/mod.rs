@@ -35,32 +35,37 @@ use super::setup::{self, DATA_DIR, HostFlags};
 use super::terminal::Terminal;
 use crate::cli::{Exit, Failure, Global, Printer};
 
-/// Bring the cluster back from a backup or a disk.
+/// Restore the cluster from a backup or a node's disk.
 ///
-/// Run it on one host, if a majority of the nodes cannot come back. It shows what is lost, asks, and makes this host
-/// the first node of a new cluster. It then prints the command for the other hosts. Under systemd, it stops and starts
-/// the service. Data that is in the way is moved aside. If it is interrupted, run it again.
+/// Run this on one host when a majority of the nodes is permanently lost. The command shows what would be
+/// lost, asks for confirmation, and makes this host the first node of a new cluster. It then prints the
+/// command to run on the other hosts. Under systemd, it stops and starts the service. Existing data is moved
+/// aside. If the command is interrupted, run it again.
 ///
-/// While the original cluster serves, the new node pauses. For a drill, use --copy on a spare host.
+/// The restored node pauses itself if the original cluster is still running. For a restore test, use --copy
+/// on a spare host.
 ///
-/// If the node on this host does not get its identity, for example from the TPM, give no SOURCE. The offline identity
-/// then brings back the same node, and nothing is lost.
+/// If the node on this host cannot load its private key, for example from the TPM, leave out SOURCE. The
+/// disaster recovery key (offline identity) then restores the same node, and nothing is lost.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct RestoreCommand {
-    /// A backup, a folder of backups, or the data directory of a node. By default the data of this host's node.
+    /// A backup, a folder of backups, or the data directory of a node. The default is the data of the node on
+    /// this host.
     source: Option<PathBuf>,
-    /// Show what comes back and what is lost, and change nothing.
+    /// Show what would be restored and what would be lost, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before the restore begins.
+    /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
-    /// The file of an offline identity. With -, or if it is needed and not given, it is typed or piped in.
+    /// The file with the disaster recovery key (offline identity). Use - to type the key or pipe it in. The
+    /// command also prompts for the key if it is needed and not given.
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
     #[command(flatten)]
     expected_ca: ExpectedCa,
-    /// Make an unrelated cluster, which never pauses and which no client trusts. Use it for a drill.
+    /// Restore as a separate cluster, for a restore test. Existing clients do not trust the copy, and it
+    /// never pauses itself.
     #[arg(long, requires = "source")]
     copy: bool,
     #[command(flatten)]
@@ -69,7 +74,8 @@ pub(in crate::cli) struct RestoreCommand {
     node: NodeConfig,
     #[command(flatten)]
     host: HostFlags,
-    /// On a new host: the name of the administrator. By default the user behind sudo, or else admin.
+    /// The name of the administrator, when restoring on a new host. The default is the user who ran sudo, or
+    /// else `admin`.
     #[arg(long, value_name = "NAME")]
     admin: Option<String>,
 }

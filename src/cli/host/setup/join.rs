@@ -35,7 +35,8 @@ const COMPARISON_POLL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct JoinCommand {
-    /// The token. Without it, or with -, it is read from standard input, where other users cannot see it.
+    /// The token from `setup` or `member invite`. If you leave it out or use -, it is read from standard
+    /// input, which hides it from other users of the host.
     #[arg(value_name = "TOKEN")]
     token: Option<String>,
     #[command(flatten)]

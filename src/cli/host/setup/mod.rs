@@ -33,14 +33,15 @@ const FIRST_NODE: NodeId = 1;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SetupCommand {
-    /// The name of the new cluster, such as acme. If this host is a node of it already, a token is made only
-    /// while the cluster has fewer than three nodes.
+    /// The name of the new cluster, such as acme. If this host is already a node of that cluster, the command
+    /// prints a new token as long as the cluster has fewer than three nodes.
     #[arg(long, value_name = "NAME", required_unless_present = "restore")]
     cluster: Option<ClusterName>,
-    /// The name of the administrator. By default the user behind sudo, or else admin.
+    /// The name of the first administrator. The default is the user who ran sudo, or else `admin`.
     #[arg(long, value_name = "NAME")]
     admin: Option<String>,
-    /// Create the cluster even if the nodes of another one still call this host as their member.
+    /// Create the cluster even if the nodes of another cluster are still contacting this host as one of their
+    /// members.
     #[arg(long)]
     ignore_callers: bool,
     #[command(flatten)]

@@ -19,10 +19,12 @@ const CONFIRMATIONS_MAX: usize = 3;
 /// Where the offline identity comes from. Without a flag, it is shown at the terminal.
 #[derive(Debug, Args)]
 pub(super) struct OfflineFlags {
-    /// The recipient of an offline identity that you have made, for example with age-keygen.
+    /// Use your own disaster recovery key, for example from age-keygen. Give its public key (the offline
+    /// recipient).
     #[arg(long, value_name = "age1…", conflicts_with_all = ["offline_identity_out", "restore"])]
     offline_recipient: Option<String>,
-    /// Write a new offline identity to this new file, and do not show it. Keep the file off the nodes.
+    /// Write the new disaster recovery key (offline identity) to this new file instead of printing it. Do not
+    /// keep the file on a node.
     #[arg(long, value_name = "FILE", conflicts_with = "restore")]
     pub(super) offline_identity_out: Option<PathBuf>,
 }

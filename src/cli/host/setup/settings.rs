@@ -16,22 +16,22 @@ const NAME_MAX_BYTES: usize = 253;
 /// Where the node lives, and how others reach it.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct HostFlags {
-    /// Keep everything below this directory, and use neither systemd nor the TPM. `strongroom server --config
-    /// DIR/node.toml` then runs the node.
+    /// Keep all files in this directory, and do not use systemd or the TPM. Start the node with `strongroom
+    /// server --config DIR/node.toml`.
     #[arg(long, value_name = "DIR")]
     pub(in crate::cli) dir: Option<PathBuf>,
-    /// The name or IP address at which others reach this host. By default its full name if that resolves, or else
-    /// its first address.
+    /// The DNS name or IP address at which other hosts reach this one. The default is its fully qualified
+    /// name if that resolves, or else its first IP address.
     #[arg(long, value_name = "HOST", value_parser = parse_host)]
     address: Option<String>,
-    /// The port of the API. The next three are for peers, metrics and the portal. By default 7420, 7421, 7422 and
-    /// 7443.
+    /// The port of the API. The next three ports are used for peers, metrics and the portal. The defaults are
+    /// 7420, 7421, 7422 and 7443.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_532))]
     base_port: Option<u16>,
-    /// The site or availability zone of this host. Clients prefer the nodes of their own.
+    /// The site or availability zone of this host. Clients prefer the nodes in their own zone.
     #[arg(long, value_name = "ZONE")]
     zone: Option<String>,
-    /// Keep the node's identity in a plain file, even if the host has a TPM.
+    /// Store the node's private key in an unencrypted file, even if the host has a TPM.
     #[arg(long)]
     pub(in crate::cli) no_tpm: bool,
 }

@@ -29,19 +29,22 @@ const PEOPLE_MAX: usize = 1_000_000;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct LdapArgs {
-    /// The configuration of a node, or a file with only its section `directory`.
+    /// A node's configuration file, or a file that contains only the `directory` section.
     #[arg(long, value_name = "FILE", default_value = INSTALLED_CONFIG)]
     config: PathBuf,
-    /// Read the directory, and show what it would change if a node answers. With --correct, list the keys that the cluster has otherwise.
+    /// Read the directory without changing anything. If a node is reachable, show what the import would
+    /// change. With --correct, also list the keys that differ from those in the cluster.
     #[arg(long)]
     dry_run: bool,
-    /// Let the directory overrule earlier imports: their secrets and computers. It overrules no device.
+    /// Overwrite keys and computers from earlier imports where the directory differs. Data that an agent has
+    /// reported is never overwritten.
     #[arg(long)]
     correct: bool,
-    /// Check that the cluster has every key of the directory, and can open it. Nothing is changed.
+    /// Check that every key in the directory is escrowed and can be decrypted, without changing anything.
     #[arg(long, conflicts_with_all = ["dry_run", "correct"])]
     verify: bool,
-    /// Write rejected computers and keys to this new file, as JSON lines; never a secret.
+    /// Write the rejected computers and keys to this new file, as JSON Lines. The file never contains a
+    /// recovery key.
     #[arg(long, value_name = "FILE")]
     rejected_out: Option<PathBuf>,
     #[command(flatten)]

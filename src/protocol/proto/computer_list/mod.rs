@@ -156,7 +156,7 @@ impl ListedComputer {
     }
 }
 
-/// A name without a domain is refused, as on the command line. An import would take it for a local user.
+/// A name without a domain is refused, because nobody would check the guess for each row. An import would take it for a local user.
 fn user(cell: &str) -> Result<UserName, String> {
     if cell.is_empty() {
         return Err(
