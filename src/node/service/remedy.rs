@@ -194,13 +194,26 @@ impl Remedy {
                     "strongroom member revoke ID",
                 ),
             ],
+            // No step deletes the plain file: pasted too early, that command would destroy the node's only private key.
             Self::PlainIdentity => vec![
                 step(
-                    "Seal each identity with a TPM or a key service, as docs/reference/identity.md shows. Then delete the file",
-                    "shred --remove /var/lib/strongroom/IDENTITY_FILE",
+                    "If the host has a TPM 2.0, seal the node's private key (its identity) as root, on one node at a time",
+                    "systemd-creds encrypt --with-key=tpm2 --tpm2-pcrs=22 --name=identity \
+                     /var/lib/strongroom/identity.key /etc/strongroom/identity.cred",
                 ),
                 step(
-                    "Or, if the disks and all their images are encrypted, put this in the section [identity]",
+                    "Then add this line to the [identity] section of node.toml",
+                    r#"command = ["systemd-creds", "decrypt", "--name=identity", "/etc/strongroom/identity.cred", "-"]"#,
+                ),
+                step(
+                    "Then restart the node with the sealed key. Only after this command has succeeded, securely erase identity.key",
+                    "install -Dm 0644 /usr/share/strongroom/sealed-identity.conf \
+                     /etc/systemd/system/strongroom.service.d/sealed-identity.conf \
+                     && systemctl daemon-reload && systemctl restart strongroom && strongroom health --wait 60",
+                ),
+                step(
+                    "Without a TPM, a key service such as Vault can seal the key. Or, if the host's disks and all their images \
+                     are encrypted, accept the plain file with this line in the [identity] section, and restart the node",
                     "accept_plain_file = true",
                 ),
             ],
@@ -330,6 +343,16 @@ mod tests {
             (Remedy::Renew(1), 0, include_str!("../../../docs/reference/own-ca.md")),
         ] {
             assert!(text.contains(&remedy.steps(false)[step].command), "{remedy:?}");
+        }
+    }
+
+    #[test]
+    fn a_plain_identity_is_sealed_as_in_the_manual_and_no_command_deletes_it() {
+        let words = include_str!("../../../docs/reference/identity.md").split_whitespace();
+        let manual = words.filter(|word| *word != "\\").collect::<Vec<_>>().join(" ");
+        for RemedyStep { command, .. } in Remedy::PlainIdentity.steps(true) {
+            assert!(command.split(" && ").all(|part| manual.contains(part)), "{command}");
+            assert!(!command.contains("shred"), "{command}");
         }
     }
 
