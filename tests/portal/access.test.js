@@ -16,8 +16,7 @@ after(() => cluster.stop());
 
 test("an officer invites a person in the browser, and a revocation ends that person's session", async () => {
   const officer = await signedIn(cluster, "officer");
-  await officer.goto("/rules");
-  await officer.getByRole("link", { name: "Access", exact: true }).click();
+  await press(officer, "Staff");
   await officer.getByLabel("Account name").fill("user1");
   await press(officer, "Create invitation");
   assert.match(await officer.getByRole("alert").innerText(), /Role/);

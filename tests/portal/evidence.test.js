@@ -104,16 +104,16 @@ test("an officer makes an enrolment key that is shown once, revokes it, and sees
   const page = await signedIn(cluster, "officer");
   await page.goto("/enrolment");
   // If the list cannot be read, no key is made: nobody would see it.
-  const make = page.getByRole("button", { name: "Make the key" });
+  const make = page.getByRole("button", { name: "Create key" });
   await make.evaluate((button) =>
     button.insertAdjacentHTML("afterend", '<input type="hidden" name="after" value="x">'),
   );
-  await press(page, "Make the key");
+  await press(page, "Create key");
   assert.deepEqual((await cluster.ok("officer", "/api/v1/enrolments/keys")).keys, []);
   await page.goto("/enrolment");
   assert.equal(await page.getByRole("radio", { name: "New computers" }).count(), 0);
   await page.getByLabel("Number of devices").fill("5");
-  await press(page, "Make the key");
+  await press(page, "Create key");
   assert.equal((await cluster.ok("officer", "/api/v1/enrolments/keys")).keys[0].known_machines, true);
   const enrolment_key = await download(page, "Save as a file");
   await inspect(page, "enrolment-made");
@@ -141,6 +141,6 @@ test("an officer makes an enrolment key that is shown once, revokes it, and sees
 
   // The form of 0.2.0 also offered a key for new names only.
   await page.getByRole("radio", { checked: true }).evaluate((radio) => radio.setAttribute("value", "new"));
-  await press(page, "Make the key");
+  await press(page, "Create key");
   await says(page, "New enrolment key", "New computers");
 });

@@ -1,11 +1,11 @@
-// From a fresh `setup` to a recovered key: the checklist, "Add computers", and the move from MBAM.
+// From a fresh `setup` to two-person control: the checklist from top to bottom, "Add computers", and the move from MBAM.
 
 import assert from "node:assert/strict";
 import { randomBytes, randomInt, X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import net from "node:net";
 import { after, before, test } from "node:test";
-import { inspect, press, says, signedIn } from "./browser.js";
+import { confirm, inspect, press, says, signedIn } from "./browser.js";
 import { Cluster, eventually, key, listen, program, run } from "./cluster.js";
 
 const cluster = new Cluster();
@@ -42,19 +42,45 @@ async function addNode(words, settings) {
   return JSON.parse(stdout);
 }
 
-/** @param {string} name
- * @param {string} roles */
-async function invite(name, roles) {
-  const printed = await cluster.cli("admin", "access", "invite", name, "--role", roles);
-  await run(program, ["login", printed.match(/login (\S{100,})/)?.[1] ?? "", "--profile", cluster.profile(name)]);
+/** @typedef {import("./browser.js").Page} Page */
+
+/** Runs a command of a page as `profile`.
+ * @param {string} profile
+ * @param {string} command */
+const type = (profile, command) => cluster.cli(profile, ...command.split(" ").slice(1));
+
+/** @param {Page} page
+ * @param {string} name */
+async function line(page, name) {
+  await page.goto("/cluster/checklist");
+  return page.locator(`.checklist > #${name}`);
+}
+
+/** Presses a button or a link of one step.
+ * @param {Page} page
+ * @param {string} step
+ * @param {string} name */
+async function pressIn(page, step, name) {
+  const place = await line(page, step);
+  const control = place.getByRole("button", { name }).or(place.getByRole("link", { name }));
+  await Promise.all([page.waitForEvent("load"), control.first().click()]);
+}
+
+/** Sends the invitation form with the roles that the link to it has chosen, and logs the person in.
+ * @param {Page} page
+ * @param {string} name */
+async function invite(page, name) {
+  await page.getByLabel("Account name").fill(name);
+  await press(page, "Create invitation");
+  return type(name, await page.locator(".command code").innerText());
 }
 
 /** @returns {Promise<{step: string, done: boolean, missing_at: number[], command: string}[]>} */
-const steps = async () => (await cluster.ok("admin", "/api/v1/cluster/checklist")).steps;
+const steps = async (as = "admin") => (await cluster.ok(as, "/api/v1/cluster/checklist")).steps;
 const step = async (/** @type {string} */ name) => (await steps()).find((own) => own.step === name) ?? assert.fail();
 const isDone = async (/** @type {string} */ name) => (await step(name)).done;
 
-/** @param {import("./browser.js").Page} page
+/** @param {Page} page
  * @param {string} name */
 async function download(page, name) {
   const [file] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name }).click()]);
@@ -74,19 +100,46 @@ before(async () => {
 });
 after(() => cluster.stop());
 
-test("an empty cluster begins with the checklist, and each open step has a command or a link", async () => {
+test("an empty cluster begins with the checklist, which explains each step and follows the security advice", async () => {
   const page = await signedIn(cluster, "admin");
   assert.equal(new URL(page.url()).pathname, "/cluster/checklist");
-  await says(page, "strongroom member invite", "portal.pfx", "[directory]", "Nodes that still need this: 1");
-  const open = (await steps()).filter(({ step, done }) => !done && step !== "backup").map(({ step }) => step);
-  assert.deepEqual(open, ["nodes", "certificate", "sign-in", "second-administrator", "import", "computer", "recovery"]);
-  assert.equal(await page.locator(".checklist > li:has(.command, a)").count(), 8);
+  await says(page, "Steps done: 0 of 8", "member invite", "portal.pfx", "Still to do on: Node 1");
+  await says(page, "/var/backups/strongroom", "Revoke the first administrator, admin");
+  const order = (await steps()).map(({ step }) => step).join(" ");
+  assert.equal(order, "nodes certificate sign-in backup import computer recovery second-administrator");
+  const roles = (await step("sign-in")).command.split("[directory.roles]")[1].match(/^\w+/gm);
+  assert.deepEqual(roles, ["helpdesk", "helpdesk_advanced", "auditor", "self_service"]);
   await inspect(page, "checklist");
   await press(page, "Move from MBAM");
   await says(page, "No computer has imported keys", "strongroom import csv keys.csv");
   await inspect(page, "migration-empty");
-  await page.goto("/access");
-  await says(page, "invited by Node 1");
+  await press(page, "Staff");
+  await says(page, "invited by Node 1", "First administrator, created by setup");
+  await page.getByText("What each role can do").click();
+  await inspect(page, "staff-first");
+  await press(page, "Cluster");
+  await says(page, "follow the setup checklist first", "plain file", "systemd-creds encrypt");
+  await inspect(page, "cluster-new");
+  for (const path of ["/cluster/checklist", "/cluster", "/computers/add", "/computers/migration"])
+    assert.doesNotMatch((await cluster.call("admin", path)).text, /shred|\.md\b/, path);
+});
+
+test("a step can be skipped and reopened without scripts, and skipping does not make it done", async () => {
+  const page = await signedIn(cluster, "admin", { javaScriptEnabled: false });
+  for (const name of ["import", "sign-in"]) await pressIn(page, name, "Skip this step");
+  await says(page, "Steps done: 0 of 8. Skipped: 2.");
+  assert.equal(await isDone("import"), false);
+  await pressIn(page, "sign-in", "Reopen");
+  await says(page, "Skipped: 1.", "[directory]");
+  assert.equal(await (await line(page, "import")).getAttribute("class"), "skipped");
+
+  for (const name of ["computer", "recovery", "second-administrator"]) {
+    await page.goto("/");
+    assert.equal(new URL(page.url()).pathname, "/cluster/checklist");
+    await pressIn(page, name, "Skip this step");
+  }
+  await page.goto("/");
+  assert.notEqual(new URL(page.url()).pathname, "/cluster/checklist");
 });
 
 test("three nodes complete a step, and a setting that differs is advice and no warning", async () => {
@@ -102,9 +155,9 @@ test("three nodes complete a step, and a setting that differs is advice and no w
     assert.equal(health === "healthy", warnings.length === 0);
   });
   await eventually(async () => assert.match((await cluster.call("admin", "/cluster")).text, sentence));
-  await eventually(async () => assert.ok(await isDone("backup")));
 });
 
+// Before the portal gets another certificate, because the downloaded CA is checked against the portal.
 test("Add computers has the install lines and the CA, and the installer once the node has it", async () => {
   const page = await signedIn(cluster, "admin");
   await page.goto("/computers");
@@ -130,58 +183,6 @@ test("Add computers has the install lines and the CA, and the installer once the
   assert.match(`${await download(page, "Strongroom.adml")}`, /Nodes of the cluster/);
   assert.equal((await cluster.call("admin", "/computers/add/notes.txt")).status, 404);
   await inspect(page, "add-computers");
-});
-
-test("an import and a first computer complete their steps, and the move from MBAM counts them", async () => {
-  await eventually(() => cluster.ok("admin", "/api/v1/imports", { body: { keys: IMPORTED } }));
-  await eventually(async () => assert.ok(await isDone("import")));
-  assert.equal(await isDone("computer"), false);
-
-  const { enrolment_key } = await cluster.ok("admin", "/api/v1/enrolments/keys", {
-    body: { known_machines: true, devices: 2 },
-  });
-  // The first device sends its imported key, and the second another one.
-  for (const body of [key(1), { ...key(99), machine: key(2).machine }]) {
-    const words = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=device -keyout".split(" ");
-    const { stdout: request } = await run("openssl", [...words, `${dir}/device.key`]);
-    const enrolment = { machine: body.machine, request, enrolment_key };
-    const [der] = (await cluster.ok(null, "/api/v1/enrolments", { body: enrolment })).certificates;
-    const cert = new X509Certificate(Buffer.from(der, "base64")).toString();
-    await cluster.ok(null, "/api/v1/keys", { tls: { cert, key: fs.readFileSync(`${dir}/device.key`) }, body });
-  }
-  assert.ok(await isDone("computer"));
-
-  const page = await signedIn(cluster, "admin");
-  await press(page, "Move from MBAM");
-  await says(page, "1 of 52");
-  assert.deepEqual(await page.locator(".findings b").allInnerTexts(), ["50", "1", "1"]);
-  const listed = () => page.locator("tbody th").allInnerTexts();
-  const left = IMPORTED.slice(1).map(({ machine }) => machine);
-  assert.deepEqual(await listed(), left.slice(0, 50));
-  await inspect(page, "migration");
-  await press(page, "Next page");
-  assert.deepEqual(await listed(), left.slice(50));
-  await press(page, "Partly moved");
-  assert.deepEqual(await listed(), ["PC-0002"]);
-  assert.equal(`${await download(page, "Download as CSV")}`.match(/\bwaiting\b/g)?.length, 50);
-});
-
-test("a recovery completes its step, and the administrator then begins with the approvals", async () => {
-  await invite("ada", "helpdesk-advanced");
-  assert.equal(await isDone("recovery"), false);
-  await cluster.cli("ada", "reveal", key(1).key_id, "--reason", "test of the installation");
-  await eventually(async () => assert.ok(await isDone("recovery")));
-  assert.equal((await cluster.call("admin", "/")).headers.location, "/approvals");
-});
-
-test("two-person control completes its step only with two officers beside the one of setup", async () => {
-  await invite("olga", "officer");
-  await cluster.cli("admin", "approval", "require", "on");
-  assert.equal(await isDone("second-administrator"), false);
-  const root = ["--as-node", cluster.nodes[0].config];
-  const { stdout } = await run(program, ["access", "invite", "omar", "--role", "officer", ...root]);
-  await run(program, ["login", stdout.match(/login (\S{100,})/)?.[1] ?? "", "--profile", cluster.profile("omar")]);
-  await eventually(async () => assert.ok(await isDone("second-administrator")));
 });
 
 test("the checklist's command installs a PFX file, and a setting counts once every node has it", async () => {
@@ -222,6 +223,111 @@ test("the checklist's command installs a PFX file, and a setting counts once eve
   assert.equal(await page.getByText("nodes differ").count(), 0);
   await inspect(page, "cluster-first-hour");
   await press(page, "Setup checklist");
+  await says(page, "Only the emergency account is missing");
+  await pressIn(page, "sign-in", "Invite a help desk employee");
+  await invite(page, "emergency");
+  await eventually(async () => assert.ok(await isDone("sign-in")));
+});
+
+test("a verified backup leaves its step open until somebody confirms the copy off the hosts", async () => {
+  await eventually(async () => assert.ok(await isDone("backup")));
+  const page = await signedIn(cluster, "admin");
+  await says(page, "Steps done: 3 of 8", "Have your backup software copy");
+  await pressIn(page, "backup", "Mark as done");
+  await says(page, "Steps done: 4 of 8");
+  await pressIn(page, "import", "Skip this step");
+  // The command of a finished step is needed again, for a renewal.
+  await page.locator("#certificate summary").click();
+  await says(page, "openssl pkcs12");
+  await inspect(page, "checklist-half");
+  await pressIn(page, "import", "Reopen");
+  for (const source of ["from Active Directory", "a CSV file"]) await page.getByText(`Import ${source}`).click();
+  await inspect(page, "checklist-imports");
+});
+
+test("the move from MBAM serves its script, and keeps technicians from becoming users", async () => {
+  const page = await signedIn(cluster, "admin");
+  await pressIn(page, "import", "Move from MBAM");
+  const script = fs.readFileSync(new URL("../../cluster/mbam/Export-MbamKeys.ps1", import.meta.url));
+  assert.ok(script.equals(await download(page, "Export-MbamKeys.ps1")));
+  const commands = await page.locator(".command code", { hasText: /^strongroom import/ }).allTextContents();
+  await press(page, "Accounts that never become users");
+  await page.getByLabel("Accounts that never become users").fill("CORP\\tech-*");
+  await press(page, "Preview");
+  await press(page, "Save");
+  await page.goto("/computers/migration");
+  await press(page, "Invite an importer");
+  await invite(page, "mbam");
+
+  const rows = IMPORTED.map(({ machine, key_id, secret }) => `${machine},C:,${key_id},${secret}`);
+  fs.writeFileSync(`${dir}/keys.csv`, ["machine,volume,key_id,secret", ...rows].join("\r\n"));
+  fs.writeFileSync(`${dir}/machines.csv`, "machine,users\r\nPC-0001,CORP\\user1; CORP\\tech-tom\r\n");
+  assert.equal(commands.length, 4);
+  for (const command of commands) await type("mbam", command.replace(/\w+\.csv/, `${dir}/$&`));
+  await eventually(async () => assert.ok(await isDone("import")));
+  const shown = await cluster.cli("admin", "machine", "show", "PC-0001");
+  assert.match(shown, /user1 gets the key.*tech-tom does not get the key/s);
+});
+
+test("the suggested enrolment key enrols several computers, and the move from MBAM counts them", async () => {
+  assert.equal(await isDone("computer"), false);
+  const page = await signedIn(cluster, "admin");
+  await pressIn(page, "computer", "Add computers");
+  await press(page, "Create an enrolment key");
+  await inspect(page, "enrolment-empty");
+  await press(page, "Create key");
+  const enrolment_key = `${await download(page, "Save as a file")}`;
+  // The first device sends its imported key, and the second another one.
+  for (const body of [key(1), { ...key(99), machine: key(2).machine }]) {
+    const words = "req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=device -keyout".split(" ");
+    const { stdout: request } = await run("openssl", [...words, `${dir}/device.key`]);
+    const enrolment = { machine: body.machine, request, enrolment_key };
+    const [der] = (await cluster.ok(null, "/api/v1/enrolments", { body: enrolment })).certificates;
+    const cert = new X509Certificate(Buffer.from(der, "base64")).toString();
+    await cluster.ok(null, "/api/v1/keys", { tls: { cert, key: fs.readFileSync(`${dir}/device.key`) }, body });
+  }
+  assert.ok(await isDone("computer"));
+
+  await page.goto("/computers/migration");
+  await says(page, "1 of 52");
+  assert.deepEqual(await page.locator(".findings b").allInnerTexts(), ["50", "1", "1"]);
+  const listed = () => page.locator("tbody th").allInnerTexts();
+  const left = IMPORTED.slice(1).map(({ machine }) => machine);
+  assert.deepEqual(await listed(), left.slice(0, 50));
+  await inspect(page, "migration");
+  await press(page, "Next page");
+  assert.deepEqual(await listed(), left.slice(50));
+  await press(page, "Partly moved");
+  assert.deepEqual(await listed(), ["PC-0002"]);
+  assert.equal(`${await download(page, "Download as CSV")}`.match(/\bwaiting\b/g)?.length, 50);
+});
+
+test("a recovery by the emergency account completes its step", async () => {
+  assert.equal(await isDone("recovery"), false);
+  await cluster.cli("emergency", "reveal", key(1).key_id, "--reason", "test of the installation");
+  await eventually(async () => assert.ok(await isDone("recovery")));
+  assert.equal((await cluster.call("admin", "/")).headers.location, "/cluster/checklist");
+});
+
+test("the last step needs two new officers, the revocation of the first one, and two-person control", async () => {
+  const first = await signedIn(cluster, "admin");
+  for (const name of ["olga", "omar"]) {
+    await pressIn(first, "second-administrator", "Invite an administrator");
+    assert.match(await invite(first, name), /officer, auditor, operator/);
+  }
+  const page = await signedIn(cluster, "olga");
+  assert.equal(new URL(page.url()).pathname, "/cluster/checklist");
+  await pressIn(page, "second-administrator", "Two-person control");
+  await press(page, "Switch on");
+  assert.equal(await isDone("second-administrator"), false);
+  await pressIn(page, "second-administrator", "Staff accounts");
+  await confirm(page, "Revoke admin");
+  await pressIn(page, "backup", "Mark as done");
   await says(page, "Steps done: 8 of 8");
   await inspect(page, "checklist-done");
+  await page.goto("/");
+  assert.notEqual(new URL(page.url()).pathname, "/cluster/checklist");
+
+  await cluster.cli("olga", "access", "revoke", "omar");
+  await eventually(async () => assert.equal((await steps("olga")).at(-1)?.done, false));
 });

@@ -66,9 +66,9 @@ test("each role has its own pages, and all of them work without scripts", async 
   for (const [role, names] of Object.entries({
     helpdesk: ["Recover a key", "Computers"],
     "helpdesk-advanced": ["Recover a key", "Approvals", "Computers"],
-    officer: ["Approvals", "Computers", "Policy", "Cluster"],
-    auditor: ["Computers", "Audit trail", "Policy", "Cluster"],
-    operator: ["Computers", "Policy", "Cluster"],
+    officer: ["Approvals", "Computers", "Enrolment", "Policy", "Staff", "Cluster"],
+    auditor: ["Computers", "Enrolment", "Audit trail", "Policy", "Staff", "Cluster"],
+    operator: ["Computers", "Enrolment", "Policy", "Staff", "Cluster"],
   })) {
     const page = await signedIn(cluster, role, { javaScriptEnabled: false });
     const links = page.getByRole("navigation").getByRole("link");
@@ -436,14 +436,14 @@ test("the cluster names the command for each warning, and the last node still sh
     eventually(() => page.goto("/cluster").then(() => says(page, ...texts)));
   await shows("All nodes are running.", "Up to 1 of them can stop", "Leader", "Schedule backups");
   await cluster.cli("operator", "backup", "hook", "freeze", "--config", cluster.nodes[2].config);
-  await shows("verified at node 3");
+  await shows("verified on node 3");
   const consistency = async () => (await cluster.call("auditor", "/api/v1/fleet")).headers["strongroom-consistency"];
   assert.equal(await consistency(), "quorum");
   await cluster.kill(3);
   await shows("Node 3 is down. Keys stay available.", "systemctl start strongroom", "strongroom member replace 3");
   await inspect(page, "cluster");
   await cluster.kill(2);
-  await shows("There is no majority", "strongroom restore --dry-run");
+  await shows("The cluster has no quorum", "strongroom restore --dry-run");
   assert.equal(await consistency(), "local");
   for (const [path, text] of [
     ["/computers", "60 in all"],

@@ -37,6 +37,7 @@ const INSTALL_PFX: &str = "openssl pkcs12 -in portal.pfx -nodes -out /etc/strong
 /// Follows the lines of [`DIRECTORY_SECTION`]. The service cannot read what root merely copies.
 pub(crate) const INSTALL_DIRECTORY_FILES: &str = "install -o strongroom -m 600 directory-password corp-ca.crt \
     /etc/strongroom/ && strongroom server --dry-run && systemctl restart strongroom";
+/// It maps neither `officer` nor `operator`, because a domain password has no second factor.
 const DIRECTORY_SECTION: &str = r#"[directory]
 controllers = ["dc1.corp.example"]
 user = "svc-keys@corp.example"
@@ -45,9 +46,8 @@ ca = "corp-ca.crt"
 
 [directory.roles]
 helpdesk = "Service desk"
-officer = "Key administrators"
-operator = "Key administrators"
-auditor = "Key administrators"
+helpdesk_advanced = "Service desk leads"
+auditor = "Security auditors"
 self_service = "*""#;
 
 #[derive(Serialize, ToSchema)]
@@ -66,17 +66,17 @@ pub struct ChecklistStep {
     pub command: Option<String>,
 }
 
-#[derive(Clone, Copy, Serialize, ToSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ChecklistStepKind {
     Nodes,
     Certificate,
     SignIn,
-    SecondAdministrator,
     Backup,
     Import,
     Computer,
     Recovery,
+    SecondAdministrator,
 }
 
 impl Service {
@@ -91,7 +91,9 @@ impl Service {
         let has_officer_group = summaries.iter().any(|(_, summary)| summary.has_officer_group);
         let read = self.read_state(move |view| {
             Ok((
-                approvals::is_on(view)? && (has_officer_group || has_enough_officers(view, uses_cluster_ca)?),
+                approvals::is_on(view)?
+                    && profiles_of_setup(view)?.is_empty()
+                    && (has_officer_group || has_enough_officers(view, uses_cluster_ca)?),
                 newest_imports(view)?.iter().any(|import| import.keys > 0 && import.undone_at.is_none()),
                 !view.rows::<LastContact>(&[], None, 1)?.is_empty(),
             ))
@@ -116,13 +118,20 @@ impl Service {
             ChecklistStep { command: add_node, ..step(Kind::Nodes, voters >= VOTERS_MIN) },
             setting(Kind::Certificate, |summary| summary.lacks_browser_certificate, INSTALL_PFX),
             sign_in,
-            step(Kind::SecondAdministrator, is_controlled),
             step(Kind::Backup, self.backup_status()?.0.is_some()),
             step(Kind::Import, has_import),
             step(Kind::Computer, has_contact),
             step(Kind::Recovery, self.has_revealed()?),
+            // Last, because it revokes the profile that the other steps use, and makes their invitations wait for approval.
+            step(Kind::SecondAdministrator, is_controlled),
         ];
         Ok(Checklist { steps })
+    }
+
+    /// The names of the profiles that `setup` has created and that nobody has revoked.
+    pub(crate) async fn first_administrators(&self) -> Result<BTreeSet<String>, ServiceError> {
+        let profiles = self.read_state(|view| Ok(profiles_of_setup(view)?)).await?;
+        Ok(profiles.into_iter().map(|profile| profile.name).collect())
     }
 
     /// Whether this replica knows any machine.
@@ -136,13 +145,12 @@ impl Service {
     }
 }
 
-/// The profile that `setup` has left is no second person. The cluster cannot count the officers of another CA.
+/// The cluster cannot count the officers of another CA.
 fn has_enough_officers<R: Rows>(rows: &R, uses_cluster_ca: bool) -> Result<bool, StateError> {
-    let of_setup: Vec<_> = profiles_of_setup(rows)?.iter().map(ProfileRecord::id).collect();
     let profiles: Vec<ProfileRecord> = rows.rows(&[], None, PROFILES_MAX)?;
     let officers: BTreeSet<_> = profiles
         .iter()
-        .filter(|profile| profile.roles.contains(&Role::Officer) && !of_setup.contains(&profile.id()))
+        .filter(|profile| profile.roles.contains(&Role::Officer))
         .map(|profile| profile.name.to_lowercase())
         .collect();
     Ok(officers.len() >= OFFICERS_MIN || (!uses_cluster_ca && profiles.is_empty()))

@@ -38,7 +38,8 @@ class FirstHour(Life):
     def __init__(self, debian, package, folder, playwright):
         super().__init__(debian, package, folder)
         self.domain = Domain(Path(folder) / "domain")
-        self.domain.add_group("Key administrators", "olga", "omar")
+        self.domain.add_group("Service desk leads", "lena")
+        self.domain.add_group("Security auditors", "arno")
         self.domain.add_group("Service desk", "hanna")
         self.domain.tool("user", "create", "svc-keys", PASSWORD)
         names = [f"MAP {node.dns_name} {node.address}" for node in self.nodes]
@@ -70,9 +71,9 @@ class FirstHour(Life):
         self.page.goto("/cluster/checklist")
         return self.page.locator(".checklist > li", has=self.page.get_by_role("heading", name=title))
 
-    def follow_link(self, title):
+    def follow_link(self, title, name):
         with self.page.expect_event("load", predicate=lambda page: "/checklist" not in page.url):
-            self.line(title).get_by_role("link").click()
+            self.line(title).get_by_role("link", name=name).click()
 
     def wait_until_done(self, title):
         wait_for(f"the checklist has ticked off: {title}", lambda: self.line(title).get_attribute("class") == "done")
@@ -83,10 +84,9 @@ class FirstHour(Life):
             self.type(step, node, command, answer)
             node.run("strongroom health --wait 60")
 
-    def invite(self, name, role):
-        """Returns the command that logs the person in."""
+    def invite(self, name):
+        """Returns the command that logs the person in, with the roles that the link to the form has chosen."""
         self.page.get_by_label("Account name").last.fill(name)
-        self.page.locator(f"[name={role}]").check()
         press(self.page, "Create invitation")
         (login,) = commands(self.page)
         return login
@@ -127,56 +127,53 @@ class FirstHour(Life):
             node.write("directory-password", PASSWORD + "\r\n")
             self.type("sign-in", node, f"cat >>{CONFIG} <<'END'\n{section}\nEND")
 
-        section, command = commands(self.line("sign in"))
+        section, command, check = commands(self.line("sign in"))
         self.restart_each("sign-in", command, add_section)
-        wait_for("the step asks for a desk for emergencies", lambda: self.line("sign in").get_by_role("link").count())
-        self.follow_link("sign in")
-        self.type("sign-in", self.portal, f"{INSTALL} && {self.invite('emergency', 'helpdesk-advanced')}")
+        roles = self.type("sign-in", self.one, check.replace("USER_NAME", "lena"))
+        expect("helpdesk-advanced" in roles and "warning" not in roles, roles)
+        self.follow_link("sign in", "Invite")
+        self.type("sign-in", self.portal, f"{INSTALL} && {self.invite('emergency')}")
         self.wait_until_done("sign in")
         self.wait_until_healthy()
 
-    def two_administrators_replace_the_first(self):
-        first, self.page = self.page, self.sign_in("olga", self.two)
-        expect(self.page.url.endswith("/cluster/checklist"), self.page.url)
-        self.follow_link("second administrator")
-        for name in "Revoke admin", "Confirm", "Switch on":
-            press(self.page, name)
-        self.wait_until_done("second administrator")
-        first.reload()
-        expect(first.get_by_label("Password").is_visible(), "the administrator of setup is signed out")
-
-    def the_backup_needs_no_step(self):
-        self.wait_until_done("backup")
+    def the_backups_are_copied_off_the_hosts(self):
+        wait_for(
+            "a backup is verified", lambda: self.line("backups").get_by_role("button", name="Mark as done").count()
+        )
+        folder = self.line("backups").locator(".code").inner_text()
+        expect(any(node.run(f"ls {folder}").strip() for node in self.nodes), f"{folder} has no backup")
+        press(self.page, "Mark as done")
+        self.wait_until_done("backups")
 
     def old_keys_are_imported(self):
-        self.follow_link("Import")
+        self.follow_link("Import", "Move from MBAM")
         imports = [command for command in commands(self.page) if command.startswith("strongroom import")]
-        press(self.page, "Access")
-        login = self.invite("import", "importer")
-        self.type("import", self.desk, INSTALL)
-        self.typed["import"] += 1
-        code, said = self.desk.attempt(login)
-        expect(code == 4, f"the login waits for the second administrator: {said}")
-        omar = self.sign_in("omar", self.three)
-        omar.goto("/approvals")
-        press(omar, "Approve")
-        self.type("import", self.desk, login)
+        press(self.page, "Invite an importer")
+        self.type("import", self.desk, f"{INSTALL} && {self.invite('import')}")
         self.desk.write("machines.csv", "machine,users\r\nPC-0001,CORP\\kim\r\n")
         self.desk.write("keys.csv", f"machine,volume,key_id,secret\r\nPC-0001,C:,{LATE_KEY_ID},{LATE_KEY}\r\n")
         for command in imports:
             self.type("import", self.desk, command)
         self.wait_until_done("Import")
 
+    def the_other_sources_of_keys_can_be_imported_too(self):
+        self.one.write("keys.csv", self.desk.run("cat keys.csv"))
+        # The first command is for a Windows domain controller.
+        _, invite, *others = commands(self.line("Import"))
+        token = re.search(r"login (\S{100,})", self.one.run(invite))[1]
+        for command in others:
+            self.one.run(command.replace("TOKEN", token))
+
     def the_portal_has_the_files_of_the_release(self):
-        self.follow_link("first computer")
+        self.follow_link("first computer", "Add computers")
         for name in WINDOWS_FILES:
             released = Path(self.package).with_name(name).read_bytes()
             expect(download(self.page, name).read_bytes() == released, f"the portal serves another {name}")
 
     def a_computer_enrols_with_the_line_of_the_portal(self):
         (line,) = [command for command in commands(self.page) if command.startswith("apt ")]
-        press(self.page, "Enrolment keys")
-        press(self.page, "Make the key")
+        press(self.page, "Create an enrolment key")
+        press(self.page, "Create key")
         shutil.copy(download(self.page, "Save as a file"), self.laptop.path("rollout.key"))
         self.type("computer", self.laptop, line)
         # A container has no disk that the agent could find, and no user to ask.
@@ -201,7 +198,25 @@ class FirstHour(Life):
         press(desk, "Reveal the key")
         key = "-".join(desk.locator(".digits").all_text_contents())
         expect(self.opens_laptop(key), "the key on the page opens the disk")
-        self.wait_until_done("Recover")
+        self.wait_until_done("Test a key recovery")
+
+    def two_administrators_replace_the_first(self):
+        title = "first administrator"
+        for name in "olga", "omar":
+            self.follow_link(title, "Invite")
+            self.type("administrators", self.desk, f"{self.invite(name)} --profile {name}")
+        (portal,) = commands(self.line(title))
+        link = re.search(r"https://\S+", self.type("administrators", self.desk, f"{portal} --profile olga"))[0]
+        first, self.page = self.page, self.visit(link)
+        expect(self.page.url.endswith("/cluster/checklist"), self.page.url)
+        self.follow_link(title, "Staff accounts")
+        for name in "Revoke admin", "Confirm", "Switch on":
+            press(self.page, name)
+        self.wait_until_done(title)
+        first.reload()
+        expect(first.get_by_label("Password").is_visible(), "the administrator of setup is signed out")
+        # Another browser does not know that the backups are copied.
+        press(self.page, "Mark as done")
         expect("8 of 8" in self.page.locator("main").inner_text(), "a step is still open")
         status = ask(self.desk, "status")
         expect(status["health"] == "healthy", status["warnings"])
@@ -236,12 +251,13 @@ class FirstHour(Life):
         three_nodes_run,
         browsers_get_the_certificate_of_a_pfx_file,
         people_sign_in_with_their_domain_accounts,
-        two_administrators_replace_the_first,
-        the_backup_needs_no_step,
+        the_backups_are_copied_off_the_hosts,
         old_keys_are_imported,
+        the_other_sources_of_keys_can_be_imported_too,
         the_portal_has_the_files_of_the_release,
         a_computer_enrols_with_the_line_of_the_portal,
         the_help_desk_recovers_its_key,
+        two_administrators_replace_the_first,
         hosts_are_installed_without_a_terminal_again_and_again,
     )
 

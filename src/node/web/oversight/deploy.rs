@@ -22,6 +22,7 @@ const WINDOWS_FILES: [&str; 4] =
 /// Most bytes of a file in memory at once.
 const PIECE_BYTES: u64 = 256 * 1024;
 
+const MBAM_EXPORT: &[u8] = include_bytes!("../../../../cluster/mbam/Export-MbamKeys.ps1");
 const AGENT_ENROL: &str =
     r#""%ProgramW6432%\Strongroom Agent\strongroom.exe" agent enrol --key-file rollout.key"#;
 
@@ -97,12 +98,13 @@ impl Deployment {
         )
     }
 
-    /// Sends `ca.crt`, `install.cmd`, or one of [`WINDOWS_FILES`].
+    /// Sends `ca.crt`, `install.cmd`, the export script for MBAM, or one of [`WINDOWS_FILES`].
     pub async fn send(self, by: Overseer<'_>, name: &str) -> Result<Response, ServiceError> {
         let whole = |content: Vec<u8>| iter([Ok((content, true))]).boxed();
         let pieces = match name {
             "ca.crt" => whole(pem(&self.authorities)),
             "install.cmd" => whole((self.intune_script().join("\r\n") + "\r\n").into_bytes()),
+            "Export-MbamKeys.ps1" => whole(MBAM_EXPORT.to_vec()),
             _ => {
                 let path = self.path_of(name).ok_or_else(|| ServiceError::not_found("no such file"))?.clone();
                 let file = spawn_blocking(move || File::open(path)).await.map_err(unread)?.map_err(unread)?;

@@ -111,7 +111,8 @@ const PAGES: &[(MethodFilter, &str, &[Role], PageHandler)] = pages! {
     GET "/enrolment", OVERSEERS, enrolment::page;
     POST "/enrolment", OFFICERS, enrolment::change;
     GET "/cluster", OVERSEERS, cluster::page;
-    GET "/cluster/checklist", OVERSEERS, oversight::first_hour::checklist;
+    GET "/cluster/checklist", OVERSEERS, oversight::checklist::page;
+    POST "/cluster/checklist", OVERSEERS, oversight::checklist::dismiss;
     GET "/computers/add", OVERSEERS, oversight::first_hour::add_computers;
     GET "/computers/add/{id}", OVERSEERS, oversight::first_hour::send_file;
     GET "/computers/migration", OVERSEERS, oversight::first_hour::migration;

@@ -1,5 +1,7 @@
-//! The page of profiles and invitations, on which an officer invites, revokes and unblocks people, and switches
+//! The page of staff accounts (profiles) and invitations, on which an officer invites, revokes and unblocks people, and switches
 //! two-person control.
+
+use std::collections::BTreeSet;
 
 use askama::Template;
 use strongroom_domain::access::credentials::invitations::PROFILE_ROLES;
@@ -20,6 +22,8 @@ use crate::web::pages::texts::Text;
 struct AccessPage<'a> {
     v: &'a PageRequest,
     list: AccessList,
+    /// The accounts that `setup` has created.
+    first_administrators: BTreeSet<String>,
     /// The invitation that this request has made, with its token.
     made: Option<(Invitation, String)>,
     may_change: bool,
@@ -40,6 +44,7 @@ impl<'a> AccessPage<'a> {
         Ok(Self {
             v,
             list,
+            first_administrators: v.service().first_administrators().await?,
             made: None,
             may_change,
             groups,
@@ -51,6 +56,20 @@ impl<'a> AccessPage<'a> {
 
     fn role_name(&self, role: &str) -> Text {
         self.v.word("actor_role", role)
+    }
+
+    /// The name of each role that can be invited, and what it is for.
+    fn role_purposes(&self) -> [(Text, Text); PROFILE_ROLES.len()] {
+        [
+            (Role::HelpdeskAdvanced, "access.role_helpdesk_advanced"),
+            (Role::Helpdesk, "access.role_helpdesk"),
+            (Role::Officer, "access.role_officer"),
+            (Role::Auditor, "access.role_auditor"),
+            (Role::Operator, "access.role_operator"),
+            (Role::Importer, "access.role_importer"),
+            (Role::SelfService, "access.role_self_service"),
+        ]
+        .map(|(role, purpose)| (self.role_name(role.as_str()), self.v.t(purpose)))
     }
 
     fn has_group(&self, group: &str) -> bool {

@@ -15,10 +15,14 @@ use crate::web::pages::texts::Text;
 struct ClusterPage<'a> {
     v: &'a PageRequest,
     cluster: ClusterAnswer,
+    /// The advice to revoke that account would interrupt the checklist, so the page says which comes first.
+    has_first_administrator: bool,
 }
 
 pub(in crate::web::pages) async fn page(v: &PageRequest) -> PageResult {
-    answer(&ClusterPage { v, cluster: cluster::describe(v.overseer()?).await? }, None)
+    let cluster = cluster::describe(v.overseer()?).await?;
+    let has_first_administrator = !v.service().first_administrators().await?.is_empty();
+    answer(&ClusterPage { v, cluster, has_first_administrator }, None)
 }
 
 impl ClusterPage<'_> {

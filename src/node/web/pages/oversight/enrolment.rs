@@ -20,6 +20,8 @@ use crate::web::pages::PageResult;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
 
+/// What the form suggests for a rollout. It covers a pilot or a first wave, and still limits the use of a leaked key.
+const ROLLOUT_DEVICES_DEFAULT: u32 = 100;
 /// Most refusals on the page.
 const REFUSALS_SHOWN_MAX: usize = 100;
 

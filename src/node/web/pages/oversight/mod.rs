@@ -4,6 +4,7 @@
 pub mod access;
 mod assignments;
 pub mod audit;
+pub mod checklist;
 pub mod cluster;
 mod confirm;
 pub mod enrolment;
