@@ -76,7 +76,7 @@ async function ofNewCluster(cluster) {
   };
   await restart({});
   const page = await open(await cluster.cli("admin", "portal"));
-  await picture(page, "checklist", 760);
+  await picture(page, "checklist", 748);
   await cluster.ok("admin", "/api/v1/imports", { body: { keys: Array.from({ length: 40 }, (_, n) => key(n + 1)) } });
   for (const name of ["jane.ejemplo", "max.muster"]) {
     const token = JSON.parse(
@@ -86,9 +86,9 @@ async function ofNewCluster(cluster) {
   }
   await pictures(page, [
     ["add-computers", "/computers/add", 690],
-    ["migration", "/computers/migration", 640],
-    ["access", "/access", 690],
-    ["enrolment", "/enrolment", 670],
+    ["migration", "/computers/migration", 614],
+    ["access", "/access", 660],
+    ["enrolment", "/enrolment", 702],
   ]);
   await eventually(async () => {
     await page.goto("/computers");
