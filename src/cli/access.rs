@@ -7,13 +7,13 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::Client;
 use strongroom_domain::access::credentials::invitations::is_meant;
-use strongroom_domain::values::ids::{Identity, NodeId, Role, Timestamp};
+use strongroom_domain::values::ids::{Identity, NodeId, Role};
 use strongroom_protocol::proto::{AccessList, Invitation, InviteRequest, Profile};
 use uuid::Uuid;
 
 use super::global::AsNode;
 use super::host::{INSTALLED_CONFIG, node_client};
-use super::output::table;
+use super::output::{minute, table};
 use super::{Failure, Global, Printer};
 
 /// Longest wait for a list that only serves a warning.
@@ -148,7 +148,7 @@ impl InviteArgs {
         let mut document = json!(invitation);
         document["token"] = text.into();
         printer.result(&document, || {
-            let (who, until) = (invitee(&invitation), Timestamp(invitation.expires_at_ms));
+            let (who, until) = (invitee(&invitation), minute(invitation.expires_at_ms));
             let approval = match invitation.state.as_str() {
                 "valid" => String::new(),
                 _ => format!("\n\nAnother officer must agree first: strongroom access approve {}", invitation.id),
@@ -219,25 +219,14 @@ fn list_text(AccessList { profiles, invitations }: &AccessList) -> String {
     // Without the scheme and the cluster.
     let by = |identity: &str| identity.splitn(4, '/').last().unwrap_or_default().to_owned();
     let rows = profiles.iter().map(|one| {
-        vec![
-            one.name.clone(),
-            rights(&one.roles, &one.groups),
-            Timestamp(one.since_ms).to_string(),
-            by(&one.invited_by),
-        ]
+        vec![one.name.clone(), rights(&one.roles, &one.groups), minute(one.since_ms), by(&one.invited_by)]
     });
     let profiles = match profiles.as_slice() {
         [] => "nobody has logged in with a token".to_owned(),
         _ => table(&["NAME", "ROLES", "SINCE", "INVITED BY"], &[], rows.collect()),
     };
     let rows = invitations.iter().map(|one| {
-        vec![
-            one.id.clone(),
-            invitee(one),
-            one.state.clone(),
-            Timestamp(one.expires_at_ms).to_string(),
-            by(&one.created_by),
-        ]
+        vec![one.id.clone(), invitee(one), one.state.clone(), minute(one.expires_at_ms), by(&one.created_by)]
     });
     match invitations.as_slice() {
         [] => profiles,

@@ -6,12 +6,12 @@ use clap::{ArgGroup, Args};
 use strongroom_domain::keys::prefix::{KEY_ID_PREFIX_MIN_DIGITS, KeyIdPrefix};
 use strongroom_domain::reports::search::summary::NoKey;
 use strongroom_domain::reports::search::term::Term;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp, VolumeId};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, VolumeId};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::latest as proto;
 
 use super::args::ReadArgs;
-use super::output::{WIDTH, facts, freshness, table};
+use super::output::{WIDTH, facts, freshness, minute, table};
 use super::user::UserArgument;
 use super::{Failure, Global, Printer};
 
@@ -149,7 +149,7 @@ pub(super) fn text_of(found: &proto::FindResponse) -> String {
         text.push_str(&format!("\n\nwarning: {machine} is reported lost or stolen"));
     }
     for (machine, since) in owing(&found.keys) {
-        text.push_str(&format!("\n\n{machine} owes a rotation since {}", minute(&at(since))));
+        text.push_str(&format!("\n\n{machine} owes a rotation since {}", minute(since)));
     }
     if found.incomplete {
         text.push_str(&format!("\n\n{INCOMPLETE}"));
@@ -169,11 +169,11 @@ fn owing(keys: &[proto::Key]) -> BTreeMap<&str, u64> {
 fn cells(key: &proto::Key) -> Vec<String> {
     let remark = succession(key).map(|remark| format!("\n  {remark}")).unwrap_or_default();
     // The time of an import says nothing about the age of the key.
-    let since = at(key.made_at_ms.unwrap_or(key.escrowed_at_ms));
+    let since = key.made_at_ms.unwrap_or(key.escrowed_at_ms);
     vec![
         format!("{}\n  {}{remark}", key.key_id, key.kind),
         format!("{}\n  {}", key.machine, drive(&key.volume)),
-        format!("{}\n  {}", key.state, minute(&since)),
+        format!("{}\n  {}", key.state, minute(since)),
     ]
 }
 
@@ -220,15 +220,6 @@ fn succession(key: &proto::Key) -> Option<String> {
         Some(digits) => format!("old: replaced by {digits}…"),
         None => "old: newer ones were escrowed".to_owned(),
     })
-}
-
-fn at(ms: u64) -> String {
-    Timestamp(ms).to_string()
-}
-
-/// A time with minutes.
-pub(super) fn minute(at: &str) -> String {
-    format!("{}Z", at.get(..16).unwrap_or(at).replace('T', " "))
 }
 
 #[cfg(test)]
@@ -286,7 +277,7 @@ mod tests {
         }
         assert!(text.contains("retired") && text.contains("old: replaced by b0b1c2d3…"), "{text}");
         assert!(text.contains("old: newer ones were escrowed"), "{text}");
-        assert_eq!(text.matches("PC-000000000001 owes a rotation since 2023-11-14 22:13Z").count(), 1);
+        assert_eq!(text.matches("PC-000000000001 owes a rotation since 2023-11-14 22:13 UTC").count(), 1);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
+use strongroom_domain::values::ids::Timestamp;
 use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto;
 
@@ -178,6 +179,16 @@ pub fn freshness(freshness: Option<&proto::Freshness>) -> String {
     };
     let leader = if *leader_known { "" } else { ", no leader" };
     format!("from node {node} ({consistency}, entry {applied}); {quorum}{leader}")
+}
+
+/// A time for people: `2030-01-31 12:00 UTC`. Receipts, audit records and JSON keep the exact time.
+pub(super) fn minute(milliseconds: u64) -> String {
+    minute_of(&Timestamp(milliseconds).to_string())
+}
+
+/// As [`minute`], for a time in RFC 3339.
+pub(super) fn minute_of(time: &str) -> String {
+    format!("{:.16} UTC", time.replace('T', " "))
 }
 
 /// A length of time, rounded down to one unit.

@@ -11,12 +11,11 @@ use strongroom_domain::access::approvals::PURGE_DAYS_MIN;
 use strongroom_domain::latest;
 use strongroom_domain::policy::document::{POLICY_MAX_BYTES, Policy, WithoutQuorum};
 use strongroom_domain::state::StateError;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::proto;
 
 use super::args::ConsistencyArgs;
-use super::output::{facts, freshness, shown_path};
+use super::output::{facts, freshness, minute, shown_path};
 use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -132,7 +131,7 @@ pub(super) fn unknown_policy(error: StateError) -> Failure {
 
 fn text_of(shown: &proto::ShowPolicyResponse, policy: &Policy) -> String {
     let set = match shown.set_at_ms {
-        Some(at) => format!("{}\nby {}", Timestamp(at), shown.set_by),
+        Some(at) => format!("{}\nby {}", minute(at), shown.set_by),
         None => "never: every cluster begins with this one".to_owned(),
     };
     let mut lines = vec![("version", shown.version.to_string()), ("set", set)];

@@ -9,7 +9,7 @@ use serde_json::Value;
 use strongroom_client::{Client, RecoveredKey};
 use strongroom_domain::keys::prefix::KeyIdPrefix;
 use strongroom_domain::policy::ticket;
-use strongroom_domain::values::ids::{Invalid, KeyId, MachineId, Timestamp};
+use strongroom_domain::values::ids::{Invalid, KeyId, MachineId};
 use strongroom_domain::values::secret::Secret;
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto;
@@ -18,7 +18,7 @@ use strongroom_protocol::proto::latest::RevealWarning;
 use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use zeroize::Zeroizing;
 
-use super::output::{OutputFormat, facts, freshness, line, wrapped};
+use super::output::{OutputFormat, facts, freshness, line, minute, wrapped};
 use super::reveal_caution::{LOST_WARNING, caution_text, is_about_user, refusal, with_lost_warning};
 use super::reveal_many::ManyMachines;
 use super::user::UserArgument;
@@ -316,7 +316,7 @@ fn details_text(details: &proto::RecoverResponse, caution: &RevealWarning) -> St
         "" => details.state.clone(),
         newer => format!("{}: an old key, replaced by\n{newer}", details.state),
     };
-    let escrowed = Timestamp(details.escrowed_at_ms).to_string();
+    let escrowed = minute(details.escrowed_at_ms);
     let age = age(details.revealed_at_ms.saturating_sub(details.escrowed_at_ms));
     let mut rows = vec![
         ("key", details.key_id.clone()),
@@ -474,7 +474,7 @@ mod tests {
     fn what_is_shown_beside_a_secret_says_whose_it_is_how_old_and_whether_it_is_the_current_one() {
         let mut details = retired();
         let text = details_text(&details, &RevealWarning::default());
-        assert!(text.contains("2023-11-14T22:13:20.000Z, 3 days before"), "{text}");
+        assert!(text.contains("2023-11-14 22:13 UTC, 3 days before"), "{text}");
         assert!(text.contains("replaced by\n          b0b1c2d3-0000-4000-8000-000000000002"), "{text}");
         assert!(text.contains(r"user5") && !text.contains("user2"), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");

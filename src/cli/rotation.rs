@@ -1,10 +1,10 @@
 //! `strongroom rotation`: whether a machine owes a rotation, and the confirmation that it uses a new key.
 
 use clap::Subcommand;
-use strongroom_domain::values::ids::{KeyId, MachineId, Timestamp};
+use strongroom_domain::values::ids::{KeyId, MachineId};
 use strongroom_protocol::proto;
 
-use super::output::{facts, freshness, table};
+use super::output::{facts, freshness, minute, table};
 use super::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -45,17 +45,13 @@ impl RotationCommand {
     }
 }
 
-fn at(ms: u64) -> String {
-    Timestamp(ms).to_string()
-}
-
 fn confirmed_text(confirmed: &proto::ConfirmKeyResponse) -> String {
     let replaced = match confirmed.replaced.as_slice() {
         [] => "nothing that was not replaced before".to_owned(),
         ids => ids.join("\n"),
     };
     let owed = match confirmed.owed_since_ms {
-        Some(since) => format!("a rotation since {}", at(since)),
+        Some(since) => format!("a rotation since {}", minute(since)),
         None => "nothing".to_owned(),
     };
     facts(&[
@@ -69,12 +65,12 @@ fn confirmed_text(confirmed: &proto::ConfirmKeyResponse) -> String {
 
 fn owed_text(owed: &proto::RotationResponse) -> String {
     let mut text = match owed.owed_since_ms {
-        Some(since) => format!("a rotation is owed since {}", at(since)),
+        Some(since) => format!("a rotation is owed since {}", minute(since)),
         None => "no rotation is owed".to_owned(),
     };
     if !owed.keys.is_empty() {
         let rows = owed.keys.iter().map(|key| {
-            let since = key.owes_since_ms.map_or_else(|| "waits to be confirmed".to_owned(), at);
+            let since = key.owes_since_ms.map_or_else(|| "waits to be confirmed".to_owned(), minute);
             vec![
                 format!("{}\n  {}", key.key_id, key.kind),
                 key.volume.clone(),
@@ -109,7 +105,7 @@ mod tests {
             freshness: None,
         };
         let text = owed_text(&owed);
-        assert!(text.starts_with("a rotation is owed since 2023-11-14T22:13:20.000Z\n"), "{text}");
+        assert!(text.starts_with("a rotation is owed since 2023-11-14 22:13 UTC\n"), "{text}");
         assert!(text.contains("waits to be confirmed"), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
         assert!(owed_text(&proto::RotationResponse::default()).starts_with("no rotation is owed\n"));

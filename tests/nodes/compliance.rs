@@ -462,12 +462,16 @@ fn wrong_input_is_refused_by_the_path_of_the_field() {
     wrong(&["compliance", "put", "/nowhere/at-all"], "", "document: /nowhere/at-all");
     wrong(&["compliance", "put", "-", "--from-line", "2"], "", "--many");
     wrong(&["compliance", "get", "a/b\n"], "", "MACHINE");
-    wrong(&["compliance", "exempt", "request", "PC-1", "--reason", "x", "--until", "soon"], "", "RFC 3339");
+    wrong(
+        &["compliance", "exempt", "request", "PC-1", "--reason", "x", "--until", "soon"],
+        "",
+        "a date such as",
+    );
     wrong(&["report", "enterprise", "--sort", "colour"], "", "sort: a column of this report: status,");
     wrong(&["report", "enterprise", "--status", "fine"], "", "one of compliant,");
     wrong(&["report", "stale", "--days", "0"], "", "--days");
     wrong(&["report", "findings", "--after", "PC-1", "--sort", "since"], "", "--sort");
-    wrong(&["report", "recovery-audit", "--since", "yesterday"], "", "RFC 3339");
+    wrong(&["report", "recovery-audit", "--since", "yesterday"], "", "a date such as");
     wrong(&["report", "enterprise", "--as-of", "2026-01-01", "--at", "2026-01-01"], "", "--at");
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("policy.json");

@@ -7,7 +7,7 @@ use strongroom_domain::latest::MayChange;
 use strongroom_domain::machines::reported::words::{Conversion, Protection};
 use strongroom_domain::values::ids::{KeyId, Timestamp, VolumeId};
 
-use crate::cli::output::{facts, wrapped};
+use crate::cli::output::{self, facts, wrapped};
 use crate::cli::{Failure, Printer};
 
 const START_SERVICE: &str = if cfg!(windows) {
@@ -246,7 +246,7 @@ fn summary(volume: &ManagedVolume) -> VolumeSummary<'_> {
 }
 
 fn minute(at: Option<Timestamp>) -> String {
-    at.map_or_else(|| "never".to_owned(), |at| format!("{:.16} UTC", at.to_string().replace('T', " ")))
+    at.map_or_else(|| "never".to_owned(), |at| output::minute(at.0))
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ fn an_approval_shows_all_that_the_decision_needs() {
             "CEO-1",
             "forgotten PIN",
             "helpdesk-advanced/desk2",
-            "2023-11-14T23:13:20",
+            "2023-11-14 23:13 UTC",
             "waits",
             "at this node alone",
             "overrules  the limit is reached",

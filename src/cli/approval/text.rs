@@ -1,12 +1,11 @@
 //! Requests and decisions in words.
 
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::DecideApprovalResponse;
 use strongroom_protocol::proto::latest::{Approval, GuardedRequest, RequestedMachine, TwoPersonControl};
 use uuid::Uuid;
 
 use super::Queue;
-use crate::cli::output::{freshness, table, wrapped};
+use crate::cli::output::{freshness, minute, table, wrapped};
 use crate::cli::reveal_caution::LOST_WARNING;
 
 /// Width of the labels of a block, with the space after them.
@@ -55,8 +54,8 @@ pub(super) fn reveal(approval: &Approval) -> String {
         ("reason", reason.clone()),
         ("cause", why.clone()),
         ("overrules", overrules.clone()),
-        ("asked", Timestamp(*asked_at_ms).to_string()),
-        ("expires", Timestamp(*expires_at_ms).to_string()),
+        ("asked", minute(*asked_at_ms)),
+        ("expires", minute(*expires_at_ms)),
         ("state", state(granted_by)),
         ("counts", counts.to_owned()),
     ])
@@ -89,7 +88,7 @@ fn only<T>(cells: [T; 4], shown: [bool; 4]) -> Vec<T> {
 }
 
 pub(super) fn control(TwoPersonControl { on, since_ms, by }: &TwoPersonControl) -> String {
-    let since = since_ms.map(|at| format!(" since {}, by {by}", Timestamp(at))).unwrap_or_default();
+    let since = since_ms.map(|at| format!(" since {}, by {by}", minute(at))).unwrap_or_default();
     wrapped("", &format!("two-person control is {}{since}", if *on { "on" } else { "off" }))
 }
 
@@ -140,8 +139,8 @@ fn request(request: &GuardedRequest, machines: &str) -> String {
         ("details", request.details.join("\n")),
         ("machines", machines.to_owned()),
         ("asked by", request.asked_by.clone()),
-        ("asked", Timestamp(request.asked_at_ms).to_string()),
-        ("expires", request.expires_at_ms.map(|at| Timestamp(at).to_string()).unwrap_or_default()),
+        ("asked", minute(request.asked_at_ms)),
+        ("expires", request.expires_at_ms.map(minute).unwrap_or_default()),
         ("state", state(&request.granted_by)),
         ("note", if request.granted_by.is_empty() { request.obstacle.clone() } else { String::new() }),
     ])

@@ -8,7 +8,7 @@ use strongroom_protocol::proto;
 use uuid::Uuid;
 
 use crate::cli::args::{ConsistencyArgs, time};
-use crate::cli::output::{facts, freshness};
+use crate::cli::output::{facts, freshness, minute};
 use crate::cli::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -171,7 +171,7 @@ async fn decide(
     printer.result(&document, || {
         let end = match (decision, &until) {
             (ExemptionDecision::Grant(_), Some(until)) => format!(", until {until}"),
-            (ExemptionDecision::Grant(_), None) => ", for good".to_owned(),
+            (ExemptionDecision::Grant(_), None) => ", permanently".to_owned(),
             _ => String::new(),
         };
         let about = facts(&[
@@ -186,17 +186,17 @@ async fn decide(
 fn text_of(listed: &proto::ListExemptionsResponse) -> String {
     let mut parts: Vec<String> = Vec::new();
     for of in &listed.exemptions {
-        let until = of.until_ms.map_or_else(|| "for good".to_owned(), |until| Timestamp(until).to_string());
+        let until = of.until_ms.map_or_else(|| "no expiry".to_owned(), minute);
         let mut lines = vec![
             ("machine", of.machine.clone()),
             ("state", of.state.clone()),
             ("exemption", of.exemption.clone()),
             ("reason", of.reason.clone()),
             ("until", until),
-            ("asked", format!("{} by {}", Timestamp(of.asked_at_ms), of.asked_by)),
+            ("asked", format!("{} by {}", minute(of.asked_at_ms), of.asked_by)),
         ];
         if let Some(at) = of.decided_at_ms {
-            lines.push(("decided", format!("{} by {}", Timestamp(at), of.decided_by)));
+            lines.push(("decided", format!("{} by {}", minute(at), of.decided_by)));
         }
         parts.push(facts(&lines));
     }

@@ -12,7 +12,7 @@ use strongroom_domain::values::ids::{MachineId, Timestamp};
 use strongroom_protocol::proto::latest as proto;
 
 use super::args::{ReadArgs, time};
-use super::output::{facts, freshness, line, wrapped};
+use super::output::{facts, freshness, line, minute, wrapped};
 use super::report::computer::computer_text;
 use super::report::render::object;
 use super::{Failure, Global, Printer};
@@ -75,7 +75,7 @@ fn agent_text(agent: &proto::AgentFacts) -> Vec<String> {
         ("TPM", agent.tpm.clone()),
         ("Secure Boot binding", agent.secure_boot_binding.clone()),
         ("hardware test", agent.hardware_test.clone()),
-        ("changed by its agent", agent.changed_at_ms.map(|at| Timestamp(at).to_string()).unwrap_or_default()),
+        ("changed by its agent", agent.changed_at_ms.map(minute).unwrap_or_default()),
     ];
     readiness.retain(|(_, value)| !value.is_empty());
     let error = |error: &proto::AgentFault| {

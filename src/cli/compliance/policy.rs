@@ -7,12 +7,11 @@ use strongroom_domain::compliance::groups::GroupSettings;
 use strongroom_domain::compliance::policy::POLICY_MAX_BYTES;
 use strongroom_domain::latest::{self, MayChange};
 use strongroom_domain::machines::reported::words::{Cipher, VolumeKind};
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::latest as proto;
 
 use crate::cli::args::ConsistencyArgs;
-use crate::cli::output::{facts, freshness};
+use crate::cli::output::{facts, freshness, minute};
 use crate::cli::policy::{SetArgs, note_changes, print_set, print_valid, unknown_policy};
 use crate::cli::{Failure, Global, Printer};
 
@@ -88,7 +87,7 @@ fn text_of(shown: &proto::ShowCompliancePolicyResponse, policy: &latest::Complia
         groups,
     } = &policy.released;
     let set = match shown.set_at_ms {
-        Some(at) => format!("{}, by {}", Timestamp(at), shown.set_by),
+        Some(at) => format!("{}, by {}", minute(at), shown.set_by),
         None => "never: every cluster begins with this one".to_owned(),
     };
     let drives = VolumeKind::ALL.iter().filter(|kind| required.of(**kind));

@@ -17,7 +17,7 @@ use strongroom_protocol::proto;
 
 use crate::cli::import::waiting;
 use crate::cli::lines::FileLines;
-use crate::cli::output::{facts, shown_path};
+use crate::cli::output::{facts, minute, shown_path};
 use crate::cli::{Exit, Failure, Global, Printer};
 use crate::import::ObjectReader;
 
@@ -81,7 +81,7 @@ impl PutCommand {
                 ("outcome", in_words(&outcome).to_owned()),
                 ("index", kept.index.to_string()),
             ];
-            lines.extend(owed.map(|since| ("rotation owed since", since)));
+            lines.extend(outcome.rotation_owed_since_ms.map(|since| ("rotation owed since", minute(since))));
             facts(&lines)
         });
         waiting::finish(printed, client.waiting_users(), "the report is stored")

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::Client;
-use strongroom_domain::values::ids::{MachineId, Timestamp};
+use strongroom_domain::values::ids::MachineId;
 use strongroom_protocol::proto::{
     CreateEnrolmentKeyRequest, EnrolledDevice, EnrolmentKeyFacts, RevokeEnrolmentRequest,
 };
 use strongroom_protocol::tls::{DeviceKey, EnrolmentKey};
 use uuid::Uuid;
 
-use super::output::{facts, table};
+use super::output::{facts, minute, table};
 use super::whole_file::{IfExists, WholeFile};
 use super::{Failure, Global, Printer};
 
@@ -171,13 +171,13 @@ fn key_block(key: &EnrolmentKeyFacts) -> String {
         ("state", key.state.clone()),
         ("for", scope.to_owned()),
         ("enrolled", format!("{} of {}", key.enrolled, key.devices)),
-        ("expires", Timestamp(key.expires_at_ms).to_string()),
+        ("expires", minute(key.expires_at_ms)),
         ("made by", key.created_by.clone()),
     ])
 }
 
 fn device_row(device: &EnrolledDevice) -> Vec<String> {
     let state = if device.revoked { "revoked" } else { "valid" };
-    let (at, key) = (Timestamp(device.enrolled_at_ms).to_string(), format!("{:.8}", device.enrolment_key));
+    let (at, key) = (minute(device.enrolled_at_ms), format!("{:.8}", device.enrolment_key));
     vec![device.machine.clone(), state.to_owned(), at, key]
 }

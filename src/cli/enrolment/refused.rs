@@ -7,11 +7,10 @@ use futures_util::future::join_all;
 use serde_json::json;
 use strongroom_client::{Client, EndpointAddress, Preference};
 use strongroom_domain::order::Order as _;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::{DeviceRefusal, ListRefusalsResponse};
 
-use crate::cli::output::{facts, wrapped};
+use crate::cli::output::{facts, minute, wrapped};
 use crate::cli::{Failure, Global, Printer};
 
 pub(super) async fn list(client: &Client, global: &Global, printer: Printer) -> Result<(), Failure> {
@@ -79,8 +78,8 @@ fn block(refusal: &DeviceRefusal) -> String {
         ("machine", known(&refusal.machine).unwrap_or("-").to_owned()),
         ("request", format!("{request} from {address}, {credential} a known credential")),
         ("refused", format!("{count} in all, at node {}", numbers(&refusal.nodes))),
-        ("first", Timestamp(refusal.first_at_ms).to_string()),
-        ("last", Timestamp(refusal.last_at_ms).to_string()),
+        ("first", minute(refusal.first_at_ms)),
+        ("last", minute(refusal.last_at_ms)),
     ]);
     format!("{head}\n{}", wrapped("reason   ", &format!("{reason}: {message}")))
 }

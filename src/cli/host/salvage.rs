@@ -23,7 +23,8 @@ use super::disk::{KEEP_DISK, check_all_read, warn_of_unread};
 use super::identity::{load_identity, wrong_identity};
 use super::node_config::{INSTALLED_CONFIG, node_client};
 use super::salvage_changes::{self, LackingChange, Outcome};
-use crate::cli::find::{key_table, minute};
+use crate::cli::find::key_table;
+use crate::cli::output::minute_of;
 use crate::cli::{Exit, Failure, Global, Printer};
 
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to give them back";
@@ -378,7 +379,7 @@ impl LackingKey {
         vec![
             format!("{}\n  {}\n  {remark}", self.key_id, self.kind),
             format!("{}\n  {}", self.machine, self.volume),
-            format!("{}\n  {}", self.state, minute(&self.escrowed_at)),
+            format!("{}\n  {}", self.state, minute_of(&self.escrowed_at)),
         ]
     }
 }

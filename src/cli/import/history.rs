@@ -1,25 +1,22 @@
 //! `strongroom import list` and `import undo`.
 
 use strongroom_client::Client;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::ImportFacts;
 
 use super::waiting;
-use crate::cli::find::minute;
-use crate::cli::output::{cell, table};
+use crate::cli::output::{cell, minute, table};
 use crate::cli::{Failure, Printer, steps};
 
 pub(super) async fn list(client: &Client, printer: Printer) -> Result<(), Failure> {
     let listed = client.imports().await?;
-    let time = |at: u64| minute(&Timestamp(at).to_string());
     let row = |import: &ImportFacts| {
         vec![
             format!("{:.8}", import.id),
-            time(import.began_at_ms),
+            minute(import.began_at_ms),
             import.by.rsplit('/').next().unwrap_or_default().to_owned(),
             import.keys.to_string(),
             import.machines.to_string(),
-            cell(import.undone_at_ms.map(time)),
+            cell(import.undone_at_ms.map(minute)),
         ]
     };
     printer.result(&listed, || match listed.imports.as_slice() {

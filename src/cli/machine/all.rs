@@ -7,11 +7,12 @@ use serde_json::json;
 use strongroom_client::Client;
 use strongroom_domain::reports::kept::DetailFilter;
 use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
-use strongroom_protocol::proto::ReportRequest;
 use strongroom_protocol::proto::csv::LIST_JOIN;
+use strongroom_protocol::proto::{ReportFilter, ReportRequest};
 
 use crate::cli::output::{cell, table};
 use crate::cli::report::Machines;
+use crate::cli::user::UserArgument;
 use crate::cli::{Failure, Printer};
 
 // In a report, `--after` conflicts with `--sort`, which this command does not have.
@@ -42,9 +43,11 @@ impl ListArgs {
     /// The command filters by the details itself, so that it also works with nodes of earlier releases.
     pub(super) async fn run(self, client: &Client, printer: Printer) -> Result<(), Failure> {
         let details = DetailFilter::new(&self.model.unwrap_or_default(), &self.error.unwrap_or_default());
+        let user = UserArgument::resolve(self.machines.user.clone(), client, printer).await?;
+        let user = user.map(String::from).unwrap_or_default();
         let request = ReportRequest {
             report: ReportKind::EnterpriseDetails.to_string(),
-            filter: Some(self.machines.filter(client, printer).await?),
+            filter: Some(ReportFilter { user, ..self.machines.filter() }),
             ..ReportRequest::default()
         };
         let (mut report, mut machines) = (client.report(&request).await?, Vec::new());

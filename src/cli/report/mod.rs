@@ -9,7 +9,6 @@ pub(super) mod render;
 mod terminal;
 
 use clap::{Args, Subcommand, ValueEnum};
-use strongroom_client::Client;
 use strongroom_domain::latest::FindingKind;
 use strongroom_domain::machines::reported::words::Status;
 use strongroom_domain::reports::{MachinePattern, ReportKind};
@@ -117,7 +116,7 @@ pub(super) struct Machines {
     group: Option<String>,
     /// Only computers that report this user. You can leave out the domain if only one user has the name.
     #[arg(long, value_name = "USER")]
-    user: Option<UserArgument>,
+    pub(super) user: Option<UserArgument>,
     /// Continue an earlier report after this computer. Computers are sorted by ID.
     #[arg(long, value_name = "MACHINE", conflicts_with = "sort")]
     after: Option<MachineId>,
@@ -170,8 +169,8 @@ fn pattern(text: &str) -> Result<String, strongroom_domain::values::ids::Invalid
 
 impl ReportCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
-        let client = global.client()?;
-        let (kind, common, request) = self.request(&client, printer).await?;
+        let user = self.user().cloned();
+        let (kind, common, mut request) = self.request();
         if let Some(sort) = &common.sort {
             kind.column(sort)?;
         }
@@ -179,6 +178,10 @@ impl ReportCommand {
             OutputFormat::Table => ReportFormat::Table,
             OutputFormat::Json => ReportFormat::Json,
         });
+        let client = global.client()?;
+        if let Some(user) = UserArgument::resolve(user, &client, printer).await? {
+            request.filter.get_or_insert_default().user = user.into();
+        }
         let mut report =
             client.report(&proto::ReportRequest { csv: format == ReportFormat::Csv, ..request }).await?;
         let mut render = Render::begin(kind, format, report.header(), printer)?;
@@ -191,11 +194,19 @@ impl ReportCommand {
         render.finish(&report.totals().cloned().unwrap_or_default())
     }
 
-    async fn request(
-        self,
-        client: &Client,
-        printer: Printer,
-    ) -> Result<(ReportKind, Common, proto::ReportRequest), Failure> {
+    fn user(&self) -> Option<&UserArgument> {
+        match self {
+            Self::Computer { .. } => None,
+            Self::RecoveryAudit { user, .. } => user.as_ref(),
+            Self::Enterprise { machines, .. }
+            | Self::Findings { machines, .. }
+            | Self::Migration { machines, .. }
+            | Self::Stale { machines, .. } => machines.user.as_ref(),
+        }
+    }
+
+    /// The request without its user, whose domain may have to be looked up.
+    fn request(self) -> (ReportKind, Common, proto::ReportRequest) {
         let nothing = proto::ReportFilter::default;
         let (kind, machine, filter, past, common) = match self {
             Self::Computer { machine, past, common } => {
@@ -203,30 +214,21 @@ impl ReportCommand {
             }
             Self::Enterprise { details, machines, past, common } => {
                 let kind = if details { ReportKind::EnterpriseDetails } else { ReportKind::Enterprise };
-                (kind, String::new(), machines.filter(client, printer).await?, Some(past), common)
+                (kind, String::new(), machines.filter(), Some(past), common)
             }
-            Self::Findings { machines, past, common } => (
-                ReportKind::Findings,
-                String::new(),
-                machines.filter(client, printer).await?,
-                Some(past),
-                common,
-            ),
+            Self::Findings { machines, past, common } => {
+                (ReportKind::Findings, String::new(), machines.filter(), Some(past), common)
+            }
             Self::Migration { machines, common } => {
-                (ReportKind::Migration, String::new(), machines.filter(client, printer).await?, None, common)
+                (ReportKind::Migration, String::new(), machines.filter(), None, common)
             }
             Self::Stale { days, machines, common } => {
-                let filter = proto::ReportFilter {
-                    stale_days: days.unwrap_or(0),
-                    ..machines.filter(client, printer).await?
-                };
+                let filter = proto::ReportFilter { stale_days: days.unwrap_or(0), ..machines.filter() };
                 (ReportKind::Stale, String::new(), filter, None, common)
             }
-            Self::RecoveryAudit { since, until, actor, machine, user, common } => {
-                let user = UserArgument::resolve(user, client, printer).await?;
+            Self::RecoveryAudit { since, until, actor, machine, user: _, common } => {
                 let filter = proto::ReportFilter {
                     machine: machine.unwrap_or_default(),
-                    user: user.map(String::from).unwrap_or_default(),
                     since_ms: since.map(|at| at.0),
                     until_ms: until.map(|at| at.0),
                     actor: actor.unwrap_or_default(),
@@ -248,27 +250,22 @@ impl ReportCommand {
             min_index: common.read.min_index,
             csv: false,
         };
-        Ok((kind, common, request))
+        (kind, common, request)
     }
 }
 
 impl Machines {
-    pub(super) async fn filter(
-        self,
-        client: &Client,
-        printer: Printer,
-    ) -> Result<proto::ReportFilter, Failure> {
-        let Self { status, finding, machine, domain, group, user, after } = self;
-        let user = UserArgument::resolve(user, client, printer).await?;
-        Ok(proto::ReportFilter {
+    /// The filter without its user, whose domain may have to be looked up.
+    pub(super) fn filter(self) -> proto::ReportFilter {
+        let Self { status, finding, machine, domain, group, user: _, after } = self;
+        proto::ReportFilter {
             statuses: status.iter().map(ToString::to_string).collect(),
             findings: finding.iter().map(ToString::to_string).collect(),
             machine: machine.unwrap_or_default(),
             domain: domain.unwrap_or_default(),
             group: group.unwrap_or_default(),
-            user: user.map(String::from).unwrap_or_default(),
             after: after.map(String::from).unwrap_or_default(),
             ..Default::default()
-        })
+        }
     }
 }

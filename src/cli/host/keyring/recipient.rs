@@ -3,13 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_node::seal::{Keyring, SealError, offline_recipient};
 use strongroom_protocol::proto::{Consistency, RecipientFacts, RecipientList};
 
 use crate::cli::args::ConsistencyArgs;
 use crate::cli::host::identity::{load_identity, wrong_identity};
-use crate::cli::output::{facts, wrapped};
+use crate::cli::output::{facts, minute, wrapped};
 use crate::cli::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -116,8 +115,8 @@ fn text_of(list: &RecipientList, next: Option<String>) -> String {
 fn block(one: &RecipientFacts) -> String {
     let RecipientFacts { recipient, plugin, since_ms, asked_by, agreed_by, waits_until_ms } = one;
     let state = match waits_until_ms {
-        Some(until) => format!("WAITS for a second officer until {}", Timestamp(*until)),
-        None => format!("in use since {}", Timestamp(*since_ms)),
+        Some(until) => format!("WAITS for a second officer until {}", minute(*until)),
+        None => format!("in use since {}", minute(*since_ms)),
     };
     let pairs = [
         ("recipient", recipient),
