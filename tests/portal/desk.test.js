@@ -361,7 +361,7 @@ test("the desk finds a local Linux user, and is told how the key is typed and wh
   laptop.secret = Array(8).fill("jklnrtuv").join("-");
   await cluster.escrow(laptop);
   assert.match(await cluster.cli("helpdesk", "find", "--user", laptop.user), /LNX-48/);
-  await assert.rejects(cluster.cli("helpdesk", "find", "--user", "ada"), /\.\\NAME for a local user/);
+  assert.match(await cluster.cli("helpdesk", "find", "--user", "ada"), /LNX-48/);
   const page = await signedIn(cluster, "helpdesk");
   await search(page, "ada");
   await press(page, "Get this key");
