@@ -98,7 +98,7 @@ async fn a_user_signs_in_without_a_quorum_and_gets_her_key_while_the_directory_i
     ];
     let shown = visit(&test, "user", "/self", &fields);
     assert!(shown.contains("Type this key into PC-00001"), "{shown}");
-    assert!(sign_in(&test, "desk", "hanna", PASSWORD).contains("the domain does not answer"));
+    assert!(sign_in(&test, "desk", "hanna", PASSWORD).contains("no domain controller is responding"));
     let log = test.log(1);
     assert!(!log.contains("Wrong-pass-2") && !log.contains(PASSWORD.trim()));
 }

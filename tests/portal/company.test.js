@@ -118,7 +118,7 @@ test("an end user reads nothing about nodes, also in an outage", async () => {
   await Promise.all([cluster.kill(2), cluster.kill(3)]);
   await eventually(() => page.reload().then(() => says(page, "There is an outage")));
   await inspect(page, "company-self");
-  for (const label of ["Forgotten PIN", "I keep this key"]) await page.getByLabel(label).check();
+  for (const label of ["Forgotten PIN", "I will not share this key"]) await page.getByLabel(label).check();
   for (const name of ["Show my key", "My computer is unlocked"]) {
     assert.doesNotMatch(await page.innerText("body"), /node|majority/i);
     await press(page, name);

@@ -57,9 +57,9 @@ test("a change of the policy waits, a second officer sees the difference, and it
 
     const other = await approvalsOf(second);
     assert.equal(await other.locator(".badge").innerText(), "1");
-    await says(other, "Change the access to keys", "person_per_day", "777");
+    await says(other, "Change the policy for access to keys", "person_per_day", "777");
     await inspect(other, "approvals-policy");
-    await press(other, "Approve Change the access to keys");
+    await press(other, "Approve Change the policy for access to keys");
     assert.equal(await other.getByRole("button", { name: "Save this policy now" }).count(), 0);
     assert.notEqual((await policy()).limits.person_per_day, 777, BROKEN);
 
@@ -77,7 +77,7 @@ test("switching the control off asks first, waits for a second officer, and work
   await press(page, "Switch on");
   await says(page, "Two-person control is switched on", "It is on.");
   await confirm(page, "Switch off");
-  await says(page, "A second person must approve", "It is on.");
+  await says(page, "This request needs approval", "It is on.");
 
   const { status, json } = await cluster.call("officer", "/api/v1/control", { body: { on: false } });
   assert.deepEqual([status, json.error.code], [403, "denied"], BROKEN);
@@ -114,13 +114,13 @@ test("a refusal at the desk becomes a request with its caller and its cause", as
   await ask(desk, pc);
   await inspect(desk, "denied-escalate");
   await press(desk, "Ask for approval");
-  await says(desk, "A second person must approve");
+  await says(desk, "This request needs approval");
   await hides(desk, pc);
   const waiting = new URL(desk.url()).pathname;
   await desk.goto(`${waiting}?still=1`);
 
   const officer = await approvalsOf("officer");
-  await says(officer, "Your approval overrules that", `${pc.user} does not get the key`, "Do not give this person");
+  await says(officer, "Your approval overrides that", `${pc.user} does not get the key`, "Do not give this person");
   await inspect(officer, "approvals-overrules");
   await press(officer, `Approve ${pc.machine}`);
   await desk.goto(waiting);
@@ -193,7 +193,7 @@ test("an officer lifts the block on a desk employee", async () => {
   for (let n = 0; n < 100; n++) await cluster.call(employee, `/api/v1/keys/${pc.key_id}/reveal`, { body });
   const desk = await signedIn(cluster, employee);
   await ask(desk, pc);
-  await says(desk, "you are blocked until", "can lift the block on hasty");
+  await says(desk, "you are blocked until", "can unblock hasty");
   await hides(desk, pc);
   assert.equal(await desk.getByRole("button", { name: "Ask for approval" }).count(), 0);
 

@@ -235,8 +235,8 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   const pc = key(10);
   await fromDevice(pc);
   const page = await pageOf("officer", pc);
-  await act(page, "Ask for new keys");
-  await says(page, "New keys are due since");
+  await act(page, "Rotate keys");
+  await says(page, "Key rotation pending since");
   assert.equal((await cluster.ok("importer", `/api/v1/machines/${pc.machine}/rotation`)).keys[0].key_id, pc.key_id);
   await act(page, "Retire");
   await page.getByLabel("Why it is no longer used").fill("Sold to a dealer");
@@ -250,7 +250,7 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   };
   assert.deepEqual(await compliant(), [0, 0]);
   assert.deepEqual((await shown(pc)).keys[0].users, []);
-  await act(page, "It is in use again");
+  await act(page, "Return to service");
   assert.deepEqual((await shown(pc)).keys[0].users, [pc.user]);
   await act(page, "Mark as lost");
   await page.getByLabel("How it was lost or stolen").fill("Left on a train");
@@ -264,7 +264,7 @@ test("an officer asks for new keys, retires a computer, takes that back, and mar
   await act(page, "Retire");
   await confirm(page, "Retire");
   await inspect(page, "computer-lost-and-retired");
-  await says(page, "New key requested");
+  await says(page, "Key rotation requested");
   assert.equal(await page.getByText("counts as revealed").count(), 0, "nobody could have seen the key");
 });
 
@@ -297,7 +297,7 @@ test("the date from an import is not called the day on which the key was stored"
   await search(page, dated.machine);
   await says(page, "Imported, dated 2020-02-03");
   await search(page, undated.machine);
-  assert.match(await page.locator(".found li").innerText(), /Stored \d{4}-/);
+  assert.match(await page.locator(".found li").innerText(), /Escrowed \d{4}-/);
 });
 
 test("an officer settles keys in doubt, and an auditor only sees them", async () => {
@@ -305,7 +305,7 @@ test("an officer settles keys in doubt, and an auditor only sees them", async ()
   const [used, withdrawn] = [await disputed(first, key(21).secret), await disputed(second, key(22).secret)];
   await fromDevice(copy);
   const reader = await pageOf("auditor", first);
-  await says(reader, "Conflicting key", `It came with the ID ${short(first)}`, `is stored for ${copy.machine}`);
+  await says(reader, "Conflicting key", `It has the ID ${short(first)}`, `is escrowed for ${copy.machine}`);
   assert.equal(await reader.locator('form[action="/computer/access"]').count(), 0);
 
   const page = await pageOf("officer", first);

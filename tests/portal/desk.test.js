@@ -190,7 +190,7 @@ test("end users get keys of their own computers only, after the notice", async (
   await page.locator("main form").evaluate((form) => form.setAttribute("novalidate", ""));
   await press(page, "Show my key");
   await says(page, "Please agree to this first.");
-  await page.getByLabel("I keep this key to myself").check();
+  await page.getByLabel("I will not share this key").check();
   await press(page, "Show my key");
   assert.deepEqual(await page.locator(".digits").allTextContents(), key(7).secret.split("-"));
   await inspect(page, "self-key");
@@ -203,7 +203,7 @@ test("end users get keys of their own computers only, after the notice", async (
   assert.doesNotMatch((await cluster.call(profile, "/api/v1/requests")).text, /PC-0002/);
   await says(
     await signedIn(cluster, await cluster.issue("self-service", "LAB/user7")),
-    "No computer is recorded for LAB\\user7",
+    "No computer is assigned to LAB\\user7",
   );
 });
 
@@ -229,7 +229,7 @@ test("both sides of an approval see the news by themselves, and it is good once"
   await ask(desk, key(2));
   await ask(desk, key(20), "The dock was replaced");
   await press(desk, "Stop updating");
-  await says(desk, "A second person must approve");
+  await says(desk, "This request needs approval");
   await inspect(desk, "waiting");
   await press(desk, "Update automatically");
   await officer.getByText("The dock was replaced").waitFor();
@@ -272,7 +272,7 @@ test("a reload shows no key once its user is removed, or the policy forbids it",
     await signedIn(cluster, await cluster.issue("self-service", "CORP/user9")),
     await signedIn(cluster, "helpdesk"),
   ];
-  for (const label of ["Forgotten PIN", "PC-0009", "I keep this key"]) await own.getByLabel(label).check();
+  for (const label of ["Forgotten PIN", "PC-0009", "I will not share this key"]) await own.getByLabel(label).check();
   await press(own, "Show my key");
   await ask(desk, key(9));
   for (const page of [own, desk]) {
@@ -316,7 +316,7 @@ test("the advanced help desk is warned of a caller who has handed the computer o
 
 test("an end user waits for the second person too", async () => {
   const page = await signedIn(cluster, await cluster.issue("self-service", "CORP/user21"));
-  for (const label of ["PC-0021", "Forgotten PIN", "I keep this key"]) await page.getByLabel(label).check();
+  for (const label of ["PC-0021", "Forgotten PIN", "I will not share this key"]) await page.getByLabel(label).check();
   await press(page, "Show my key");
   await cluster.ok("officer", `/api/v1/approvals/${page.url().split("/").pop()}`, { body: { granted: true } });
   await page.goto("/");
@@ -431,11 +431,11 @@ test("a policy without reasons asks for words, and its limits and kinds are expl
     await says(page, text);
   }
   const own = await signedIn(cluster, await cluster.issue("self-service", "CORP/user5"));
-  for (const label of ["LNX-5", "I forgot my PIN", "I keep this key"]) await own.getByLabel(label).check();
+  for (const label of ["LNX-5", "I forgot my PIN", "I will not share this key"]) await own.getByLabel(label).check();
   await says(own, "Key ID 655FC905");
   await press(own, "Show my key");
   await says(own, ...LUKS_ADVICE);
-  assert.doesNotMatch(await own.content(), /Tell the caller|asked to replace/);
+  assert.doesNotMatch(await own.content(), /Tell the caller|asked to rotate/);
   await own.getByText("The key does not work?").click();
   await says(own, "it must begin with 655FC905.", "Call 4400.");
   await inspect(own, "self-luks");

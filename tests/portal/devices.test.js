@@ -96,7 +96,7 @@ test("a refused device is a finding of its computer, until one enrols", async ()
   assert.match(await report(), /PC-0006.*device-refused/);
   const page = await signedIn(cluster, "auditor");
   await page.goto(`/computer?name=${machine}`);
-  await says(page, "A device was refused under this name", "strongroom enrolment refused", "a valid rollout key");
+  await says(page, "A device was refused under this name", "strongroom enrolment refused", "a valid enrolment key");
   await claim(6, 108);
   assert.doesNotMatch(await report(), /PC-0006/);
 });

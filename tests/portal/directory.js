@@ -71,7 +71,7 @@ test("a user signs in under each of her names, and gets her key", async () => {
   for (const name of ["CORP\\user1", "ada.lovelace@corp.example"]) await says(await signIn(name), "PC-0001");
   const page = await signIn("user1");
   assert.equal(await page.locator("[name=key]").count(), 1, BROKEN);
-  for (const label of ["655FC901", "Forgotten PIN", "I keep this key"]) await page.getByLabel(label).check();
+  for (const label of ["655FC901", "Forgotten PIN", "I will not share this key"]) await page.getByLabel(label).check();
   await press(page, "Show my key");
   assert.deepEqual(await page.locator(".digits").allTextContents(), key(1).secret.split("-"));
   const [record] = await cluster.reveals(key(1));
@@ -121,7 +121,7 @@ test("an import of the domain brings its computers, and ends the session of a le
   await samba.tool("user disable leaver");
   assert.equal((await importDomain()).people.ended, 1);
   await desk.goto(`/keys/${key(4).key_id}`);
-  await says(desk, "Your session has ended");
+  await says(desk, "Your session has expired");
 });
 
 test("wrong passwords at the portal do not lock an account", async () => {
@@ -151,7 +151,7 @@ test("a frozen controller costs seconds, stops no reveal, and shows in the statu
   const desk = await signIn("hanna");
   samba.server?.kill("SIGSTOP");
   // The page has this text only if a time limit of the node has ended the wait.
-  await says(await signIn("user1"), "the domain does not answer");
+  await says(await signIn("user1"), "no domain controller is responding");
   assert.match(fs.readFileSync(cluster.nodes[0].log, "utf8"), /636 did not answer within 4 s/);
   await ask(desk, key(1));
   assert.deepEqual(await desk.locator(".digits").allTextContents(), key(1).secret.split("-"));

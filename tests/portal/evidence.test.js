@@ -43,7 +43,7 @@ test("a request for an exemption waits under Approvals, and counts in the badge 
   await press(page, "Approve PC-0003");
   assert.ok(page.url().endsWith("/approvals?still=1") && !(await page.locator(".badge").count()));
   await page.goto("/exemptions");
-  await says(page, "Approved, without an end", "Decided by officer");
+  await says(page, "Approved, permanent", "Decided by officer");
   await inspect(page, "exemptions-decided");
   assert.match(await download(page, "Download as CSV"), /"PC-0003","granted","'=1\+1.*officer\/officer","20/);
 });
@@ -52,7 +52,7 @@ test("the page of the evidence names the digest of its download, which verifies 
   const page = await signedIn(cluster, "auditor");
   await page.goto("/audit");
   await press(page, "Audit evidence");
-  await says(page, "In all: 2. Approved by a second person: 1.", "Approved by officer", "Unbroken", HOSTILE);
+  await says(page, "Total: 2. With approval: 1.", "Approved by officer", "The hash chain is intact", HOSTILE);
   await inspect(page, "evidence");
   const folder = process.env.STRONGROOM_SCREENSHOTS;
   if (folder) await page.pdf({ path: `${folder}/evidence.pdf`, format: "A4" });
@@ -82,7 +82,7 @@ test("the command line and the API make evidence too, only for auditors and only
 test("the trail is filtered by event and by parts of names, and explains denials, approvals and changes", async () => {
   const page = await signedIn(cluster, "auditor");
   await page.goto("/audit");
-  await says(page, "Key denied", "The key does not go to this user");
+  await says(page, "Key denied", "This user may not have the key");
   await inspect(page, "trail");
   assert.match(await download(page, "Download as CSV"), /"the user who was named is not on record.*"127\.0\.0\.1/);
   await page.getByLabel("Event").selectOption("Keys revealed");

@@ -55,9 +55,9 @@ test("a pasted list is approved once, and a decoder reads each key from the prin
   await page.getByLabel("Reason").fill("failed update");
   await inspect(page, "many-keys");
   await press(page, "Ask for approval");
-  await says(page, "Computers in it: 4", "or several: NOWHERE-1");
+  await says(page, "Computers in it: 4", "or more than one: NOWHERE-1");
   await press(page, "Show the request");
-  await says(page, "A second person must approve", "many computers always needs approval");
+  await says(page, "This request needs approval", "many computers always needs approval");
   const request = new URL(page.url()).pathname;
   await page.goto(`${request}?still=1`);
   await hides(page, key(1));

@@ -61,7 +61,7 @@ test("a session that has expired shows no key, but still signs its person out", 
   await page.getByLabel("Forgotten PIN").check();
   await Promise.all([cluster.restart([1], { "web.idle_timeout_ms": "1000" }), sleep(1000)]);
   await press(page, "Reveal the key");
-  await says(page, "Your session has ended.");
+  await says(page, "Your session has expired.");
   assert.deepEqual(await cluster.reveals(key(1)), [], BROKEN);
   assert.equal(await isAccepted(2), true);
   await press(idle, "Sign out");
@@ -88,9 +88,16 @@ test("without a majority, one node signs in, shows, approves and signs out; the 
   await press(waiting, "Stop updating");
   await Promise.all([cluster.kill(2), cluster.kill(3)]);
   const page = await signedIn(cluster, "helpdesk");
-  await eventually(() => page.reload().then(() => says(page, "cannot reach a majority", "Node 1 is answering alone")));
+  await eventually(() =>
+    page.reload().then(() => says(page, "The cluster has no quorum", "Node 1 is answering alone")),
+  );
   await ask(page, key(2));
-  await says(page, key(2).secret, "Node 1 cannot reach the others", "Kept at node 1 until the others are back");
+  await says(
+    page,
+    key(2).secret,
+    "Node 1 cannot reach the others",
+    "Saved on node 1 until the cluster has a quorum again",
+  );
   await inspect(page, "key-alone");
   await press(page, "Recover another key");
   await says(page, "PC-0002", "Key revealed");
@@ -135,7 +142,7 @@ test("a node that has missed a sign-out asks for a new sign-in, which outlasts t
   await eventually(() => cluster.ok(null, "/", { node: 3 }));
   await press(left, "Reveal the key");
   await hides(left, key(4));
-  await says(left, "Your session has ended.");
+  await says(left, "Your session has expired.");
 
   const fresh = await open(await cluster.cli("helpdesk-advanced", "portal"));
   await fresh.goto(`${cluster.url(3)}/keys/${key(4).key_id}`);

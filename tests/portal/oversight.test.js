@@ -93,15 +93,15 @@ test("the computers that need attention come first, and the list is filtered, so
   assert.equal(new Set([...first, ...(await listed(page))]).size, 60);
   await press(page, "Previous page");
   assert.deepEqual(await listed(page), first);
-  await press(page, "The stored key does not fit");
+  await press(page, "Escrowed key does not match");
   assert.deepEqual(await listed(page), ["PC-0059"]);
   await says(page, "Matches: 1");
-  assert.equal(await page.getByText("Drive C: key not stored").count(), 0);
+  assert.equal(await page.getByText("Drive C: key not escrowed").count(), 0);
   await inspect(page, "fleet-filtered");
   await press(page, "PC-0059");
-  await says(page, "Does not fit the drive");
+  await says(page, "Does not match the drive");
   assert.equal(await page.getByText("Current key", { exact: true }).count(), 0);
-  assert.equal(await page.getByText("no key is stored").count(), 0);
+  assert.equal(await page.getByText("no key is escrowed").count(), 0);
 
   // PC-0057 is not encrypted either, but its report is too old to say so.
   await computers(page, "");
@@ -158,13 +158,13 @@ test("each week of the course, and a day in the past, have the figures of the re
   await page.getByRole("button", { name: "Show", exact: true }).click();
   await page.getByText("10 in all").waitFor();
   await press(page, "PC-0004");
-  await says(page, "Drive C: not encrypted", "No key is stored", "As of", "Reported only afterwards");
+  await says(page, "Drive C: not encrypted", "No key is escrowed", "As of", "Reported only afterwards");
 });
 
 test("only an auditor learns who saw a key, and the help desk learns no user", async () => {
   const [auditor, desk] = [await signedIn(cluster, "auditor"), await signedIn(cluster, "helpdesk")];
   await press(auditor, "PC-0001");
-  await says(auditor, "Users\nCORP\\user1", "To be replaced", "on every node", "Help desk", HOSTILE);
+  await says(auditor, "Users\nCORP\\user1", "Rotation pending", "on every node", "Help desk", HOSTILE);
   await inspect(auditor, "machine");
   for (const path of [
     "/computers",
@@ -180,7 +180,7 @@ test("only an auditor learns who saw a key, and the help desk learns no user", a
     }
   }
   await desk.goto("/computer?name=PC-0060");
-  await says(desk, "Encrypted, but the current key is not stored", "$(reboot):");
+  await says(desk, "Current key is not escrowed", "$(reboot):");
   await desk.getByRole("button", { name: "Copy" }).first().click();
   assert.equal(await desk.evaluate("navigator.clipboard.readText()"), "manage-bde -protectors -get DISK");
   await inspect(desk, "machine-without-key");
@@ -221,19 +221,19 @@ test("an officer sees what a change of the rules does before it is saved, and ov
     assert.equal((await cluster.ok("auditor", "/api/v1/fleet")).course[12].machines["non-compliant"], 7),
   );
   await press(other, "Preview");
-  await says(other, "Somebody has changed the policy");
+  await says(other, "Somebody else has changed the policy");
   assert.equal(await other.getByLabel("Days until a report is too old").inputValue(), "60");
 
   await press(page, "Change Access to keys");
   await page.getByLabel("Groups of computers").fill("board: pc-001?, PC-0020, CEO-*\n\n");
-  await page.getByLabel("Groups that need a second person").fill(" board ");
+  await page.getByLabel("Groups whose keys require approval").fill(" board ");
   await page.getByLabel("Reasons to choose from").fill("</textarea><b>\nForgotten PIN");
   await press(page, "Preview");
-  await says(page, "11\nKeys need a second person", "</textarea><b>; Forgotten PIN");
+  await says(page, "11\nKeys require approval", "</textarea><b>; Forgotten PIN");
   await says(page, "The pattern CEO-* matches no computer");
   await inspect(page, "rules-unmatched");
   await press(page, "Save");
-  await says(page, "keys of lost computers, and of: board");
+  await says(page, "and so do the keys of: board");
   const { json } = await cluster.call("helpdesk-advanced", `/api/v1/keys/${key(20).key_id}/reveal`, {
     body: { reason: "x" },
   });
@@ -247,19 +247,19 @@ test("an operator asks for an exemption, and an officer approves and ends it", a
   const day = daysAgo(-30).slice(0, 10);
   await press(operator, "PC-0058");
   await act(operator, "Ask for an exemption");
-  await press(operator, "Ask an officer");
+  await press(operator, "Request the exemption");
   assert.match(await operator.getByRole("alert").innerText(), /Reason/);
   await operator.getByLabel("Why it cannot").fill(HOSTILE);
   await operator.getByLabel("Last day").fill(day);
-  await press(operator, "Ask an officer");
+  await press(operator, "Request the exemption");
   await says(operator, `Requested, last day ${day}: ${HOSTILE}`);
   await officer.goto("/exemptions");
-  await says(officer, "It would excuse", "Drive C: not encrypted");
+  await says(officer, "Violations that it would cover", "Drive C: not encrypted");
   await inspect(officer, "exemptions");
   await press(officer, "Approve PC-0058");
   await operator.reload();
-  await says(operator, `Exempt for a time, until ${day}`);
-  await confirm(officer, "End it");
+  await says(operator, `Temporarily exempt, until ${day}`);
+  await confirm(officer, "Revoke");
   assert.equal((await cluster.ok("auditor", "/api/v1/machines/PC-0058")).summary.status, "non-compliant");
 });
 
@@ -281,8 +281,8 @@ test("an auditor filters the trail, reads a record, and downloads an export that
   await press(page, "Audit trail");
   await says(
     page,
-    "Unbroken from record 1 to",
-    "the same on 3 of 3 nodes",
+    "The hash chain is intact from record 1 to",
+    "identical on 3 of 3 nodes",
     "Compliance policy changed",
     "Exemption ended",
   );
@@ -307,7 +307,7 @@ test("an auditor filters the trail, reads a record, and downloads an export that
   await press(page, "Filter");
   const csv = fs.readFileSync(await download(page, "Download as CSV"), "utf8");
   assert.ok(csv.split("\n").length === 3 && csv.includes(`"'=1+1;`), csv);
-  await page.getByText("Prove it yourself").click();
+  await page.getByText("Verify the audit trail yourself").click();
   await cluster.cli(
     "auditor",
     "audit",
@@ -366,7 +366,7 @@ test("only an officer changes the users and devices of a computer, and releases 
   assert.equal(await secretFor("CORP\\guest"), key(30).secret);
   await confirm(page, "Remove CORP\\guest");
   assert.equal(await secretFor("CORP\\guest"), undefined, BROKEN);
-  await says(page, "removed by an officer", "Has not proved a stored key");
+  await says(page, "removed by an officer", "Unverified");
   await inspect(page, "machine-access");
   assert.match(await findings(), /key-not-proved/);
   await press(page, "Accept");
@@ -380,7 +380,7 @@ test("only an officer changes the users and devices of a computer, and releases 
   await says(page, "Has not signed in", machine, "By the computer");
   await inspect(page, "person");
   await confirm(page, "This person has left");
-  await says(page, "The name is free");
+  await says(page, "The name is now free");
   assert.equal(await secretFor("CORP\\claimed", 130), undefined, BROKEN);
 });
 

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import fs from "node:fs";
 import http2 from "node:http2";
 import { after, before, test } from "node:test";
-import { inspect, says, signedIn } from "./browser.js";
+import { inspect, press, says, signedIn } from "./browser.js";
 import { Cluster, eventually, key } from "./cluster.js";
 
 const cluster = new Cluster();

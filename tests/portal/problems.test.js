@@ -178,7 +178,7 @@ test("a computer's page says first what is wrong and what to do, and has one men
   const page = await signedIn(cluster, "officer");
   await page.goto(`/computer?name=${name(401)}`);
   assert.equal(await page.locator("main h2").first().innerText(), "What is wrong");
-  await says(page, `What is wrong\n${TPM_OFF}`, "What to do", "Remove the cause on the computer.");
+  await says(page, `What is wrong\n${TPM_OFF}`, "What to do", "Fix the cause on the computer.");
   assert.deepEqual(await page.locator("main").getByRole("button").allInnerTexts(), ["Show"]);
   await page.getByText("Actions", { exact: true }).click();
   await inspect(page, "computer-menu");

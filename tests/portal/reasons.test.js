@@ -77,7 +77,7 @@ test("a removed user learns nothing from self-service", async () => {
 test("the advanced desk is warned of a recent removal if it names nobody", async () => {
   const page = await signedIn(cluster, "helpdesk-advanced");
   await ask(page, { ...key(1), user: "" });
-  await says(page, key(1).secret, "An officer removed a user from this computer on");
+  await says(page, key(1).secret, "An officer unassigned a user from this computer on");
   assert.match(await reveal("helpdesk-advanced"), /warning +an officer removed a user/);
   const named = JSON.parse(await reveal("helpdesk-advanced", "--user", key(1).user, "--output", "json"));
   assert.deepEqual([named.stranger_reason, named.user_removed_at], ["removed", undefined]);

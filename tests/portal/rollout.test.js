@@ -147,10 +147,10 @@ test("the key page announces no rotation and no new PIN under Report only", asyn
   await cluster.escrow(key(1), key(2));
   const desk = await signedIn(cluster, "helpdesk");
   await ask(desk, key(1));
-  await says(desk, "This key stays valid", "an administrator sets the new PIN");
-  assert.doesNotMatch(await desk.locator("main").innerText(), /asked to replace|a window offers/);
+  await says(desk, "This key stays valid", "an administrator must set the new PIN");
+  assert.doesNotMatch(await desk.locator("main").innerText(), /asked to rotate|a window offers/);
   await ask(desk, key(2));
-  await says(desk, "asked to replace this key", "a window offers to set a new PIN");
+  await says(desk, "asked to rotate this key", "a window offers to set a new PIN");
 });
 
 test("for random overlapping groups, the pages show the mode that each agent is told", async () => {
@@ -226,7 +226,7 @@ test("automatic device encryption raises no alarm, and gets advice that works", 
   const page = await signedIn(cluster, "officer");
   await page.goto("/computer?name=AUTO-1");
   await says(page, "Windows has encrypted the drive automatically");
-  assert.doesNotMatch(await page.locator("main").innerText(), /Resume the protection|not stored/i);
+  assert.doesNotMatch(await page.locator("main").innerText(), /Resume the protection|not escrowed/i);
   await inspect(page, "machine-clear-key");
 });
 
@@ -246,8 +246,8 @@ test("the desk finds a renamed computer by its new name, and an officer joins it
   const officer = await signedIn(cluster, "officer");
   await officer.goto("/computer?name=PAR-0142.corp.example");
   await inspect(officer, "machine-renamed");
-  await confirm(officer, "Join the records");
-  await says(officer, "The records are joined");
+  await confirm(officer, "Merge the records");
+  await says(officer, "The records are merged");
   await search(desk, "PAR-0142");
   assert.equal(await desk.locator("article").count(), 1);
   await ask(desk, renamed);
@@ -266,7 +266,7 @@ test("the approver of a changed group sees how many computers will start encrypt
   await lines.fill((await lines.inputValue()).replace(", LATE-*", ""));
   await press(page, "Preview");
   await press(page, "Save");
-  await says(page, "A second person must approve");
+  await says(page, "This request needs approval");
   assert.equal(modeOf(await cluster.ok("auditor", "/api/v1/machines/LATE-1/requirements")), REPORT, BROKEN);
 
   const second = await cluster.issue("officer", "second");

@@ -61,8 +61,8 @@ test("a part of a name finds the computer, and the next step keeps the user and 
 test("a known computer always appears, and says which key is missing", async () => {
   const page = await signedIn(cluster, "helpdesk");
   await search(page, "lon lt");
-  await says(page, "Lost or stolen", "The current key for C: is not stored", "655FC933\nLast stored key for C:");
-  await says(page, "Encrypted, but no key is stored", "Not encrypted at its last report");
+  await says(page, "Lost or stolen", "The current key for C: is not escrowed", "655FC933\nLast escrowed key for C:");
+  await says(page, "Encrypted, but no key is escrowed", "Not encrypted at its last report");
   assert.doesNotMatch(await page.content(), /schmidt/i, BROKEN);
   await inspect(page, "search-found");
 });

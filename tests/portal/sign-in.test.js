@@ -85,7 +85,7 @@ test("after a session has expired, the provider asks again who it is", async () 
   const logins = provider.logins;
   // A new data key ends all sessions.
   await cluster.cli("officer", "keyring", "rotate");
-  await eventually(() => page.reload().then(() => says(page, "Your session has ended.")));
+  await eventually(() => page.reload().then(() => says(page, "Your session has expired.")));
   await press(page, SSO);
   assert.equal(provider.logins, logins + 1);
 });
@@ -110,7 +110,7 @@ test("an account that gets no session is told why", async () => {
   await says(await signIn({ ...DESK, roles: ["Sales"] }), "has no access to Strongroom yet");
   await says(await signIn({ ...DESK, roles: ["Leads", "Devices"] }), "has no access to Strongroom yet");
   await says(await signIn({ ...DESK, preferred_username: "user1@other.example" }), "cannot use the name");
-  await says(await signIn({ preferred_username: DESK.preferred_username, ...overage }), "too many groups");
+  await says(await signIn({ preferred_username: DESK.preferred_username, ...overage }), "so many groups");
 });
 
 test("a successor with a leaver's address is refused until it is released, and inherits nothing", async () => {
@@ -131,7 +131,7 @@ test("a successor with a leaver's address is refused until it is released, and i
   const answer = await (await page.request.post("/self", { form })).text();
   assert.deepEqual(await cluster.reveals(key(3)), [], BROKEN);
   assert.match(answer, /None of your computers has a key with this ID/);
-  await says(page, "No computer is recorded");
+  await says(page, "No computer is assigned");
   await old.reload();
   await says(old, SSO);
   await says(await signIn(leaver), "Your name belongs to another account");
@@ -180,7 +180,7 @@ test("without a majority a new colleague signs in and reveals, and is bound once
   const colleague = { sub: "new", preferred_username: "lead4@corp.example", roles: ["Leads"] };
   await cluster.kill(2);
   const page = await askAs(colleague, 4);
-  await says(page, key(4).secret, "Kept at node 1 until the others are back");
+  await says(page, key(4).secret, "Saved on node 1 until the cluster has a quorum again");
   for (const { preferred_username } of [colleague, DESK]) {
     const other = await signIn({ ...colleague, preferred_username, sub: "other" });
     assert.doesNotMatch(await other.content(), /Sign out/, BROKEN);
@@ -310,7 +310,7 @@ test("while the provider is gone, sessions, tokens and certificates work", async
   const holder = await holderOf("helpdesk");
   await press(holder, "Sign out");
   await press(holder, "Use a certificate");
-  await says(holder, "Key ID, computer, serial number or user");
+  await says(holder, "Key ID, computer, user, serial number or model");
   await provider.resume();
   await press(page, "Try single sign-on again");
   await says(page, "Sign out");
