@@ -6,7 +6,7 @@ use strongroom_protocol::proto::latest::{NameFacts, PersonFacts};
 use super::host::HostPersonCommand;
 use super::machine::text::{assignments, day};
 use super::output::{cell, facts, table};
-use super::user::person_name;
+use super::user::{check_leaver, person_name};
 use super::{Failure, Global, Printer, steps};
 
 #[derive(Debug, Subcommand)]
@@ -18,8 +18,8 @@ pub(super) enum PersonCommand {
     /// All names of the user are removed from assignments and reports, and their account is forgotten. The
     /// audit trail keeps its records.
     Forget {
-        /// The user, as 'DOMAIN\NAME', NAME@DOMAIN or a SID. You can leave out the domain if only one user
-        /// has the name.
+        /// The user, as 'DOMAIN\NAME', NAME@DOMAIN or a SID. You can leave out the domain for staff and for
+        /// people from the directory, if only one user has the name.
         name: String,
         /// List the affected computers without changing anything.
         #[arg(long)]
@@ -28,8 +28,8 @@ pub(super) enum PersonCommand {
     /// Offboard a user who has left. Their computers are unassigned, and a new account can reuse the name.
     #[command(visible_alias = "offboard")]
     Release {
-        /// The user, as 'DOMAIN\NAME', NAME@DOMAIN or a SID. You can leave out the domain if only one user
-        /// has the name.
+        /// The user, as 'DOMAIN\NAME', NAME@DOMAIN or a SID. You can leave out the domain for staff and for
+        /// people from the directory, if only one user has the name.
         name: String,
         /// Keep the user's computers assigned, because the same person is returning with a new account.
         #[arg(long)]
@@ -48,8 +48,8 @@ impl PersonCommand {
         match self {
             Self::Host(host) => host.run(global, printer).await,
             Self::Forget { name, dry_run } => {
-                let client = &global.client()?;
-                let name = &person_name(client, name, printer).await?;
+                let (client, name) = (&global.client()?, &name);
+                check_leaver(client, name).await?;
                 steps::run(
                     |after| async move { client.forget_person(name, &after, dry_run).await },
                     dry_run,
@@ -59,7 +59,7 @@ impl PersonCommand {
             }
             Self::Release { name, keep_machines } => {
                 let client = global.client()?;
-                let name = person_name(&client, name, printer).await?;
+                check_leaver(&client, &name).await?;
                 let left = client.release_person(&name, keep_machines).await?;
                 let machines = if keep_machines {
                     "keeps its computers"

@@ -101,7 +101,7 @@ impl RevealCommand {
         // Problems with the files must show up before the reveal is recorded.
         let package_out = self.package_out.as_deref().map(package_file).transpose()?;
         let receipt_out = self.receipt_out.as_deref().map(receipt::prepare).transpose()?;
-        let user = UserArgument::resolve(self.user, &client, printer).await?;
+        let user = UserArgument::resolve_caller(self.user, &client, printer).await?;
         let (user, with_package) = (user.as_ref(), package_out.is_some());
         let answer = if self.escalate {
             client.escalate(key_id, &reason, user, with_package).await

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use futures_util::{StreamExt as _, stream};
 use strongroom_client::{Client, ClientError};
+use strongroom_domain::reports::query::ANY_DOMAIN;
 use strongroom_domain::reports::search::FoundBy;
 use strongroom_domain::reports::search::term::Term;
 use strongroom_domain::values::ids::{Invalid, LOCAL_DOMAIN, UserName};
@@ -61,6 +62,35 @@ impl UserArgument {
         })
     }
 
+    /// As [`UserArgument::resolve`], for the user who is to get a key.
+    ///
+    /// The search names one match for each computer, so a computer's own name or one of its users can hide a second user with
+    /// the same name. A bare name must therefore match a single computer, and match it as a user. A hidden user then has that
+    /// very computer.
+    pub(super) async fn resolve_caller(
+        user: Option<Self>,
+        client: &Client,
+        printer: Printer,
+    ) -> Result<Option<UserName>, Failure> {
+        let Some(Self::Bare(account)) = &user else { return Self::resolve(user, client, printer).await };
+        let matches = exact_matches(client, account).await?;
+        let users = BTreeSet::from_iter(matches.iter().flatten().cloned());
+        if users.len() == 1 && matches.len() > 1 {
+            return Err(needs_domain(
+                "This name matches several computers, so the domain cannot be left out.",
+            ));
+        }
+        only_user(users, printer).map(Some)
+    }
+
+    /// The user for a filter on computers. As in the portal, a bare name stands for that name in every domain.
+    pub(super) fn as_filter(&self) -> String {
+        match self {
+            Self::WithDomain(user) => user.to_string(),
+            Self::Bare(account) => format!(r"{ANY_DOMAIN}\{account}"),
+        }
+    }
+
     /// As [`UserArgument::resolve`], but people from the directory who have no computer count too. The caller's role must be
     /// allowed to read assignments.
     pub(super) async fn resolve_person(self, client: &Client, printer: Printer) -> Result<UserName, Failure> {
@@ -71,7 +101,7 @@ impl UserArgument {
     }
 }
 
-/// The name to send for `person show`, `release` and `forget`. The node finds staff and people from the directory by a bare
+/// The name to send for `person show`. The node finds staff and people from the directory by a bare
 /// name, but not users whom only a computer has reported.
 pub(super) async fn person_name(client: &Client, typed: String, printer: Printer) -> Result<String, Failure> {
     let Ok(UserArgument::Bare(account)) = typed.parse() else { return Ok(typed) };
@@ -80,6 +110,28 @@ pub(super) async fn person_name(client: &Client, typed: String, printer: Printer
             Ok(only_user(users_of_computers(client, &account).await?, printer)?.into())
         }
         _ => Ok(typed),
+    }
+}
+
+/// Refuses a bare name for `person release` and `forget`, unless the node knows the one person with that name. The users of
+/// computers are not enough: a leaver whose computer is retired is missing among them, and a colleague with the same name would
+/// be offboarded instead.
+pub(super) async fn check_leaver(client: &Client, typed: &str) -> Result<(), Failure> {
+    let Ok(UserArgument::Bare(account)) = typed.parse() else { return Ok(()) };
+    let (is_known, users) = match client.show_person_with_state(typed).await {
+        Ok(_) => (true, people(client, &account).await?),
+        Err(error) if is_unknown_bare_name(&error) => (false, users_of_computers(client, &account).await?),
+        // The command itself reports the cause.
+        Err(_) => return Ok(()),
+    };
+    let known = names(&users, "and");
+    match (is_known, users.len()) {
+        (true, ..=1) => Ok(()),
+        (false, 0) => Err(needs_domain("No known user has this name, so the domain cannot be left out.")),
+        (false, 1) => {
+            Err(needs_domain(&format!("This command needs the user's domain. Did you mean {known}?")))
+        }
+        _ => Err(needs_domain(&format!("Several users have this name: {known}."))),
     }
 }
 
@@ -136,6 +188,12 @@ fn is_unknown_bare_name(error: &ClientError) -> bool {
 /// The current users with this account name, on any computer that the caller may find. The users of the key's own computer
 /// must not decide between two people with one name.
 async fn users_of_computers(client: &Client, account: &str) -> Result<BTreeSet<UserName>, Failure> {
+    Ok(exact_matches(client, account).await?.into_iter().flatten().collect())
+}
+
+/// One entry for each computer that `account` matches exactly: its user with that name, or `None` if the computer itself has the
+/// name or a key with that ID.
+async fn exact_matches(client: &Client, account: &str) -> Result<Vec<Option<UserName>>, Failure> {
     let request = SearchRequest { text: account.to_owned(), limit: COMPUTERS_MAX, ..Default::default() };
     let found = client.search(&request).await?;
     let exact_user = |machine: &FoundMachine| {
@@ -146,7 +204,8 @@ async fn users_of_computers(client: &Client, account: &str) -> Result<BTreeSet<U
     if found.truncated && found.machines.last().and_then(exact_user).is_some() {
         return Err(needs_domain("Too many computers have a user with this name."));
     }
-    Ok(found.machines.iter().filter_map(exact_user).collect())
+    let exact = found.machines.iter().filter(|own| own.found_as.is_empty() || exact_user(own).is_some());
+    Ok(exact.map(exact_user).collect())
 }
 
 fn only_user(users: BTreeSet<UserName>, printer: Printer) -> Result<UserName, Failure> {

@@ -48,6 +48,37 @@ async fn the_desk_reveals_a_key_for_a_bare_name_only_if_one_user_has_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_namesake_whom_the_search_hides_gets_no_key_for_a_bare_name() {
+    let test = company().await;
+    // The search finds this computer by its own name, and the shared one by its first user.
+    let hidden =
+        Deposit { machine: "ADA".parse().expect("a name"), user: r"LAB\ada".parse().ok(), ..deposit(5) };
+    let shared = Deposit { user: r"CORP\adam".parse().ok(), ..deposit(6) };
+    for key in [hidden, shared] {
+        test.client("importer", &[1]).escrow(&key).await.expect("escrowed");
+    }
+    done(&by(&test, "officer", r"machine user add PC-00006 LAB\adam"));
+    for (number, user) in [(1, "ada"), (2, "adam")] {
+        let line = format!("reveal {} --reason x --user {user}", key(number));
+        refused(&by(&test, "helpdesk", &line), 2, &["domain cannot be left out"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bare_name_never_offboards_the_namesake_of_a_leaver() {
+    let test = company().await;
+    import_people(&test, &["cleo@corp.example", "adam@lab.example"]);
+    let officer = |line: &str| by(&test, "officer", line);
+    done(&officer("machine retire PC-00004"));
+    for command in ["person release", "person forget"] {
+        refused(&officer(&format!("{command} ben")), 2, &["needs the user's domain", "CORP"]);
+        refused(&officer(&format!("{command} adam")), 2, &["Several users", "CORP", "lab.example"]);
+    }
+    assert!(done(&officer("machine show PC-00003"))["keys"][0]["users"].to_string().contains("ben"));
+    done(&officer("person release cleo"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn searches_and_reports_take_a_bare_name() {
     let test = company().await;
     for (number, user) in [(1, "ada"), (2, "adam")] {
@@ -57,7 +88,13 @@ async fn searches_and_reports_take_a_bare_name() {
         let output = by(&test, "auditor", &format!("{command} ada"));
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(text.contains("PC-00001") && !text.contains("PC-00002"), "{command}: {output:?}");
-        refused(&by(&test, "auditor", &format!("{command} ben")), 2, &["CORP", "LAB"]);
+        let namesakes = by(&test, "auditor", &format!("{command} ben"));
+        if command.starts_with("machine list") {
+            let text = String::from_utf8_lossy(&namesakes.stdout);
+            assert!(text.contains("PC-00003") && text.contains("PC-00004"), "{namesakes:?}");
+        } else {
+            refused(&namesakes, 2, &["CORP", "LAB"]);
+        }
     }
 }
 
@@ -73,8 +110,6 @@ async fn an_officer_assigns_a_bare_name_from_the_directory_or_from_another_compu
     // The second adam has no computer yet, so he is the more likely one to get this one.
     refused(&officer("machine user add PC-00003 adam"), 2, &["Several users", "CORP", "lab.example"]);
     refused(&officer("machine user add PC-00003 dora"), 2, &["No known user has this name"]);
-    done(&officer("person release ada"));
-    assert!(!users(&officer("machine show PC-00001")).contains("ada"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -43,8 +43,7 @@ impl ListArgs {
     /// The command filters by the details itself, so that it also works with nodes of earlier releases.
     pub(super) async fn run(self, client: &Client, printer: Printer) -> Result<(), Failure> {
         let details = DetailFilter::new(&self.model.unwrap_or_default(), &self.error.unwrap_or_default());
-        let user = UserArgument::resolve(self.machines.user.clone(), client, printer).await?;
-        let user = user.map(String::from).unwrap_or_default();
+        let user = self.machines.user.as_ref().map(UserArgument::as_filter).unwrap_or_default();
         let request = ReportRequest {
             report: ReportKind::EnterpriseDetails.to_string(),
             filter: Some(ReportFilter { user, ..self.machines.filter() }),

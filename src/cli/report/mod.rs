@@ -114,7 +114,7 @@ pub(super) struct Machines {
     /// Only computers in this policy group.
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
-    /// Only computers that report this user. You can leave out the domain if only one user has the name.
+    /// Only computers that report this user. A name without a domain matches in every domain.
     #[arg(long, value_name = "USER")]
     pub(super) user: Option<UserArgument>,
     /// Continue an earlier report after this computer. Computers are sorted by ID.
@@ -179,8 +179,15 @@ impl ReportCommand {
             OutputFormat::Json => ReportFormat::Json,
         });
         let client = global.client()?;
-        if let Some(user) = UserArgument::resolve(user, &client, printer).await? {
-            request.filter.get_or_insert_default().user = user.into();
+        // The filter of the recovery audit has no wildcard for the domain.
+        let user = match kind {
+            ReportKind::RecoveryAudit => {
+                UserArgument::resolve(user, &client, printer).await?.map(String::from)
+            }
+            _ => user.as_ref().map(UserArgument::as_filter),
+        };
+        if let Some(user) = user {
+            request.filter.get_or_insert_default().user = user;
         }
         let mut report =
             client.report(&proto::ReportRequest { csv: format == ReportFormat::Csv, ..request }).await?;
