@@ -36,6 +36,8 @@ pub(super) struct Bulk {
     /// Who did what. The names, or their number, complete the sentence.
     sentence: String,
     subjects: Subjects,
+    /// The users whom the action has assigned to its computers, or removed from them.
+    users: BTreeSet<String>,
     kind: EventKind,
     records: u64,
     /// Commands that run at the same time are not always recorded in the order of their times.
@@ -68,10 +70,15 @@ impl Bulk {
         };
         let facts = record.event.facts();
         let actor = facts.actor.unwrap_or(&record.by);
+        let user = match record.event.released() {
+            Some(AuditEvent::UserAdded { user, .. } | AuditEvent::UserRemoved { user, .. }) => Some(user),
+            _ => None,
+        };
         Ok(described.map(|(action, shared)| Self {
             key: format!("{actor}\n{action}\n{:?}\n{shared}", facts.source),
             sentence: format!("{} {action}", plain(&person(actor))),
             subjects: Subjects::of(&record.event),
+            users: user.into_iter().map(ToString::to_string).collect(),
             kind: record.event.kind(),
             records: 1,
             earliest_at: record.at,
@@ -87,6 +94,7 @@ impl Bulk {
 
     pub fn add(&mut self, next: Self) {
         self.records += next.records;
+        self.users.extend(next.users);
         self.earliest_at = self.earliest_at.min(next.earliest_at);
         (self.last_sequence, self.last_at) = (next.last_sequence, next.last_at);
         if let Subjects::Computers(names) | Subjects::People(names) = &mut self.subjects
@@ -102,7 +110,7 @@ impl Bulk {
 
     /// Roughly the memory that its names take.
     pub fn bytes(&self) -> usize {
-        self.subjects.names().map_or(0, |names| names.len() * NAME_BYTES)
+        (self.subjects.names().map_or(0, BTreeSet::len) + self.users.len()) * NAME_BYTES
     }
 
     /// Turns the message of the first record into the summary. The subject still begins with the same words.
@@ -111,6 +119,11 @@ impl Bulk {
             Subjects::People(_) => ("Users", "users"),
             Subjects::Computers(_) | Subjects::Unnamed => ("Computers", "computers"),
         };
+        // A single user remains among the facts that all records share.
+        if self.users.len() > 1 {
+            let users = first_names(self.users.iter().map(String::as_str), self.users.len() as u64);
+            message.facts.insert(0, ("Users", users));
+        }
         let names = self.subjects.names();
         let count = names.map_or(self.records, |names| names.len() as u64);
         let object = if count > 1 {

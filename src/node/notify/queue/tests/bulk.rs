@@ -151,6 +151,17 @@ fn a_summary_says_who_did_what_to_which_computers() {
 }
 
 #[test]
+fn a_summary_of_assignments_names_the_users() {
+    let mut trail = Trail::mail();
+    let assign =
+        |user: &str| Event::Released(AuditEvent::UserAdded { machine: pc(1), user: user.parse().unwrap() });
+    trail.record("ann", [r"CORP\alice", r"CORP\ann"].map(assign));
+    trail.pass(2 * QUIET);
+    assert_eq!(trail.openings(), ["ann (officer) assigned users to PC-0001"]);
+    assert_eq!(fact(&trail.run.sent[0], "Users"), Some(r"CORP\alice, CORP\ann"));
+}
+
+#[test]
 fn other_people_reasons_and_decisions_get_their_own_summaries() {
     let decide = |number, decision| {
         let (exemption, asked_by) = (MANY_KEYS, identity(Role::Helpdesk, "dan"));
