@@ -114,12 +114,17 @@ enum Searched {
 }
 
 impl Searched {
-    /// The matches, for a caller that cannot wait any longer.
-    fn or_unavailable(self) -> Result<Option<ListMatches>, ServiceError> {
+    /// The row keys of the matches, for an export or an action, which must not silently leave any out.
+    fn all_machines(self) -> Result<Option<BTreeSet<Vec<u8>>>, ServiceError> {
         match self {
             Self::Nothing => Ok(None),
             Self::StillCounting => Err(still_counting()),
-            Self::Found(matches) => Ok(Some(matches)),
+            Self::Found(ListMatches { truncated: true, .. }) => Err(Invalid::new(
+                "q",
+                "too many users match to select all of their computers. Enter more of the name",
+            )
+            .into()),
+            Self::Found(matches) => Ok(Some(matches.machines)),
         }
     }
 }
@@ -345,7 +350,7 @@ pub async fn matching(
     filters: FleetFilter<'_>,
 ) -> Result<(Vec<String>, bool), ServiceError> {
     let query = filters.query(LineOrder::Name, LIST_MACHINES_MAX, LIST_PATIENCE)?;
-    let among = filters.matches(by, LIST_PATIENCE).await?.or_unavailable()?.map(|found| found.machines);
+    let among = filters.matches(by, LIST_PATIENCE).await?.all_machines()?;
     let part = by.service().fleet_among(&by.caller(Operation::ReadCompliance), query, among).await?;
     let (part, _) = part.ok_or_else(still_counting)?;
     Ok((part.lines.iter().map(|line| line.machine.to_string()).collect(), part.page.next.is_some()))
@@ -364,7 +369,7 @@ pub async fn export_report(
     filters: FleetFilter<'_>,
 ) -> Result<Response, ServiceError> {
     let details = filters.details()?;
-    let among = filters.matches(by, LIST_PATIENCE).await?.or_unavailable()?.map(|found| found.machines);
+    let among = filters.matches(by, LIST_PATIENCE).await?.all_machines()?;
     // A report has no filter on details and no search, so its rows are filtered here.
     let is_unfiltered = details.is_empty() && among.is_none();
     let admits = move |row: &Vec<String>| {
