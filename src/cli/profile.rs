@@ -60,10 +60,17 @@ impl LoginCommand {
         write(&dir, GIVEN_ENDPOINTS_FILE, lines.as_bytes())?;
         save_addresses(&dir).await;
         let document = json!({ "cluster": token.cluster(), "name": name, "roles": roles, "profile": dir });
+        // The portal has no page for an importer.
+        let next = match roles.iter().all(|role| role == Role::Importer.as_str()) {
+            true => "`strongroom import --help` lists what you can import.",
+            false => "`strongroom portal` prints a link for your browser.",
+        };
         printer.result(&document, || {
             format!(
-                "You are {name} in cluster {}, as {}.\nYour profile is {}. `strongroom portal` prints a link for your browser.",
-                token.cluster(), roles.join(", "), dir.display()
+                "You are {name} in cluster {}, as {}.\nYour profile is {}. {next}",
+                token.cluster(),
+                roles.join(", "),
+                dir.display()
             )
         })
     }

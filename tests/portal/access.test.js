@@ -24,7 +24,7 @@ test("an officer invites a person in the browser, and a revocation ends that per
   await press(officer, "Create invitation");
   await inspect(officer, "access");
   const token = (await officer.locator(".command code").innerText()).split(" ")[2];
-  await cluster.cli("user1", "login", token);
+  assert.match(await cluster.cli("user1", "login", token), /strongroom portal/);
 
   const person = await open(await cluster.cli("user1", "portal"));
   const pages = await person.getByRole("navigation").getByRole("link").allInnerTexts();

@@ -257,7 +257,7 @@ test("the move from MBAM serves its script, and keeps technicians from becoming 
   await press(page, "Save");
   await page.goto("/computers/migration");
   await press(page, "Invite an importer");
-  await invite(page, "mbam");
+  assert.match(await invite(page, "mbam"), /strongroom import --help/);
 
   const rows = IMPORTED.map(({ machine, key_id, secret }) => `${machine},C:,${key_id},${secret}`);
   fs.writeFileSync(`${dir}/keys.csv`, ["machine,volume,key_id,secret", ...rows].join("\r\n"));
