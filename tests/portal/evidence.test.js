@@ -82,7 +82,7 @@ test("the command line and the API make evidence too, only for auditors and only
 test("the trail is filtered by event and by parts of names, and explains denials, approvals and changes", async () => {
   const page = await signedIn(cluster, "auditor");
   await page.goto("/audit");
-  await says(page, "Key denied", "This user may not have the key");
+  await says(page, "Key denied", "The user is not entitled to this key");
   await inspect(page, "trail");
   assert.match(await download(page, "Download as CSV"), /"the user who was named is not on record.*"127\.0\.0\.1/);
   await page.getByLabel("Event").selectOption("Keys revealed");

@@ -94,7 +94,7 @@ async function ofNewCluster(cluster) {
     await page.goto("/computers");
     await page.getByText("PC-0001").waitFor({ timeout: 1000 });
   });
-  await picture(page, "imported", 768);
+  await picture(page, "imported", 715);
 
   fs.writeFileSync(`${cluster.dir}/password`, "unused", { mode: 0o600 });
   await restart({
@@ -124,7 +124,7 @@ async function ofDemo(page) {
   const save = (/** @type {string} */ name, /** @type {number} */ height) => picture(page, name, height);
   await page.goto("/computers");
   await page.getByText("in all, as of").waitFor();
-  await save("fleet", 800);
+  await save("fleet", 715);
   await pictures(page, [
     ["computer", "/computer?name=BER-LT-0052", 1035],
     ["audit", "/audit", 785],
