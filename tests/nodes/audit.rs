@@ -346,7 +346,7 @@ fn refused(desk: &Desk) {
     let nonsense = nonsense.to_str().expect("text");
     let cases: [(&[&str], &str); 12] = [
         (&["list", "--since", "yesterday"], "time"),
-        (&["list", "--key-id", "1234567"], "key_id"),
+        (&["list", "--key-id", "1234567"], "--key-id"),
         (&["list", "--machine", "a/b"], "machine"),
         (&["list", "--user", r"a\b\c"], "user"),
         (&["list", "--outcome", "maybe"], "outcome"),

@@ -95,7 +95,7 @@ test("without a majority, one node signs in, shows, approves and signs out; the 
   await says(
     page,
     key(2).secret,
-    "Node 1 cannot reach the others",
+    "Node 1 cannot reach the other nodes",
     "Saved on node 1 until the cluster has a quorum again",
   );
   await inspect(page, "key-alone");
