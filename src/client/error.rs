@@ -17,7 +17,7 @@ pub enum ClientError {
     #[error("{0}")]
     Denied(ErrorAnswer),
     /// The caller gave no endpoint, or too many.
-    #[error("{given} endpoints were given: one to {} are needed", super::ENDPOINTS_MAX)]
+    #[error("{given} node addresses were given, but 1 to {} are needed", super::ENDPOINTS_MAX)]
     Endpoints {
         /// How many.
         given: usize,
@@ -52,7 +52,7 @@ pub enum ClientError {
     #[error("{0}")]
     Temporary(ErrorAnswer),
     /// No node or no quorum answered in time. Nobody's fault, as far as is known here: try again.
-    #[error("no node gave an answer{}, asked {}{}", Within(*waited), Times(*rounds), TroubleList(troubles))]
+    #[error("no node could handle the request{} (tried {}){}", Within(*waited), Times(*rounds), TroubleList(troubles))]
     Unavailable {
         /// How long the call tried.
         waited: Duration,
@@ -148,7 +148,7 @@ impl ClientError {
     pub fn hint(&self) -> Option<String> {
         match self {
             Self::Failed(answer) if answer.hint.is_none() && answer.status.code() == Code::Unimplemented => {
-                Some("check that this is the address of a node's API, not its port for other nodes".into())
+                Some("check that the address has the node's API port (7420 by default), not its peer port".into())
             }
             Self::Conflict(answer)
             | Self::Denied(answer)
@@ -156,18 +156,18 @@ impl ClientError {
             | Self::Invalid(answer)
             | Self::NotFound(answer)
             | Self::Temporary(answer) => answer.hint.clone(),
-            Self::Endpoints { .. } => Some("give --endpoints HOST:PORT,… or set STRONGROOM_ENDPOINTS".into()),
+            Self::Endpoints { .. } => Some("list the nodes with --endpoints HOST:PORT,HOST:PORT or in STRONGROOM_ENDPOINTS".into()),
             Self::Malformed { .. } => {
-                Some("check that client and nodes run versions that go together".into())
+                Some("use the same version of Strongroom as the nodes. If the error remains, report it as a bug".into())
             }
             Self::Refused { .. } => {
-                Some("look at the profile's certificate with `strongroom cert show`".into())
+                Some("check your certificate with `strongroom cert show`, and the node's address".into())
             }
             Self::Unavailable { reached: false, .. } => {
-                Some("check that these are the addresses of the nodes' APIs, and that the nodes run".into())
+                Some("check the addresses and API ports, that the nodes are running, and that no firewall blocks them".into())
             }
             Self::Unavailable { .. } => {
-                Some("doing the same again is safe; `strongroom status` shows which nodes are up".into())
+                Some("it is safe to try again. `strongroom status` shows which nodes are online".into())
             }
         }
     }
@@ -345,11 +345,12 @@ mod tests {
         let error = ClientError::Unavailable { waited, rounds: 3, reached: true, request_id: None, troubles };
         assert_eq!(
             error.to_string(),
-            "no node gave an answer within 2.0 s, asked 3 times: a:1: connection refused; b:1: no quorum"
+            "no node could handle the request within 2.0 s (tried 3 times): a:1: connection refused; b:1: no quorum"
         );
-        assert!(error.hint().unwrap().contains("doing the same again is safe"));
+        assert!(error.hint().unwrap().contains("it is safe to try again"));
         let error = error.after(Duration::ZERO);
-        let said = "no node gave an answer, asked 3 times: a:1: connection refused; b:1: no quorum";
+        let said =
+            "no node could handle the request (tried 3 times): a:1: connection refused; b:1: no quorum";
         assert_eq!(error.to_string(), said);
         let id = TraceId::draw();
         let error = error.with_request_id(&id);
