@@ -203,7 +203,7 @@ impl Service {
         concerns.extend(self.node.succession().pause().map(|pause| Remedy::Paused.of(pause.to_string())));
         concerns.extend(super::keyring::plugin_concerns(&nodes));
         for node in &nodes {
-            let concern = |fault| Remedy::Revocation.of(format!("at node {}, {fault}", node.id));
+            let concern = |fault| Remedy::Revocation.of(format!("on node {}, {fault}", node.id));
             concerns.extend(node.revocation_faults.iter().map(concern));
             let concern = |fault| Remedy::Receiver.of(format!("node {} {fault}", node.id));
             concerns.extend(node.receiver_faults.iter().map(concern));
@@ -245,8 +245,9 @@ impl Service {
         let stands_still = !is_credible(stamp, now()) && self.node.clock_fault().is_none();
         stands_still.then(|| {
             format!(
-                "the cluster's time stands still until the clocks reach {stamp}, so limits and approvals last longer: \
-                 check each node with `timedatectl`"
+                "a node's clock was ahead, so the cluster's time is frozen until {}, and rate limits and \
+                 approvals last longer than usual. Check the clock of each node with `timedatectl`",
+                super::health::minute(stamp)
             )
         })
     }
@@ -410,5 +411,10 @@ fn feature_level_warnings(level: FeatureLevel, nodes: &[NodeStatus]) -> Vec<Stri
     let supports = |node: &NodeStatus| node.reachable.then(|| supported_by(node));
     let members: Vec<_> = nodes.iter().map(|node| (node.id, supports(node))).collect();
     let holding = held_back(level, &members);
-    holding.iter().map(|held| format!("the feature level stays at {level}: {held}")).collect()
+    holding
+        .iter()
+        .map(|held| {
+            format!("the upgrade is not complete, so new features are off (feature level {level}): {held}")
+        })
+        .collect()
 }

@@ -30,8 +30,9 @@ pub(super) fn faults(failing: &[FailingDuty]) -> Vec<Fault> {
 fn fault(same: &[&FailingDuty]) -> Fault {
     let FailingDuty { node, name, error, since_ms } = same[0];
     let nodes = nodes_text(&same.iter().map(|duty| duty.node).collect::<Vec<NodeId>>());
-    let since = Timestamp(same.iter().fold(*since_ms, |first, duty| first.min(duty.since_ms)));
-    let (at, at_since) = (format!("at {nodes}, {error}"), format!("at {nodes} since {since}"));
+    let since =
+        super::health::minute(Timestamp(same.iter().fold(*since_ms, |first, duty| first.min(duty.since_ms))));
+    let (at, at_since) = (format!("on {nodes}, {error}"), format!("on {nodes} since {since}"));
     match name.as_str() {
         DIRECTORY => Remedy::Directory(*node).of(format!("{at_since}, {error}")),
         DIRECTORY_IMPORT => Remedy::DirectoryImport.of(error.clone()),
@@ -55,7 +56,7 @@ mod tests {
             node,
             name: name.to_owned(),
             error: error.to_owned(),
-            since_ms: 4_000 - node * 1_000,
+            since_ms: (4 - node) * 60_000,
         };
         let failing = [
             duty(1, DIRECTORY, "dc1 did not answer"),
@@ -65,9 +66,9 @@ mod tests {
         ];
         let warnings: Vec<String> = faults(&failing).into_iter().map(|fault| fault.warning).collect();
         let expected = [
-            "at node 3 since 1970-01-01T00:00:01.000Z, the name dc1 did not resolve",
-            "at node 2 since 1970-01-01T00:00:02.000Z, the background task census fails: no space",
-            "at nodes 1, 3 since 1970-01-01T00:00:01.000Z, dc1 did not answer",
+            "on node 3 since 1970-01-01 00:01 UTC, the name dc1 did not resolve",
+            "on node 2 since 1970-01-01 00:02 UTC, the background task census fails: no space",
+            "on nodes 1, 3 since 1970-01-01 00:01 UTC, dc1 did not answer",
         ];
         assert_eq!(warnings, expected);
     }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::values::ids::NodeId;
+use strongroom_domain::values::ids::{NodeId, Timestamp};
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_protocol::proto::{NodeStatus, StatusResponse};
 use strongroom_protocol::tls::{CertificateKind, Urgency};
@@ -68,26 +68,33 @@ fn has_quorum(status: &StatusResponse) -> bool {
 fn warnings(status: &StatusResponse, full: &BTreeSet<NodeId>, now: u64) -> Vec<Fault> {
     let mut warnings = Vec::new();
     if status.leader.is_none() {
-        warnings.push(Remedy::Quorum.of("no leader is in contact: nothing can be written".to_owned()));
+        warnings.push(
+            Remedy::Quorum.of(
+                "the cluster has no leader, so it cannot store new keys or changes. More than half of the \
+                 voting nodes must be running and able to reach each other"
+                    .to_owned(),
+            ),
+        );
     }
     let voters = voters(status).count();
     if voters == 1 {
-        let warning =
-            "the cluster has one voter, and tolerates no failure: a new key is safe on one disk only";
+        let warning = "the cluster has only one voting node, so it stops if that node fails, and a new key \
+             may exist on only one disk";
         warnings.push(Remedy::AddVoter.of(warning.to_owned()));
     }
     if voters > 0 && voters.is_multiple_of(2) {
         let instead = voters - 1;
-        let tolerated = status.failure_tolerance;
         warnings.push(Remedy::AddVoter.of(format!(
-            "{voters} voters, an even number: they tolerate {tolerated} failures, as {instead} would"
+            "the cluster has {voters} voting nodes, which tolerate no more failures than {instead} would. \
+             Use an odd number"
         )));
     }
     if let Some(left) =
         status.keyring.as_ref().map(|keyring| keyring.keys_not_resealed).filter(|left| *left > 0)
     {
         warnings.push(Remedy::LeaderLog.of(format!(
-            "{left} keys could not be sealed under the current data key: the leader's log names them"
+            "{left} of the escrowed keys could not be re-encrypted after the data key was rotated. The \
+             leader's log lists them"
         )));
     }
     warnings.extend(stray_warnings(status));
@@ -98,14 +105,14 @@ fn warnings(status: &StatusResponse, full: &BTreeSet<NodeId>, now: u64) -> Vec<F
         if node.reachable {
             node_warnings(node, version, committed, now, &mut warnings);
         } else {
-            let what = if node.voter { "voter" } else { "learner" };
+            let what = if node.voter { "node" } else { "non-voting node" };
             let since = node.last_contact_ms.map_or_else(
-                || format!("not heard from since node {} started", status.answered_by),
-                |ms| format!("last heard from {} s ago", ms / 1_000),
+                || format!("no contact since node {} started", status.answered_by),
+                |ms| format!("last contact {} ago", duration(ms)),
             );
-            let away = format!("{what} {} is away: {since}", node.id);
+            let away = format!("{what} {} is offline: {since}", node.id);
             warnings.push(match full.contains(&node.id) {
-                true => Remedy::Room(node.id).of(format!("{away}, and its disk was full then")),
+                true => Remedy::Room(node.id).of(format!("{away}, when its disk was full")),
                 false => Remedy::Start(node.id).of(away),
             });
         }
@@ -138,34 +145,40 @@ fn node_warnings(
 ) {
     let id = node.id;
     if !node.quarantine.is_empty() {
-        warnings.push(
-            Remedy::Log(id).of(format!("node {id} is quarantined and serves no reads: {}", node.quarantine)),
-        );
+        warnings.push(Remedy::Log(id).of(format!(
+            "node {id} is quarantined and answers no lookups, because its data may be damaged: {}",
+            node.quarantine
+        )));
     } else if node.agreement == "differs" {
-        warnings.push(Remedy::Log(id).of(format!("the state of node {id} differs from that of the others")));
+        warnings.push(Remedy::Log(id).of(format!(
+            "the data on node {id} differs from the data on the other nodes, and may be damaged"
+        )));
     }
     if !node.doubt.is_empty() {
-        warnings.push(
-            Remedy::Log(id).of(format!("node {id} does not vote until it has caught up: {}", node.doubt)),
-        );
+        warnings.push(Remedy::Log(id).of(format!(
+            "node {id} may have lost data, and does not vote until it has caught up with the other \
+             nodes: {}",
+            node.doubt
+        )));
     }
     if node.keys_set_aside > 0 {
         warnings.push(Remedy::Log(id).of(format!(
-            "{} keys or changes that the cluster lost are at node {id} and cannot be given back: its log says what to do; keep its disk",
+            "node {id} has keys or changes that the cluster lost, and cannot restore {} of them \
+             automatically. Do not erase its disk, and follow the instructions in its log",
             node.keys_set_aside
         )));
     } else if node.states_set_aside > 0 {
         warnings.push(
             Remedy::Wait
-                .of(format!("node {id} has keys that the cluster lost, and gives them back; keep its disk")),
+                .of(format!("node {id} is restoring keys that the cluster lost. Do not erase its disk")),
         );
     }
     if let Some(ms) = node.stuck_ms.filter(|_| node.doubt.is_empty()) {
         warnings.push(Remedy::Restart(id).of(format!(
-            "node {id} does not catch up: it stands at entry {} of {committed} for {} s; its log and that of the leader say \
-             why",
-            node.applied,
-            ms / 1_000
+            "replication to node {id} has been stuck for {}, at entry {} of {committed}. Look for the \
+             cause in the logs of that node and the leader",
+            duration(ms),
+            node.applied
         )));
     }
     if node.draining {
@@ -173,32 +186,39 @@ fn node_warnings(
     }
     let behind = committed.saturating_sub(node.applied);
     if behind >= LAG_WARNING_ENTRIES {
-        warnings.push(Remedy::Log(id).of(format!("node {id} lags by {behind} entries")));
+        warnings.push(Remedy::Log(id).of(format!(
+            "replication to node {id} is {behind} entries behind. Its disk or its network may be slow"
+        )));
     }
     let (free, size) = (node.disk_free_bytes, node.disk_size_bytes);
     // A size of zero is unknown.
     if size > 0 && free < (size / 100 * DISK_LOW_PERCENT).clamp(DISK_LOW_BYTES, DISK_AMPLE_BYTES) {
         let percent = free.saturating_mul(100) / size;
         warnings.push(
-            Remedy::Room(id).of(format!("the disk of node {id} has {} MiB free, {percent} %", free >> 20)),
+            Remedy::Room(id)
+                .of(format!("node {id} is low on disk space: {} free ({percent}%)", size_text(free))),
         );
     }
     if node.overlay_max_bytes > 0
         && node.overlay_bytes.saturating_mul(100) / node.overlay_max_bytes >= OVERLAY_WARNING_PERCENT
     {
-        warnings.push(
-            Remedy::Log(id).of(format!("the disk of node {id} does not keep up: its overlay is nearly full")),
-        );
+        warnings.push(Remedy::Log(id).of(format!(
+            "the disk of node {id} is too slow: the write buffer is nearly full. Move the data \
+             directory to a faster or dedicated disk"
+        )));
     }
     if !node.clock_fault.is_empty() {
-        warnings.push(Remedy::Clock(id).of(format!("node {id} takes no commands: {}", node.clock_fault)));
+        warnings.push(
+            Remedy::Clock(id)
+                .of(format!("node {id} refuses changes until its clock is corrected: {}", node.clock_fault)),
+        );
     }
     if !node.journal_fault.is_empty() {
         let fault = &node.journal_fault;
-        warnings.push(
-            Remedy::Journal(id)
-                .of(format!("without a quorum node {id} shows no keys, its journal is damaged: {fault}")),
-        );
+        warnings.push(Remedy::Journal(id).of(format!(
+            "node {id} cannot reveal keys during a cluster outage, because the journal in which \
+             it records those reveals is damaged: {fault}"
+        )));
     }
     if !node.backup_fault.is_empty() {
         warnings.push(
@@ -207,30 +227,34 @@ fn node_warnings(
     }
     if node.journal_begun_anew {
         warnings.push(Remedy::Log(id).of(format!(
-            "the journal of node {id} was put back to an older copy, or another node uses it: it has begun a new one"
+            "node {id} has started a new journal of reveals, because the old one was rolled back or is \
+             used by another node. Check whether its host was restored from a snapshot or cloned"
         )));
     }
     if !node.opening_fault.is_empty() {
-        warnings.push(Remedy::NodeKey(id).of(format!("node {id} can open no key: {}", node.opening_fault)));
+        warnings.push(
+            Remedy::NodeKey(id).of(format!("node {id} cannot decrypt any keys: {}", node.opening_fault)),
+        );
     } else if node.keys_not_opened > 0 {
         let (count, named) = (node.keys_not_opened, node.not_opened.join(", "));
         warnings.push(
-            Remedy::Custody.of(format!("{count} of the kept keys cannot be opened at node {id}: {named}")),
+            Remedy::Custody.of(format!("node {id} cannot decrypt {count} of the escrowed keys: {named}")),
         );
     }
     let waiting = node.journal_own + node.journal_told;
     if waiting > 0 {
-        let seconds = node.journal_oldest_age_ms.unwrap_or(0) / 1_000;
+        let age = duration(node.journal_oldest_age_ms.unwrap_or(0));
         warnings.push(Remedy::Wait.of(format!(
-            "{waiting} reveals in the journal of node {id} are not on record, the oldest is {seconds} s old"
+            "the journal of node {id} has reveals from an outage that are not in the audit trail yet \
+             ({waiting}, the oldest from {age} ago). Do not erase its disk"
         )));
     }
     warnings.extend(certificate_warning(node, now).map(|warning| Remedy::Renew(id).of(warning)));
     if let Some(version) = version.filter(|version| *version != node.version) {
-        warnings.push(
-            Remedy::Upgrade
-                .of(format!("node {id} runs version {}, the node asked runs {version}", node.version)),
-        );
+        warnings.push(Remedy::Upgrade.of(format!(
+            "node {id} runs version {}, but the node that answered runs {version}",
+            node.version
+        )));
     }
 }
 
@@ -248,6 +272,33 @@ fn certificate_warning(node: &NodeStatus, now: u64) -> Option<String> {
         },
     };
     Some(format!("the certificate of node {id} {when}: renew it"))
+}
+
+/// A length of time, rounded down to one unit.
+fn duration(milliseconds: u64) -> String {
+    match milliseconds / 1_000 {
+        1 => "1 second".to_owned(),
+        seconds @ ..120 => format!("{seconds} seconds"),
+        seconds @ ..7_200 => format!("{} minutes", seconds / 60),
+        seconds @ ..172_800 => format!("{} hours", seconds / 3_600),
+        seconds => format!("{} days", seconds / DAY_SECONDS),
+    }
+}
+
+fn size_text(bytes: u64) -> String {
+    match bytes >> 20 {
+        mib @ ..1_024 => format!("{mib} MiB"),
+        mib => format!("{:.1} GiB", mib as f64 / 1_024.0),
+    }
+}
+
+/// A time to the minute, such as `2030-01-31 12:00 UTC`.
+pub(super) fn minute(at: Timestamp) -> String {
+    let text = at.to_string();
+    match text.split_once('T') {
+        Some((day, time)) => format!("{day} {time:.5} UTC"),
+        None => text,
+    }
 }
 
 #[cfg(test)]
@@ -308,7 +359,7 @@ mod tests {
     fn one_voter_away_of_three_degrades_and_two_cost_the_quorum() {
         let status = judged(vec![node(1), node(2), away(3)]);
         assert_eq!(status.health, "degraded");
-        assert_eq!(status.warnings, ["voter 3 is away: last heard from 61 s ago"]);
+        assert_eq!(status.warnings, ["node 3 is offline: last contact 61 seconds ago"]);
         let status = judged(vec![node(1), away(2), away(3)]);
         assert_eq!(status.health, "no-quorum");
         assert_eq!(status.warnings.len(), 2);
@@ -322,7 +373,7 @@ mod tests {
     fn a_voter_that_went_away_with_a_full_disk_needs_space_and_no_new_host() {
         let mut status = judged(vec![node(1), node(2), away(3)]);
         let concern = judge(&mut status, &BTreeSet::from([3]), NOW).remove(0).concern(true);
-        assert_eq!(concern.warning, "voter 3 is away: last heard from 61 s ago, and its disk was full then");
+        assert_eq!(concern.warning, "node 3 is offline: last contact 61 seconds ago, when its disk was full");
         assert!(concern.steps.iter().all(|step| step.command.starts_with("df ")), "{concern:?}");
     }
 
@@ -331,7 +382,7 @@ mod tests {
         let learner = NodeStatus { voter: false, last_contact_ms: None, ..away(4) };
         let status = judged(vec![node(1), node(2), node(3), learner]);
         assert_eq!(status.health, "degraded");
-        assert_eq!(status.warnings, ["learner 4 is away: not heard from since node 1 started"]);
+        assert_eq!(status.warnings, ["non-voting node 4 is offline: no contact since node 1 started"]);
     }
 
     #[test]
@@ -340,36 +391,44 @@ mod tests {
         let faults: [(Change, &str); 21] = [
             (
                 |node| node.doubt = "its log goes up to entry 5".into(),
-                "node 2 does not vote until it has caught up: its log goes up to entry 5",
+                "node 2 may have lost data, and does not vote until it has caught up with the other \
+                 nodes: its log goes up to entry 5",
             ),
             (
                 |node| node.quarantine = "scrub found damage".into(),
-                "node 2 is quarantined and serves no reads: scrub",
+                "node 2 is quarantined and answers no lookups, because its data may be damaged: scrub",
             ),
-            (|node| node.agreement = "differs".into(), "the state of node 2 differs"),
+            (|node| node.agreement = "differs".into(), "the data on node 2 differs"),
             (|node| node.draining = true, "node 2 is stopping"),
             (
                 |node| node.clock_fault = "its clock is 3600 s ahead".into(),
-                "node 2 takes no commands: its clock",
+                "node 2 refuses changes until its clock is corrected: its clock",
             ),
-            (|node| node.journal_fault = "cut short".into(), "without a quorum node 2 shows no keys"),
+            (
+                |node| node.journal_fault = "cut short".into(),
+                "node 2 cannot reveal keys during a cluster outage",
+            ),
             (
                 |node| (node.journal_own, node.journal_oldest_age_ms) = (3, Some(61_000)),
-                "3 reveals in the journal of node 2 are not on record, the oldest is 61 s old",
+                "the journal of node 2 has reveals from an outage that are not in the audit trail yet (3, \
+                 the oldest from 61 seconds ago)",
             ),
-            (|node| node.journal_begun_anew = true, "the journal of node 2 was put back to an older copy"),
-            (|node| node.opening_fault = "no identity".into(), "node 2 can open no key: no identity"),
+            (|node| node.journal_begun_anew = true, "node 2 has started a new journal of reveals"),
+            (|node| node.opening_fault = "no identity".into(), "node 2 cannot decrypt any keys: no identity"),
             (
                 |node| (node.keys_not_opened, node.not_opened) = (2, vec!["b0b1".into()]),
-                "2 of the kept keys cannot be opened at node 2: b0b1",
+                "node 2 cannot decrypt 2 of the escrowed keys: b0b1",
             ),
-            (|node| node.applied = 10_000 - LAG_WARNING_ENTRIES, "node 2 lags by 4096 entries"),
-            (|node| node.disk_free_bytes = 9 << 30, "the disk of node 2 has 9216 MiB free, 9 %"),
+            (
+                |node| node.applied = 10_000 - LAG_WARNING_ENTRIES,
+                "replication to node 2 is 4096 entries behind",
+            ),
+            (|node| node.disk_free_bytes = 9 << 30, "node 2 is low on disk space: 9.0 GiB free (9%)"),
             (
                 |node| (node.disk_free_bytes, node.disk_size_bytes) = (1 << 20, 2 << 20),
-                "the disk of node 2 has 1 MiB free, 50 %",
+                "node 2 is low on disk space: 1 MiB free (50%)",
             ),
-            (|node| node.overlay_bytes = 80, "the disk of node 2 does not keep up"),
+            (|node| node.overlay_bytes = 80, "the disk of node 2 is too slow"),
             (
                 |node| {
                     (node.certificate_not_before, node.certificate_expires_at) =
@@ -392,9 +451,12 @@ mod tests {
                 "the certificate of node 2 expires within a day",
             ),
             (|node| node.certificate_expires_at = NOW - 1, "the certificate of node 2 has expired"),
-            (|node| node.version = "0.9.0".into(), "node 2 runs version 0.9.0, the node asked runs 1.0.0"),
-            (|node| node.disk_free_bytes = 0, "the disk of node 2 has 0 MiB free, 0 %"),
-            (|node| node.overlay_bytes = 100, "the disk of node 2 does not keep up"),
+            (
+                |node| node.version = "0.9.0".into(),
+                "node 2 runs version 0.9.0, but the node that answered runs 1.0.0",
+            ),
+            (|node| node.disk_free_bytes = 0, "node 2 is low on disk space: 0 MiB free (0%)"),
+            (|node| node.overlay_bytes = 100, "the disk of node 2 is too slow"),
         ];
         for (fault, expected) in faults {
             let mut faulty = node(2);
@@ -447,7 +509,11 @@ mod tests {
     #[test]
     fn an_even_number_of_voters_causes_a_warning() {
         let status = judged(vec![node(1), node(2), node(3), node(4)]);
-        assert_eq!(status.warnings, ["4 voters, an even number: they tolerate 1 failures, as 3 would"]);
+        assert_eq!(
+            status.warnings,
+            ["the cluster has 4 voting nodes, which tolerate no more failures than 3 would. Use an odd \
+             number"]
+        );
     }
 
     #[test]
@@ -456,7 +522,7 @@ mod tests {
             let status = judged(nodes);
             assert_eq!(status.health, "degraded");
             assert!(
-                status.warnings[0].contains("one voter, and tolerates no failure"),
+                status.warnings[0].contains("only one voting node, so it stops if that node fails"),
                 "{:?}",
                 status.warnings
             );

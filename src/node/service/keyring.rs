@@ -94,7 +94,8 @@ impl Service {
 pub(super) fn plugin_concerns(nodes: &[NodeStatus]) -> impl Iterator<Item = Fault> {
     nodes.iter().filter(|node| !node.missing_plugins.is_empty()).map(|node| {
         Remedy::Plugin(node.id).of(format!(
-            "node {} lacks {}: it cannot seal the keyring to every offline recipient",
+            "node {} cannot encrypt the keyring for every disaster recovery key, because a plugin is not \
+             installed: {}",
             node.id,
             node.missing_plugins.join(", ")
         ))

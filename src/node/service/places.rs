@@ -27,8 +27,8 @@ pub(super) fn distance_fault(trips: &[RoundTrip], timing: &NodeOptions) -> Optio
     let RoundTrip { from, to, ms } =
         trips.iter().filter(|trip| trip.ms > allowed).max_by_key(|trip| trip.ms)?;
     Some(Remedy::Timing.of(format!(
-        "the round trip from node {from} to node {to} takes {ms} ms, and raft.election_max_ms allows {allowed} ms: \
-         writes may stall"
+        "the network round trip from node {from} to node {to} takes {ms} ms, but raft.election_max_ms \
+         allows for only {allowed} ms, so writes may stall"
     )))
 }
 
@@ -49,12 +49,16 @@ pub(super) fn address_faults(
             ("zone", &own.zone, &node.zone),
         ];
         let (what, announced, recorded) = fields.into_iter().find(|(_, own, recorded)| own != recorded)?;
-        let warning =
-            format!("node {} has the {what} {announced:?}, and the cluster still has {recorded:?}", node.id);
+        let warning = format!(
+            "the {what} of node {} has changed to {announced:?}, but the cluster still uses \
+             {recorded:?}",
+            node.id
+        );
         Some(match has_leader {
             true => Remedy::Wait.of(warning),
             false => Remedy::Locate.of(format!(
-                "{warning}; if the other nodes have moved too, name them with `strongroom member locate`"
+                "{warning}. If the other nodes have moved too, enter their new addresses with `strongroom \
+                 member locate`"
             )),
         })
     };

@@ -19,25 +19,31 @@ static MEMBERS_TURN: Semaphore = Semaphore::const_new(1);
 /// Why a node cannot reveal keys. Strangers read these texts, so they have no details.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CannotReveal {
-    #[error("this node is stopping")]
+    #[error("this node is stopping. Use another node")]
     Stopping,
-    #[error("this node was removed, or is paused")]
+    #[error("this node was removed from the cluster, or is paused. Use another node")]
     Removed,
-    #[error("this node is quarantined")]
+    #[error("this node is quarantined, because its data may be damaged. Run `strongroom status` for details")]
     Quarantined,
-    #[error("this node cannot read its state")]
+    #[error("this node cannot read its database. Check its disk and its log")]
     Unreadable,
-    #[error("this node waits to be added to a cluster")]
+    #[error("this node has not been added to a cluster yet. Use another node until it has joined")]
     Waiting,
-    #[error("this node cannot open the keyring")]
+    #[error("this node cannot decrypt the keyring. Run `strongroom status` for details")]
     Keyring,
-    #[error("this node cannot write its journal")]
+    #[error(
+        "this node cannot write to its journal of reveals. Check its disk space, and run `strongroom \
+         status`"
+    )]
     Journal,
-    #[error("the clock of this node is wrong")]
+    #[error("the clock of this node is wrong. Synchronise it with a time server")]
     Clock,
-    #[error("this node has no quorum, and the policy demands one")]
+    #[error(
+        "this node has no quorum, and the policy forbids reveals without one. Start the nodes that are \
+         offline, or repair the network"
+    )]
     NoQuorum,
-    #[error("this node has no quorum")]
+    #[error("this node has no quorum. Start the nodes that are offline, or repair the network")]
     CutOff,
 }
 

@@ -97,16 +97,25 @@ impl Remedy {
         };
         let at = |node, advice, command| step(&format!("On the host of node {node}, {advice}"), command);
         let stop_at = |node, advice, command| {
-            step(&format!("Only while all other nodes run: on the host of node {node}, {advice}"), command)
+            step(
+                &format!(
+                    "Make sure that all other nodes are running. Then, on the host of node {node}, {advice}"
+                ),
+                command,
+            )
         };
         let ignore = |check| {
             step(
-                "Or, if this is on purpose, add this to the section [status] of each node.toml",
+                "Or, if this is intended, turn the warning off in the [status] section of each node.toml",
                 &format!("ignore = [\"{check}\"]"),
             )
         };
         let salvage = || {
-            step("Then copy its data directory to a host of the cluster that stays, and there run", SALVAGE)
+            step(
+                "Then copy its data directory to a host of the remaining cluster, and recover its keys \
+                 there",
+                SALVAGE,
+            )
         };
         let replace = |node| match uses_cluster_ca {
             true => step(
@@ -127,7 +136,10 @@ impl Remedy {
             }
             Self::AddVoter => vec![step("Set up one more node", "strongroom member add HOST:PORT")],
             Self::EmergencyDesk => {
-                vec![step("Invite somebody under a name that no domain account has", INVITE_EMERGENCY_DESK)]
+                vec![step(
+                    "Create an emergency help desk account, with a name that no domain account has",
+                    INVITE_EMERGENCY_DESK,
+                )]
             }
             Self::Address(node) => {
                 vec![at(node, "correct [advertise] in its node.toml, and restart it", RESTART)]
@@ -135,52 +147,70 @@ impl Remedy {
             Self::Backup(node) => {
                 vec![at(
                     node,
-                    "check the free space and the permissions of its backup.folder; it tries again by itself",
+                    "check the free space and the permissions of the folder in backup.folder. The node \
+                     retries automatically",
                     "df -h",
                 )]
             }
             Self::Clock(node) => vec![at(node, "synchronise the clock", "timedatectl set-ntp true")],
-            Self::Custody => vec![step("Ask which nodes can open the key", "strongroom custody KEY_ID")],
+            Self::Custody => vec![step("Check which nodes can decrypt the key", "strongroom custody KEY_ID")],
             Self::Directory(node) => {
-                vec![at(node, "check the controllers with any account", "strongroom person check NAME")]
+                vec![at(
+                    node,
+                    "test the domain controllers by looking up any user",
+                    "strongroom person check NAME",
+                )]
             }
             Self::DirectoryImport => vec![
-                step("On the host with the import timer, read why", "journalctl -u strongroom-import -n 50"),
                 step(
-                    "If that host was replaced or restored, give the import a profile as docs/computers/import.md shows, and start its timer",
-                    "systemctl enable --now strongroom-import.timer",
+                    "On the host that runs the scheduled import, look for the cause in the log",
+                    "journalctl -u strongroom-import -n 50",
                 ),
+                step(
+                    "If that host was replaced or restored, set the import up again. As root on one node, \
+                     invite its account",
+                    "strongroom access invite directory-import --role importer --as-node",
+                ),
+                step(
+                    "Then log the import in with the printed token",
+                    "install -d -m 0700 -o strongroom -g strongroom /var/lib/strongroom-import && runuser \
+                     -u strongroom -- strongroom login --profile /var/lib/strongroom-import/profile TOKEN",
+                ),
+                step("Then start its timer", "systemctl enable --now strongroom-import.timer"),
                 ignore(DIRECTORY_IMPORT),
             ],
             Self::Drill => vec![step(
-                "Fix the cause, and drill at that node again",
+                "Fix the cause, and repeat the restore test on that node",
                 "strongroom backup drill --endpoints HOST:PORT",
             )],
             Self::Journal(node) => vec![
                 step(
-                    "Wait until journal_own or journal_told, whichever belongs to the other file, is 0",
+                    "The journal has two files, own and told. Wait until the count of the undamaged one \
+                     (journal_own or journal_told) is 0",
                     "strongroom status --output json",
                 ),
                 stop_at(
                     node,
-                    "stop it, move the named file aside for the auditor, and start it",
+                    "stop the node, move the damaged file out of the data directory, and start the node. \
+                     Give the file to your auditor",
                     "systemctl stop strongroom",
                 ),
             ],
-            Self::LeaderLog => vec![step("On the host of the leader, read which keys", LOG)],
+            Self::LeaderLog => vec![step("On the leader's host, find the affected keys in the log", LOG)],
             Self::Locate => vec![step(
-                "As root on one host, name the new peer addresses of the others",
+                "As root on one host, enter the new peer addresses of the other nodes",
                 "strongroom member locate HOST:PORT HOST:PORT",
             )],
-            Self::Log(node) => vec![at(node, "read why", LOG)],
+            Self::Log(node) => vec![at(node, "look for the cause in the log", LOG)],
             Self::NameServers(node) => vec![at(
                 node,
-                "check each of its name servers. Meanwhile it uses the last good addresses",
+                "check each DNS server. Until DNS works again, the node uses the last known addresses",
                 "grep nameserver /etc/resolv.conf",
             )],
             Self::NodeKey(node) => {
-                let stop = at(node, "stop it", "systemctl stop strongroom");
-                let advice = "Then give it the keyring again, with the offline identity";
+                let stop = at(node, "stop the node", "systemctl stop strongroom");
+                let advice = "Then restore its access to the keyring with the disaster recovery key (offline \
+                     identity)";
                 vec![stop, step(advice, "strongroom restore --identity -"), replace(node)]
             }
             Self::Paused => vec![
@@ -220,48 +250,54 @@ impl Remedy {
             Self::Plugin(node) => vec![
                 at(node, "install the plugin", "install age-plugin-NAME /usr/local/bin/"),
                 step(
-                    "Or remove the recipient that needs it",
+                    "Or remove the disaster recovery key (recipient) that needs the plugin",
                     "strongroom keyring recipient remove RECIPIENT",
                 ),
             ],
             Self::PortalCertificate(node) => vec![at(
                 node,
-                "put the renewed certificate into the files of web.cert and web.key, and check them. No restart is needed",
+                "put the renewed certificate and its key into the files that web.cert and web.key name, \
+                 and check them. No restart is needed",
                 "strongroom server --dry-run",
             )],
             Self::Quorum => vec![
-                step("On the host of each node that is down", START),
+                step("On the host of each node that is offline, start the service", START),
                 step(
-                    "If they are lost for good, see on each survivor what is left",
+                    "If those nodes are permanently lost, check on each remaining node what can be restored",
                     "strongroom restore --dry-run",
                 ),
             ],
             Self::Receiver => vec![
                 step(
-                    "Give every node the same sections [notify.NAME], repair the receiver, and test each node",
+                    "Give every node the same [notify.NAME] sections, repair the notification channel, \
+                     and test it from each node",
                     "strongroom notify test --endpoints HOST:PORT",
                 ),
-                step("Or drop the receiver, with all that waits for it", "strongroom notify forget NAME"),
+                step(
+                    "Or remove the notification channel, and discard its unsent messages",
+                    "strongroom notify forget NAME",
+                ),
             ],
             Self::Renew(node) if uses_cluster_ca => {
-                vec![at(node, "read why it has not renewed its certificate by itself", LOG)]
+                vec![at(node, "look in the log for why the automatic renewal failed", LOG)]
             }
             Self::Renew(node) => vec![
                 step(
-                    "Where the certificate authority is kept",
+                    "On the computer that has your CA's directory, renew the certificate",
                     &format!("strongroom cert renew --dir ca tls-{node}"),
                 ),
-                stop_at(node, "put the new files in place", RESTART),
+                stop_at(node, "install the new certificate files, and restart the node", RESTART),
             ],
             Self::Restart(node) => vec![stop_at(node, "restart it", RESTART), replace(node)],
             Self::Revocation => vec![step(
-                "Put the newest lists of the CA into the file of tls.crl or web.checkin.device_crl on every node",
+                "On every node, put the CA's latest revocation lists (CRLs) into the file that tls.crl or \
+                 web.checkin.device_crl names",
                 "cat BASE.crl DELTA.crl > FILE.new && mv FILE.new FILE",
             )],
             Self::RevocationFile(node) => {
                 vec![at(
                     node,
-                    "name that file as `crl` in the section [tls] of node.toml, and restart it",
+                    "set `crl` in the [tls] section of node.toml to that file, and restart the node",
                     CHECK_AND_RESTART,
                 )]
             }
@@ -278,32 +314,50 @@ impl Remedy {
                 "df -h /var/lib/strongroom",
             )],
             Self::SignInSettings(node) => {
-                let copy = "copy [directory] or [web.oidc], with the files that it names, from another node or from the safe";
+                let copy = "copy the [directory] or [web.oidc] section of node.toml, and the files that it \
+                     names, from another node or from your saved copy";
                 vec![at(node, copy, CHECK_AND_RESTART), ignore(SIGN_IN_SETTINGS)]
             }
             Self::Start(node) => {
                 vec![
                     at(node, "start it", START),
-                    at(node, "read why it does not stay up", LOG),
+                    at(node, "check the log if the node stops again", LOG),
                     replace(node),
                 ]
             }
-            Self::StopClone => vec![step("On the clone, and not on the original", STOP_FOR_GOOD)],
-            Self::StopOldNode => vec![step("On the host of that node", STOP_FOR_GOOD), salvage()],
+            Self::StopClone => vec![step(
+                "On the cloned host (not the original), stop and disable the service",
+                STOP_FOR_GOOD,
+            )],
+            Self::StopOldNode => {
+                vec![step("On the host of that node, stop and disable the service", STOP_FOR_GOOD), salvage()]
+            }
             Self::StopOneCluster => vec![
-                step("Keep the cluster that your devices use. On each host of the other one", STOP_FOR_GOOD),
+                step(
+                    "Keep the cluster that your computers use. On each host of the other cluster, stop \
+                     and disable the service",
+                    STOP_FOR_GOOD,
+                ),
                 salvage(),
             ],
             Self::Timing => vec![step(
-                "Only while all nodes run: give one after the other the [raft] timing that docs/reference/settings.md has for this distance",
+                "In each node.toml, set raft.election_max_ms to three times the round trip, and \
+                 raft.election_min_ms to half of that value. Round trips above 500 ms are not supported. \
+                 Restart one node at a time, and only while all others are running",
                 RESTART,
             )],
             Self::Upgrade => vec![step(
-                "Only while all nodes run: give one after the other the same release, without upgrade.hold_feature_level",
+                "Install the same version on every node, and remove upgrade.hold_feature_level from \
+                 node.toml if it is set. Restart one node at a time, and only while all others are \
+                 running",
                 RESTART,
             )],
             Self::Wait => {
-                vec![step("This ends by itself while a majority runs. Watch it", "strongroom status")]
+                vec![step(
+                    "This resolves itself as long as more than half of the voting nodes are running. \
+                     Check again later",
+                    "strongroom status",
+                )]
             }
         }
     }

@@ -102,7 +102,9 @@ impl Service {
             on_own_thread(move || this.enforce_now()).await
         };
         let enforced = enforced.await.unwrap_or_else(|error: NodeError| Err(error.to_string()));
-        enforced.map_err(|why| format!("the revocation lists of the cluster are not in force: {why}"))
+        enforced.map_err(|why| {
+            format!("the cluster's certificate revocation lists (CRLs) could not be applied: {why}")
+        })
     }
 
     /// The inner error says why the credentials did not take the lists.
@@ -156,7 +158,8 @@ impl Service {
                 match self.propose_with_delta(base, delta).await {
                     Ok(None) => {}
                     Ok(Some(why)) => faults.push(format!(
-                        "{} does not reach the other nodes, because {why}: copy it to each",
+                        "{} cannot be replicated to the other nodes, because {why}. Copy the CRL file to \
+                         each node",
                         base.heading().name
                     )),
                     Err(error) => outcome = Err(error),
@@ -201,7 +204,10 @@ impl Service {
         };
         let Some(next) = next else { return Ok(None) };
         if self.node.feature_level()? < FeatureLevel::VERSION_0_2 {
-            return Ok(Some(format!("the feature level is below {}", FeatureLevel::VERSION_0_2)));
+            return Ok(Some(format!(
+                "the cluster is not fully upgraded (its feature level is below {})",
+                FeatureLevel::VERSION_0_2
+            )));
         }
         if let Err(refusal) = check_list_fits(&records, heading) {
             return Ok(Some(refusal.to_string()));
@@ -209,7 +215,7 @@ impl Service {
         // Not only in an outage: this node refuses a leader whose certificate is on the list.
         if self.has_no_leader() {
             let is_cut_off = self.node.quorum_age().is_none_or(|age| age > CUT_OFF_AFTER);
-            return Ok(is_cut_off.then(|| "this node has no leader".to_owned()));
+            return Ok(is_cut_off.then(|| "this node cannot reach the leader".to_owned()));
         }
         let (node, own) = (self.node.clone(), list.clone());
         let store = on_own_thread(move || node.action_to_store(&own)).await?;

@@ -91,10 +91,11 @@ pub(super) fn advice(summaries: &[(NodeId, &SettingsSummary)]) -> Vec<String> {
     }
     let sentences = splits.iter().map(|((sides, lacking), names)| {
         format!(
-            "the nodes differ in {} ({}): {}give them the same values in node.toml, and restart them one by one",
+            "the nodes differ in {} ({}). {}Set the same values in each node.toml, and restart the nodes \
+             one at a time",
             names.join(", "),
-            sides.iter().map(|side| nodes_text(side)).collect::<Vec<_>>().join(" against "),
-            lacking.as_ref().map(|nodes| format!("not set at {}; ", nodes_text(nodes))).unwrap_or_default(),
+            sides.iter().map(|side| nodes_text(side)).collect::<Vec<_>>().join(" versus "),
+            lacking.as_ref().map(|nodes| format!("Not set on {}. ", nodes_text(nodes))).unwrap_or_default(),
         )
     });
     sentences.collect()
@@ -173,7 +174,7 @@ mod tests {
         let desk = |group: &str| node(&format!("{PROVIDER}\nroles.helpdesk = '{group}'"));
         let advice = advice_on(&[desk("Desk"), desk("Other"), desk("Desk")]);
         assert_eq!(advice.len(), 1);
-        assert!(advice[0].starts_with("the nodes differ in web.oidc.roles (nodes 1, 3 against node 2): "));
+        assert!(advice[0].starts_with("the nodes differ in web.oidc.roles (nodes 1, 3 versus node 2). "));
         assert!(advice_on(&[desk("Desk"), node("[web]")])[0].contains("in web.oidc.issuer ("));
     }
 
@@ -181,7 +182,7 @@ mod tests {
     fn the_advice_names_the_node_that_lacks_a_setting() {
         let portal = |file: &str| node(&format!("[web]\ncert = '{file}'\nkey = '{file}'"));
         let advice = advice_on(&[portal("one.pem"), portal("other.pem"), node("[web]")]);
-        let expected = "the nodes differ in web.cert (nodes 1, 2 against node 3): not set at node 3; ";
+        let expected = "the nodes differ in web.cert (nodes 1, 2 versus node 3). Not set on node 3. ";
         assert!(advice.len() == 1 && advice[0].starts_with(expected), "{advice:?}");
     }
 
