@@ -241,7 +241,10 @@ impl Duty {
         tracing::error!(duty = self.name, "a background duty has panicked: it starts again after a pause");
         let mut history = lock(&self.history);
         history.first_failure.get_or_insert_with(|| (Instant::now(), now()));
-        history.last_error = Some("it has panicked, and starts again by itself: report this bug".to_owned());
+        history.last_error = Some(
+            "the task crashed (panicked) and restarts automatically. Report this bug with the node's log"
+                .to_owned(),
+        );
         history.keeps_failing = true;
     }
 

@@ -42,7 +42,11 @@ impl PeerCaller {
         if !self.is_related() {
             return Ok(());
         }
-        Err(ServiceError::permission_denied(format!("node {} belongs to another cluster", self.id)))
+        Err(ServiceError::permission_denied(format!(
+            "node {} belongs to another cluster, so its calls are refused. Run `strongroom status` to see \
+             which cluster to stop",
+            self.id
+        )))
     }
 }
 
@@ -92,7 +96,8 @@ impl Service {
             self.node.check_takes_part()?;
         } else if must_name_storage {
             return Err(ServiceError::failed_precondition(format!(
-                "the call does not say which data directory it is for (metadata {STORAGE_HEADER})"
+                "the calling node did not send the ID of this node's data directory (header \
+                 {STORAGE_HEADER}). If this persists, report the bug with the logs of both nodes"
             )));
         }
         self.node.check_addressee(header(request, CLUSTER_HEADER), None).map_err(refused)?;
@@ -122,7 +127,11 @@ impl Service {
         let Some(own) = self.node.origin()? else { return Ok(()) };
         let is_predecessor = own.forks.iter().any(|fork| Some(fork.cluster.to_string().as_str()) == wanted);
         if is_predecessor && may_represent_related_cluster(&self.node.view()?, id)? {
-            let why = format!("this node belongs to cluster {}, which was restored from yours", own.cluster);
+            let why = format!(
+                "this node belongs to cluster {}, which was restored from the calling node's cluster. \
+                 Only one of the two clusters may keep running",
+                own.cluster
+            );
             return Err(ServiceError::failed_precondition(why));
         }
         Ok(())
@@ -152,8 +161,12 @@ impl Service {
         caller.check_is_not_related()?;
         // A node that knows this directory was once a member of this cluster.
         let storage = header(request, STORAGE_HEADER);
-        let storage =
-            storage.ok_or_else(|| ServiceError::failed_precondition("the call names no data directory"))?;
+        let storage = storage.ok_or_else(|| {
+            ServiceError::failed_precondition(
+                "the calling node did not send the ID of this node's data directory. If this persists, \
+                 report the bug with the logs of both nodes",
+            )
+        })?;
         self.node.check_addressee(None, Some(storage)).map_err(ServiceError::failed_precondition)?;
         Ok(caller.id)
     }
@@ -167,7 +180,8 @@ impl Service {
         if !self.node.is_member(caller.id) {
             tracing::warn!(node = caller.id, "a node that is no member was denied");
             return Err(ServiceError::permission_denied(format!(
-                "node {} is not a member of this cluster: it was removed, or not added yet; the host of a removed node can join again under a new id",
+                "node {} is not a member of this cluster: it was removed, or has not been added yet. The \
+                 host of a removed node can join again with a new node ID",
                 caller.id
             )));
         }
@@ -179,7 +193,10 @@ impl Service {
         self.check_caller_certificate(&certificate)?;
         let Some(id) = certificate.identity.node_id() else {
             tracing::warn!(by = %certificate.identity, "denied on the peer port");
-            return Err(ServiceError::permission_denied("only nodes may use the peer service"));
+            return Err(ServiceError::permission_denied(
+                "this is the peer port, which only cluster nodes may use",
+            )
+            .with_hint("connect to the node's API port instead (7420 by default)"));
         };
         Ok(PeerCaller { id, certificate })
     }

@@ -102,13 +102,19 @@ impl PeerService for Service {
         let caller = self.authorize_peer(&request)?.id;
         if self.is_draining() {
             // At once, so that a leader that is stopping too does not wait for this node.
-            return Err(Status::failed_precondition("this node is stopping and takes no leadership over"));
+            return Err(Status::failed_precondition(
+                "this node is stopping, so it cannot become the leader. Choose another node",
+            ));
         }
         if let Some(why) = self.node.quarantine() {
-            return Err(Status::failed_precondition(format!("this node is quarantined: {why}")));
+            return Err(Status::failed_precondition(format!(
+                "this node is quarantined, so it cannot become the leader: {why}"
+            )));
         }
         if let Some(skew) = self.node.clock_fault() {
-            return Err(Status::failed_precondition(format!("this node does not lead: {skew}")));
+            return Err(Status::failed_precondition(format!(
+                "this node cannot become the leader until its clock is corrected: {skew}"
+            )));
         }
         Ok(Response::new(self.node.transfer_leader(caller, &request.into_inner().body).await?))
     }
@@ -257,7 +263,11 @@ fn check_source(caller: &PeerCaller, source: NodeId) -> Result<(), Status> {
         return Ok(());
     }
     tracing::warn!(node = caller.id, source, "a node named another as the source of a request");
-    Err(Status::permission_denied(format!("node {} may not speak for node {source}", caller.id)))
+    Err(Status::permission_denied(format!(
+        "node {} forwarded a request in the name of node {source}, which is not allowed. Check that its \
+         certificate matches its node ID",
+        caller.id
+    )))
 }
 
 /// The frames of a stream, until it breaks or `authorized` refuses. A stream lasts as long as a leadership, so

@@ -74,8 +74,15 @@ pub(crate) fn send_through(
             };
             exchange(tcp, tls, &url, request, body).await
         };
-        let late =
-            |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", TIMEOUT.as_secs()));
+        let late = |_| {
+            io::Error::new(
+                io::ErrorKind::TimedOut,
+                format!(
+                    "the server did not answer within {} seconds. Check its address and the firewall",
+                    TIMEOUT.as_secs()
+                ),
+            )
+        };
         tokio::time::timeout(TIMEOUT, call).await.map_err(late)?
     })
 }
@@ -145,7 +152,13 @@ impl OutboundProxy {
         }
         let opened = tunnel.oneshot(server).map_ok(TokioIo::into_inner);
         opened
-            .map_err(move |error| io::Error::other(format!("the proxy {}: {}", self.url, chain(&error))))
+            .map_err(move |error| {
+                io::Error::other(format!(
+                    "could not connect through the proxy {}: {}",
+                    self.url,
+                    chain(&error)
+                ))
+            })
             .boxed()
     }
 }
@@ -156,7 +169,10 @@ pub(crate) fn read_secret(file: Option<&Path>) -> Result<Option<Zeroizing<String
     let text =
         std::io::read_to_string(Utf8::new(&read_private(path)?[..])).map(Zeroizing::new).unwrap_or_default();
     match text.trim() {
-        "" => Err(TlsError::Unusable { path: path.to_owned(), what: "holds no secret".to_owned() }),
+        "" => Err(TlsError::Unusable {
+            path: path.to_owned(),
+            what: "the file is empty or is not text. Put the password or token into it".to_owned(),
+        }),
         secret => Ok(Some(Zeroizing::new(secret.to_owned()))),
     }
 }

@@ -326,7 +326,10 @@ impl Service {
 /// The cluster's CA.
 pub(super) fn authority_in(keyring: &Keyring) -> Result<&ClusterAuthority, ServiceError> {
     keyring.authority().ok_or_else(|| {
-        ServiceError::failed_precondition("this cluster has no CA of its own")
-            .with_hint("as root on a node, run `strongroom cert adopt`")
+        ServiceError::failed_precondition(
+            "this command needs the built-in certificate authority (CA), but this cluster uses an \
+             external CA",
+        )
+        .with_hint("to add a built-in CA, run `strongroom cert adopt` as root on a node")
     })
 }

@@ -121,8 +121,9 @@ impl Service {
     pub fn authorize(&self, caller: &Caller, operation: Operation) -> Result<(), ServiceError> {
         if self.authorize_within(caller, operation)?.is_limited() {
             let denied = ServiceError::permission_denied(
-                "this is about all machines, and your role is limited to groups",
-            );
+                "this action covers all computers, but your role is limited to certain groups",
+            )
+            .with_hint("ask somebody whose role is not limited to groups");
             return Err(denied.with_cause(DenialCause::Scope));
         }
         Ok(())
@@ -180,13 +181,15 @@ impl Service {
             && (self.node.has_left(node)? || (operation != Operation::Status && !self.node.is_member(node)))
         {
             return Err(ServiceError::permission_denied(format!(
-                "node {node} is not a member of this cluster"
-            )));
+                "node {node} is not a member of this cluster: it was removed, or has not been added yet"
+            ))
+            .with_hint("run the command on a current member, or use a person's profile"));
         }
         let role = caller.identity.role;
         if !policy::allows(role, operation) {
             tracing::warn!(by = %caller.identity, ?operation, address = %caller.source.address, "denied");
-            let denied = ServiceError::permission_denied(format!("role {role} may not {operation}"));
+            let denied = ServiceError::permission_denied(format!("role {role} may not {operation}"))
+                .with_hint("use an account with a role that allows this, or ask an officer for that role");
             return Ok(Some(denied.with_cause(DenialCause::Role)));
         }
         // These two do not read the state, and help an operator to see and repair the fault.
@@ -220,7 +223,8 @@ impl Service {
         let former = FormerHolder::of(&view, &caller.identity)?;
         Ok(former.filter(|former| certificate.not_before() <= former.until.0 / 1_000).map(|former| {
             Refusal::Denied(format!(
-                "an account of this name has ended on {}: use a certificate that is valid from a later time",
+                "an account with this name was closed at {}, and this certificate is older than that. Use \
+                 a certificate that was issued later",
                 former.until
             ))
         }))
@@ -253,7 +257,10 @@ impl Service {
         if *by == own {
             Ok(())
         } else {
-            Err(ServiceError::permission_denied(format!("only {own} may ask for this, not {by}")))
+            Err(ServiceError::permission_denied(format!(
+                "only the node itself ({own}) may do this, but you are connected as {by}"
+            ))
+            .with_hint("run the command as root on the node's host"))
         }
     }
 
@@ -387,12 +394,13 @@ pub(crate) fn credential_of(certificate: &PeerCertificate) -> Credential {
 
 /// The answer of a stopping node to new requests.
 pub(super) fn stopping() -> ServiceError {
-    ServiceError::unavailable("this node is stopping; use another")
+    ServiceError::unavailable("this node is stopping. Use another node, or try again after it has restarted")
 }
 
 /// The answer to a caller that needs a certificate and has shown none.
 pub(crate) fn no_certificate() -> ServiceError {
-    ServiceError::unauthenticated("no client certificate")
+    ServiceError::unauthenticated("this request needs a client certificate, but none was sent")
+        .with_hint("connect with a profile. To get one, run `strongroom login` with an invitation token")
 }
 
 /// Checks that a certificate has not expired or been revoked since the handshake.

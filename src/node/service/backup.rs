@@ -96,9 +96,8 @@ impl Service {
         for BackupRecord { node, verified, drill } in backup_records(&self.node.view()?)? {
             newest = newest.max(verified.map(|backup| (backup.index, backup.at.0, node)));
             match drill.map(|(at, outcome)| (at, outcome.fault)) {
-                Some((_, Some(fault))) => {
-                    warnings.push(format!("the last drill of node {node} failed: {fault}"))
-                }
+                Some((_, Some(fault))) => warnings
+                    .push(format!("the last restore test (backup drill) on node {node} failed: {fault}")),
                 Some((at, None)) => drilled_at_ms = drilled_at_ms.max(Some(at.0)),
                 None => {}
             }
@@ -127,8 +126,10 @@ impl Service {
         for offset in (0..backup.snapshot.bytes()).step_by(CHUNK_BYTES) {
             serving.check()?;
             let data = backup.snapshot.chunk(offset, CHUNK_BYTES).await;
-            let data =
-                data.map_err(|error| ServiceError::internal(format!("reading the snapshot: {error}")))?;
+            let data = data.map_err(|error| {
+                ServiceError::internal(format!("the node could not read its data for the backup: {error}"))
+                    .with_hint("check the node's disk, or take the backup from another node")
+            })?;
             serving
                 .send(BackupChunk { last: offset + data.len() as u64 == backup.snapshot.bytes(), data })
                 .await?;
@@ -152,17 +153,21 @@ impl Service {
                     Some(Err(flawed @ BackupError::Flawed { .. })) => frozen.remarks.push(flawed.to_string()),
                     Some(Err(failed)) => frozen.fault = chain(&failed),
 
-                    None => frozen.remarks.push("the backup is not finished yet, and goes on".to_owned()),
+                    None => frozen
+                        .remarks
+                        .push("the backup is not finished yet, and continues in the background".to_owned()),
                 }
             }
-            Err(why) => frozen.remarks.push(format!("no backup is made: {}", why.message())),
+            Err(why) => frozen.remarks.push(format!("no backup was made: {}", why.message())),
         }
         // Last, so that the whole minute is left for the image.
         self.backups.freeze().await;
         if self.node.vitals().role == "leader" {
-            frozen
-                .remarks
-                .push("no other node takes the leadership, so writes wait for the image".to_owned());
+            frozen.remarks.push(
+                "no other node could become the leader, so writes wait while this host is paused for \
+                 the snapshot"
+                    .to_owned(),
+            );
         }
         tracing::info!("frozen");
         Ok(frozen)

@@ -158,7 +158,11 @@ impl Service {
             node,
         };
         DisclosureReceipt::new(statement, &self.tls).map_err(|error| {
-            ServiceError::internal(format!("signing the receipt: {}", strongroom_util::error::chain(&error)))
+            ServiceError::internal(format!(
+                "the node could not sign the receipt: {}",
+                strongroom_util::error::chain(&error)
+            ))
+            .with_hint("try another node, and check this node's certificate and private key")
         })
     }
 }

@@ -90,7 +90,13 @@ impl Service {
                 EnrolmentAction::RevokeKey { id: EnrolmentKeyId(wire::uuid("key", key)?), with_devices }
             }
             ("", machine) => EnrolmentAction::RevokeDevice { machine: MachineId::called(machine)? },
-            _ => return Err(Invalid::new("machine", "either a key or a machine").into()),
+            _ => {
+                return Err(Invalid::new(
+                    "machine",
+                    "Give either an enrolment key's ID or a computer, not both.",
+                )
+                .into());
+            }
         };
         self.change_enrolment(caller, action).await?;
         Ok(RevokeEnrolmentResponse {})
@@ -200,7 +206,10 @@ impl Service {
             if self.enrolment_key(id)?.is_none() {
                 self.fresh(Consistency::Quorum.into()).await?;
                 self.enrolment_key(id)?.ok_or_else(|| {
-                    ServiceError::permission_denied("this cluster does not know the enrolment key")
+                    ServiceError::permission_denied("this cluster does not know the enrolment key").with_hint(
+                        "check that the key is for this cluster, or ask an officer to create one with \
+                         `strongroom enrolment create`",
+                    )
                 })?;
             }
             let holder = Caller::checked(id.holder(identity.cluster.clone()), source);
@@ -235,7 +244,8 @@ impl Service {
         {
             return Err(ServiceError::permission_denied(format!(
                 "the certificate is for {machine}, not for {asked}"
-            )));
+            ))
+            .with_hint("use this computer's own certificate, or enrol it with an enrolment key"));
         }
         if !is_enrolled_as(&machine)? {
             self.require_level(FeatureLevel::VERSION_0_2)?;
@@ -262,7 +272,8 @@ impl Service {
         }
         if certificate.not_after < now().0 / 1_000 {
             return Err(error::degraded(Refusal::Denied(format!(
-                "the certificate of {machine} has expired: the agent renews it"
+                "the certificate of {machine} has expired. The agent renews it automatically the next \
+                 time it runs"
             ))));
         }
         Ok(())
@@ -322,7 +333,8 @@ impl Service {
 /// This replica may lag, so the client asks the other nodes too.
 fn not_enrolled(machine: &MachineId) -> ServiceError {
     error::degraded(Refusal::Denied(format!(
-        "this device is not enrolled as {machine}, or it was revoked: it needs a new enrolment key"
+        "this device is not enrolled as {machine}, or it was revoked. Enrol it again with a new enrolment \
+         key"
     )))
 }
 

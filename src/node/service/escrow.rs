@@ -127,7 +127,11 @@ impl Service {
             tracing::debug!(index = position.index, current, "sealed with an outdated state: sealing again");
             self.wait_for_keyring(position.index, deadline).await?;
         }
-        Err(NodeError::Overloaded { what: "changes of what a key is sealed by", limit: SEALINGS_MAX }.into())
+        Err(NodeError::Overloaded {
+            what: "attempts to encrypt a key while the cluster's data kept changing",
+            limit: SEALINGS_MAX,
+        }
+        .into())
     }
 
     /// Gives the volume of a key package the name that the stored key has. A package is sealed for that name,
@@ -167,7 +171,11 @@ impl Service {
             Signed::new(statement, &self.tls)
         };
         signed.map(proto::Receipt::from).map_err(|error| {
-            ServiceError::internal(format!("signing the receipt: {}", strongroom_util::error::chain(&error)))
+            ServiceError::internal(format!(
+                "the node could not sign the receipt: {}",
+                strongroom_util::error::chain(&error)
+            ))
+            .with_hint("try another node, and check this node's certificate and private key")
         })
     }
 }

@@ -55,9 +55,11 @@ impl Service {
         if matches!(invitee, Invitee::Nodes { seat: Seat::Voter, .. })
             && self.node.voters().len() >= VOTERS_MAX
         {
-            let refused =
-                ServiceError::failed_precondition(format!("the cluster has {VOTERS_MAX} voters already"));
-            return Err(refused.with_hint("give --learner, or --replace ID"));
+            let refused = ServiceError::failed_precondition(format!(
+                "the cluster already has the maximum of {VOTERS_MAX} voting nodes"
+            ));
+            return Err(refused
+                .with_hint("add a non-voting node with --learner, or replace a node with --replace ID"));
         }
         self.change_access(caller, InvitationAction::Invite { id, invitee, hours: request.hours }).await?;
         let (keyring, mut directory) = (self.node.keyring()?, self.own_directory()?);
@@ -137,7 +139,8 @@ impl Service {
         match self.change_access(caller, InvitationAction::RevokeNode { id }).await {
             Err(error) if self.node.is_member(id) && self.has_inherited()? => {
                 return Err(error.with_hint(
-                    "if you mean a node of the old cluster that has the same id, run this as root on the member with that id",
+                    "to revoke the node that had this ID before the restore, run the command as root on \
+                     the current member with that ID",
                 ));
             }
             revoked => revoked?,
@@ -192,14 +195,16 @@ impl Service {
         self.fresh(Consistency::Quorum.into()).await?;
         let id = RequestId::of_invitation(&secret);
         let known: Option<InvitationRecord> = self.node.view()?.row(&id.row_key())?;
-        let known =
-            known.ok_or_else(|| ServiceError::permission_denied("this cluster does not know the token"))?;
+        let known = known.ok_or_else(|| {
+            ServiceError::permission_denied("this cluster does not know the invitation token")
+                .with_hint("check that the token is for this cluster, or ask for a new invitation")
+        })?;
         let is_for_nodes = matches!(known.invitee, Invitee::Nodes { .. });
         if is_for_nodes == peer_address.is_empty() {
             let expected = if is_for_nodes {
-                "one for a person; this one is for `strongroom join`"
+                "This token invites a node, not a person. Use it with `strongroom join`."
             } else {
-                "one for nodes; this one is for `strongroom login`"
+                "This token invites a person, not a node. Use it with `strongroom login`."
             };
             return Err(Invalid::new("token", expected).into());
         }
@@ -209,8 +214,8 @@ impl Service {
             tracing::warn!(invitation = %id, address = holder.source.address, why = error.message(), "a token is refused");
             let Some(request) = error.approval() else { return error };
             error.with_hint(&format!(
-                "read the fingerprint of this key to an officer: {}; once they have run `strongroom approval grant {request}`, \
-                 run the same command again",
+                "read this fingerprint to an officer: {}. After the officer has run `strongroom approval \
+                 grant {request}`, run the same command again",
                 key_fingerprint(&key.hash)
             ))
         })?;
@@ -225,10 +230,12 @@ impl Service {
     ) -> Result<ResponseStream<MemberProgress>, ServiceError> {
         self.check_caller_certificate(caller.certificate.as_ref().ok_or_else(no_certificate)?)?;
         self.check_serves()?;
-        let node = caller
-            .identity
-            .node_id()
-            .ok_or_else(|| ServiceError::permission_denied("only a node can join"))?;
+        let node = caller.identity.node_id().ok_or_else(|| {
+            ServiceError::permission_denied(
+                "only a node can join the cluster, and this certificate is not a node's",
+            )
+            .with_hint("run `strongroom join` on the new host")
+        })?;
         self.fresh(Consistency::Quorum.into()).await?;
         let (joining, is_admitted) = {
             let view = self.node.view()?;
@@ -242,10 +249,12 @@ impl Service {
             None if is_admitted => return Ok(Box::pin(futures_util::stream::empty())),
             _ => {
                 let refused = ServiceError::permission_denied(format!(
-                    "node {node} has no invitation, or it has ended"
+                    "node {node} has no invitation, or its invitation has expired or was withdrawn"
                 ));
-                return Err(refused
-                    .with_hint("run `strongroom join` with a new token; if the old one was withdrawn, first move the node's data and configuration aside"));
+                return Err(refused.with_hint(
+                    "run `strongroom join` with a new token from `strongroom member invite`. If the \
+                     old one was withdrawn, first move the node's data and configuration aside",
+                ));
             }
         };
         let peer_address = joining.peer_address;
@@ -278,7 +287,7 @@ impl Service {
             error::degraded(Refusal::Denied(
                 "this profile is revoked, or the cluster does not know it".to_owned(),
             ))
-            .with_hint("an officer can invite you with `strongroom access invite`")
+            .with_hint("ask an officer for a new invitation (`strongroom access invite`)")
         })
     }
 
@@ -287,7 +296,8 @@ impl Service {
         if self.profile(id)?.identities(&identity.cluster).any(|own| own == *identity) {
             return Ok(());
         }
-        Err(ServiceError::permission_denied("this profile has another name or other roles now: log in again"))
+        Err(ServiceError::permission_denied("the name or the roles of this profile have changed")
+            .with_hint("log in again with `strongroom login`"))
     }
 
     async fn certify_profile(&self, key: &RequestedKey) -> Result<Credential, ServiceError> {
@@ -308,7 +318,12 @@ impl Service {
     fn seat_of(&self, key: &RequestedKey) -> Result<Credential, ServiceError> {
         let nodes: Vec<NodeKeyRecord> = self.node.view()?.rows(&[], None, NODES_MAX)?;
         let own = nodes.iter().find(|node| node.public_key == Some(key.hash));
-        let node = own.ok_or_else(|| ServiceError::permission_denied("the invitation is revoked"))?.id;
+        let node = own
+            .ok_or_else(|| {
+                ServiceError::permission_denied("the invitation is revoked")
+                    .with_hint("get a new token with `strongroom member invite`")
+            })?
+            .id;
         Ok(Credential { directory: Some(self.directory()?), node, ..Credential::default() })
     }
 
@@ -330,13 +345,22 @@ fn invitee(request: &InviteRequest) -> Result<Invitee, Invalid> {
         (false, None) => Seat::Voter,
         (true, None) => Seat::Learner,
         (false, Some(old)) => Seat::Replaces(*old),
-        (true, Some(_)) => return Err(Invalid::new("learner", "either a learner or a replacement")),
+        (true, Some(_)) => {
+            return Err(Invalid::new(
+                "learner",
+                "A new node can be a learner (non-voting) or replace another node, but not both. Leave one \
+                 option out.",
+            ));
+        }
     };
     if name.is_empty() && roles.is_empty() && groups.is_empty() {
         return Ok(Invitee::Nodes { count: *nodes, seat });
     }
     if *nodes > 0 || seat != Seat::Voter {
-        return Err(Invalid::new("nodes", "either a person or nodes"));
+        return Err(Invalid::new(
+            "nodes",
+            "An invitation is either for a person or for nodes. Create a separate one for each.",
+        ));
     }
     let mut roles = roles.iter().map(|role| role.parse()).collect::<Result<Vec<Role>, _>>()?;
     roles.order_by_key(|role| PROFILE_ROLES.iter().position(|known| known == role));

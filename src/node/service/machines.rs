@@ -151,7 +151,13 @@ fn is_known<R: Rows>(rows: &R, message: proto::ImportedMachine) -> Result<bool, 
 pub(super) fn machine(message: proto::ImportedMachine) -> Result<ImportedMachine, Invalid> {
     let proto::ImportedMachine { machine, domain, name, make, model, r#type, os, users, .. } = message;
     if users.len() > USERS_MAX {
-        return Err(Invalid::new("users", format!("at most {USERS_MAX} entries, not {}", users.len())));
+        return Err(Invalid::new(
+            "users",
+            format!(
+                "A computer can have at most {USERS_MAX} users, but this one has {}. Shorten the list.",
+                users.len()
+            ),
+        ));
     }
     let machine_type = if r#type.is_empty() { MachineType::Unknown } else { r#type.parse()? };
     let imported = ImportedMachine {

@@ -18,7 +18,8 @@ use crate::raft::membership::{Change, ChangeContext, PROGRESS_MAX, Refused};
 /// Longest a membership change looks for a leader that accepts it.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The hint if no leader accepted a membership change in that time.
-const NOTHING_BEGUN: &str = "nothing was changed; start the nodes that `strongroom status` says are away, then run the same command again";
+const NOTHING_BEGUN: &str = "nothing was changed. Start the nodes that `strongroom status` shows as \
+     offline, then run the same command again";
 /// Pause between two attempts.
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
@@ -65,7 +66,7 @@ impl Service {
                 Some(leader) => {
                     let there = self.change_there(leader, &message, &caller, &progress);
                     let there = self.draining.run_until_cancelled(there).await;
-                    let why = "the node that passed it on to the leader is stopping";
+                    let why = "the node that forwarded the change to the leader is stopping";
                     there.unwrap_or_else(|| Err(NodeError::from(Refused::interrupted(why)).into()))
                 }
             };

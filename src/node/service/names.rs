@@ -58,7 +58,8 @@ impl Service {
 
     /// Refuses a name that members of an older release could not read.
     fn check_is_readable(&self, name: &MachineId) -> Result<(), Invalid> {
-        let expected = "letters, digits, dots, hyphens and underscores until every node has this release";
+        let expected = "Until every node is upgraded, a computer's name can contain only letters, digits, \
+             dots, hyphens and underscores. Finish the upgrade first.";
         let is_readable =
             name.is_plain() || self.node.feature_level().is_ok_and(|level| level >= FeatureLevel::MACHINES);
         if is_readable { Ok(()) } else { Err(Invalid::new("machine", expected)) }
@@ -78,7 +79,11 @@ impl Service {
         Err(ServiceError::permission_denied(format!(
             "{} {} may not {operation} of {machine}",
             by.role, by.name
-        )))
+        ))
+        .with_hint(
+            "an agent can act only for its own computer. Check the computer name and the certificate \
+             that it uses",
+        ))
     }
 
     /// `user`, if every member can read the name: older releases accept no spaces in it.

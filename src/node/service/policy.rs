@@ -164,7 +164,7 @@ impl Service {
                 journal_sequence: entry.place.sequence,
             }),
             JournalEvent::ApprovalAsked(_) | JournalEvent::Reveal(_) => {
-                Err(ServiceError::internal("a decision was taken for a reveal"))
+                Err(ServiceError::bug("the node recorded this approval decision as a reveal"))
             }
         }
     }

@@ -149,8 +149,9 @@ impl Service {
         let record: KeyringRecord = format::decode(&revealed.keyring).map_err(NodeError::from)?;
         let keyring = self.node.keyring_cache().open_another(&record).map_err(NodeError::from)?;
         let sealed = SealedKey { key, keyring: keyring.into() };
-        let response =
-            revealed.response.ok_or_else(|| ServiceError::internal("a reveal without its details"))?;
+        let response = revealed
+            .response
+            .ok_or_else(|| ServiceError::bug("another node sent the key without its details"))?;
         let (secret, package) = (sealed.open()?.into_bytes(), sealed.package_if(wants_package)?);
         Ok(RecoverResponse { secret, package, ..*response })
     }
@@ -167,11 +168,14 @@ impl Service {
         // The audit trail would never take a journal entry of such a caller.
         if identity.cluster != self.tls.identity().cluster || source.address.len() > SOURCE_ADDRESS_MAX_BYTES
         {
-            return Err(Invalid::new("by", "a caller of this cluster, with its address").into());
+            return Err(
+                Invalid::new("by", "an identity of this cluster, with a valid network address").into()
+            );
         }
         let caller = Caller::checked(identity, source);
         self.check_bound(&caller)?;
-        let answer = match question.ok_or_else(|| Invalid::new("question", "required"))? {
+        let unknown = "This node cannot read the forwarded request. Upgrade all nodes to the same version.";
+        let answer = match question.ok_or_else(|| Invalid::new("question", unknown))? {
             Question::Find(find) => {
                 self.authorize_within(&caller, Operation::Find)?;
                 self.find_here(&caller, find).await.map(Answer::Found)
@@ -201,7 +205,10 @@ impl Service {
         if person.and_then(|person| person.binding).is_some_and(|binding| is_callers(&binding.name)) {
             return Ok(());
         }
-        Err(ServiceError::permission_denied("the caller's account is not bound to its name at this node"))
+        Err(ServiceError::permission_denied(
+            "this node cannot confirm that the signed-in account belongs to this user name. Sign in again \
+             when the cluster has a quorum",
+        ))
     }
 
     async fn reveal_sealed(&self, caller: &Caller, request: RecoverRequest) -> Result<Answer, ServiceError> {

@@ -126,22 +126,27 @@ impl Service {
         if caller.identity.role != Role::Node {
             self.authorize(caller, Operation::Salvage)?;
             let is_related = shown == self.node.keyring()?.mark();
-            return is_related
-                .then_some(())
-                .ok_or_else(|| ServiceError::failed_precondition("the keys are of another cluster"));
+            return is_related.then_some(()).ok_or_else(|| {
+                ServiceError::failed_precondition("this disk or backup belongs to another cluster")
+                    .with_hint("check the source path, and which cluster you are connected to")
+            });
         }
         self.check_is_node(caller)?;
         verify_slices_are_equal(shown, &self.node.keyring()?.salvage_proof()).map_err(|_| {
             ServiceError::permission_denied(
-                "a node salvages only with the current keyring, which may have changed meanwhile: run this again",
+                "this node did not prove that it can decrypt the cluster's current keyring, which may \
+                 have just changed",
             )
+            .with_hint("run `strongroom salvage` again")
         })
     }
 
     fn check_is_node(&self, caller: &Caller) -> Result<(), ServiceError> {
         let certificate = caller.certificate.as_ref().filter(|_| caller.identity.role == Role::Node);
-        let certificate =
-            certificate.ok_or_else(|| ServiceError::permission_denied("only a node may ask for this"))?;
+        let certificate = certificate.ok_or_else(|| {
+            ServiceError::permission_denied("this request needs a node's own credentials")
+                .with_hint("run the command as root on a node, with --as-node")
+        })?;
         self.check_caller_certificate(certificate)?;
         self.check_serves()
     }
@@ -173,7 +178,7 @@ impl Service {
             let answers = answers.into_iter().map(|answer| SalvageAnswer { answer: Some(answer) });
             return Ok(SalvageResponse { answers: answers.collect() });
         }
-        let what = "rotations of the data key while keys were taken back";
+        let what = "data key rotations during one salvage";
         Err(NodeError::Overloaded { what, limit: SEALINGS_MAX }.into())
     }
 
@@ -225,7 +230,8 @@ fn compare(node: &Node, view: &View, keys: &[Result<DiskKey, Invalid>]) -> Resul
             if sealed.key.fingerprint == key.fingerprint {
                 compared.to_restore.push((place, sealed));
             } else {
-                answer = refused(Invalid::new("fingerprint", "that of the secret").into());
+                let why = "The key does not match its fingerprint. Salvage it from another disk or backup.";
+                answer = refused(Invalid::new("fingerprint", why).into());
             }
         }
         compared.answers.push(answer);
@@ -239,7 +245,7 @@ fn answer(outcome: SalvageOutcome, before: &Answer) -> Answer {
         (SalvageOutcome::Kept, Answer::Lacking(id)) => Answer::Kept(id.clone()),
         (SalvageOutcome::Kept | SalvageOutcome::KnownBefore, _) => Answer::Known(true),
         (SalvageOutcome::Differs, _) => refused(Refusal::Conflict(
-            "another secret came under its id meanwhile: do the same again".to_owned(),
+            "a different key was just stored under the same ID. Run `strongroom salvage` again".to_owned(),
         )),
         (SalvageOutcome::Refused(refusal), _) => refused(refusal),
     }
@@ -306,7 +312,7 @@ impl TryFrom<proto::KeptKey> for RestorableKey {
         let (_, ImportedDeposit { deposit, .. }) = wire::deposit(escrow)?;
         let history = message.history.map(|history| {
             Ok(KeyHistory {
-                key_id: deposit.key_id.ok_or_else(|| Invalid::new("key_id", "the id of the key"))?,
+                key_id: deposit.key_id.ok_or_else(|| Invalid::new("key_id", "the ID of the key"))?,
                 disclosed_at: history.disclosed_at_ms.map(Timestamp),
                 retired_at: history.retired_at_ms.map(Timestamp),
                 replaced_by: wire::optional(&history.replaced_by, str::parse)?,

@@ -70,14 +70,14 @@ pub struct NodeStreams {
 impl Default for NodeStreams {
     fn default() -> Self {
         Self {
-            audit_readers: StreamSlots::new("readers of the audit trail", AUDIT_READERS_MAX),
+            audit_readers: StreamSlots::new("audit trail downloads", AUDIT_READERS_MAX),
             backups: StreamSlots::new("backups", BACKUPS_SENT_MAX),
-            freezes: StreamSlots::new("freezes", FREEZES_MAX),
+            freezes: StreamSlots::new("backup hooks", FREEZES_MAX),
             imports: StreamSlots::new("imports", IMPORTS_MAX),
-            lists: StreamSlots::new("lists of machines", LISTS_MAX),
-            receiver_tests: StreamSlots::new("tests of receivers", RECEIVER_TESTS_MAX),
+            lists: StreamSlots::new("computer list requests", LISTS_MAX),
+            receiver_tests: StreamSlots::new("notification tests", RECEIVER_TESTS_MAX),
             reports: StreamSlots::new("reports", REPORTS_MAX),
-            uploads: StreamSlots::new("streams of uploads", UPLOADERS_MAX),
+            uploads: StreamSlots::new("compliance uploads", UPLOADERS_MAX),
         }
     }
 }
@@ -103,8 +103,10 @@ impl StreamSlots {
     pub(super) fn take(&self) -> Result<OwnedSemaphorePermit, ServiceError> {
         self.free.clone().try_acquire_owned().map_err(|_| {
             let Self { streams, limit, .. } = self;
-            let full = ServiceError::resource_exhausted(format!("{limit} {streams} are served here already"));
-            full.with_hint("try again in a while, or ask another node")
+            let full = ServiceError::resource_exhausted(format!(
+                "this node is already running the maximum number of {streams} ({limit})"
+            ));
+            full.with_hint("try again later, or use another node")
         })
     }
 }
@@ -173,7 +175,8 @@ impl<T: Send + 'static> Serving<T> {
             () = self.draining.cancelled() => Err(stopping()),
             message = timeout(IDLE_TIMEOUT, messages.next()) => message.unwrap_or_else(|_| {
                 let seconds = IDLE_TIMEOUT.as_secs();
-                Err(ServiceError::unavailable(format!("nothing was sent for {seconds} s; begin a new stream")))
+                let why = format!("the client sent nothing for {seconds} seconds. Start the upload again");
+                Err(ServiceError::unavailable(why))
             }),
         }
     }
@@ -224,13 +227,16 @@ impl<T: Send + 'static> Serving<T> {
 }
 
 fn gone() -> ServiceError {
-    ServiceError::cancelled("nobody reads the answers any more")
+    ServiceError::cancelled("the request was cancelled, because the client disconnected")
 }
 
 fn stalled(waited: Duration) -> ServiceError {
-    let why = format!("the node ended it: its answers were not read for {} s", waited.as_secs());
+    let why = format!(
+        "the node cancelled the request, because its output was not read for {} seconds",
+        waited.as_secs()
+    );
     ServiceError::unavailable(why)
-        .with_hint("read them as they come, into a file for one, and look at them there")
+        .with_hint("redirect the output to a file instead of a pager or a slow program")
 }
 
 #[cfg(test)]
@@ -258,7 +264,7 @@ mod tests {
             assert_eq!(answers.next().await.unwrap().unwrap(), expected);
         }
         let told = answers.next().await.unwrap().unwrap_err();
-        assert!(told.message().contains("not read for 0 s"), "{told}");
+        assert!(told.message().contains("not read for 0 seconds"), "{told}");
         assert!(answers.next().await.is_none());
     }
 

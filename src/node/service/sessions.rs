@@ -44,7 +44,8 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// After this long without a quorum, a node shows keys only to sessions that began without one.
 const SIGN_OUTS_UNSEEN_MAX: Duration = Duration::from_secs(120);
 
-const NO_EMERGENCY_PROFILE: &str = "no help desk has a profile for emergencies, so none can sign in while the directory or the identity provider is down";
+const NO_EMERGENCY_PROFILE: &str = "there is no emergency help desk account, so the help desk cannot sign \
+     in while Active Directory or the identity provider is down";
 
 /// The server through which people sign in. It may be down on the day when keys are needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,10 +152,11 @@ impl Service {
         self.authorize_within(caller, Operation::Find)?;
         let Caller { identity, .. } = caller.clone();
         let Some(address) = &self.sessions.link_address else {
-            let refused = ServiceError::failed_precondition("this node gives out no sign-in links");
-            return Err(
-                refused.with_hint("sign in in the browser, or set web.sign_in_links = true on the nodes")
-            );
+            let refused =
+                ServiceError::failed_precondition("sign-in links for the portal are turned off on this node");
+            return Err(refused.with_hint(
+                "sign in on the portal's own page, or set web.sign_in_links = true in each node.toml",
+            ));
         };
         self.catch_up().await;
         tracing::info!(by = %identity, "a sign-in link was given out");
@@ -165,9 +167,10 @@ impl Service {
             (Some(profile), _) => keyring.seal_token(&ProfileTicket(profile, generation, expires_at)),
             // A member of an older release could not open it.
             (None, Some(certificate)) if self.node.feature_level()? >= FeatureLevel::VERSION_0_3 => {
-                let serials = certificate
-                    .serials(&self.tls.trust())
-                    .ok_or_else(|| ServiceError::permission_denied("the certificate is no longer valid"))?;
+                let serials = certificate.serials(&self.tls.trust()).ok_or_else(|| {
+                    ServiceError::permission_denied("your client certificate is no longer valid")
+                        .with_hint("ask the administrator of your CA for a new certificate")
+                })?;
                 keyring.seal_token(&CertificateTicket(plain, serials))
             }
             (None, _) => keyring.seal_token(&plain),

@@ -110,7 +110,7 @@ pub fn wants_quorum(consistency: i32) -> Result<bool, Invalid> {
 pub fn request_id(text: &str) -> Result<RequestId, Invalid> {
     uuid("request_id", text)
         .map(RequestId)
-        .map_err(|_| Invalid::new("request_id", "a UUID, the same for every retry of one attempt"))
+        .map_err(|_| Invalid::new("request_id", "a UUID that stays the same when the request is retried"))
 }
 
 /// An id that the cluster or a caller drew.
@@ -130,7 +130,7 @@ pub fn check_count(field: &str, count: usize, max: usize) -> Result<(), Invalid>
     if (1..=max).contains(&count) {
         return Ok(());
     }
-    Err(Invalid::new(field, format!("1 to {max} in one message, not {count}")))
+    Err(Invalid::new(field, format!("A request must have 1 to {max} items, but this one has {count}.")))
 }
 
 /// Checks that `text` is a host and a port.
@@ -141,7 +141,11 @@ pub fn check_address(text: &str) -> Result<(), Invalid> {
     let port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
     let well_formed = text.len() <= NODE_ADDRESS_MAX_BYTES
         && text.rsplit_once(':').is_some_and(|(host, digits)| !host.is_empty() && port(digits));
-    if well_formed { Ok(()) } else { Err(Invalid::new("peer_address", "host:port of a node's peer service")) }
+    if well_formed {
+        Ok(())
+    } else {
+        Err(Invalid::new("peer_address", "the node's peer address as HOST:PORT, such as host-2:7421"))
+    }
 }
 
 /// A membership change.
@@ -152,7 +156,11 @@ pub fn membership_change(message: &proto::MembershipChange) -> Result<Change, In
     use proto::membership_change::Change as Kind;
     use proto::replace_member::Replacement as New;
     let node = |id: u64, field: &str| {
-        if id > 0 { Ok(id) } else { Err(Invalid::new(field, "the id of a node, from 1")) }
+        if id > 0 {
+            Ok(id)
+        } else {
+            Err(Invalid::new(field, "a node ID of 1 or higher, as `strongroom member list` shows it"))
+        }
     };
     let kind = match message.change.as_ref() {
         None => return Err(Invalid::new("change", "add, promote, demote, remove, replace or transfer")),
@@ -165,7 +173,12 @@ pub fn membership_change(message: &proto::MembershipChange) -> Result<Change, In
         Some(Kind::Remove(remove)) => ChangeKind::Remove { node: node(remove.node, "node")? },
         Some(Kind::Replace(replace)) => {
             let new = match &replace.replacement {
-                None => return Err(Invalid::new("replacement", "a peer address or the id of a learner")),
+                None => {
+                    return Err(Invalid::new(
+                        "replacement",
+                        "the peer address of a new node, or the ID of a learner (non-voting node)",
+                    ));
+                }
                 Some(New::Learner(learner)) => Replacement::Learner(node(*learner, "replacement.learner")?),
                 Some(New::PeerAddress(address)) => {
                     check_address(address)?;

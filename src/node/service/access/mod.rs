@@ -138,7 +138,7 @@ impl Service {
             // Any other error could name the people of another desk.
             let unknown = || {
                 ServiceError::not_found(
-                    r"nobody with this name has a machine in your groups: try DOMAIN\NAME",
+                    r"no user with this name has a computer in your groups. Try the form DOMAIN\NAME",
                 )
             };
             let facts = self.person_facts(members, meant.map_err(|_| unknown())?).await?;
@@ -154,9 +154,10 @@ impl Service {
                 .await?
         {
             return Err(ServiceError::not_found(format!(
-                "nobody holds the name {}, and it has no machine",
+                "no user named {} is known, and no computer is assigned to that name",
                 facts.name
-            )));
+            ))
+            .with_hint(r"check the spelling, or enter the name as DOMAIN\NAME"));
         }
         Ok(facts)
     }
@@ -287,14 +288,15 @@ impl Service {
         if typed.len() < DEVICE_ID_MIN_CHARS {
             return Err(Invalid::new(
                 "device",
-                format!("at least the first {DEVICE_ID_MIN_CHARS} characters of its id"),
+                format!("at least the first {DEVICE_ID_MIN_CHARS} characters of the device ID"),
             )
             .into());
         }
         let ids = devices.iter().map(|(id, _)| *id);
         match ids.filter(|id| id.to_string().starts_with(&typed)).collect::<Vec<_>>().as_slice() {
             [] => Err(ServiceError::not_found(format!(
-                "no such device has called as {machine}: `strongroom machine show {machine}` lists those that have"
+                "no device with this ID has checked in as {machine}. To list its devices, run `strongroom \
+                 machine show {machine}`"
             ))),
             [only] => Ok(Some(*only)),
             several => Err(one_of("device", several)),
@@ -341,13 +343,19 @@ fn only_unproved(
         [only] => return Ok(Some(*only)),
         [] if with(wanted).next().is_some() => return Ok(None),
         [] if devices.is_empty() => {
-            return Err(ServiceError::not_found(format!("no device has called as {machine}")));
+            return Err(ServiceError::not_found(format!(
+                "no device has checked in as {machine}, so there is none to accept or reject"
+            ))
+            .with_hint("check the computer's name, or install the agent on it"));
         }
-        [] => ("no unproved device", devices.iter().map(|(id, level)| format!("{id} ({level})")).collect()),
-        several => ("several unproved devices", several.iter().map(ToString::to_string).collect()),
+        [] => ("no unverified device", devices.iter().map(|(id, level)| format!("{id} ({level})")).collect()),
+        several => ("several unverified devices", several.iter().map(ToString::to_string).collect()),
     };
-    let why = format!("device: {machine} has {count}; name one of {}", candidates.join(", "));
-    Err(ServiceError::invalid_argument(why).with_field("device"))
+    let why = format!(
+        "The computer {machine} has {count}. Enter one of these device IDs: {}.",
+        candidates.join(", ")
+    );
+    Err(Invalid::new("device", why).into())
 }
 
 /// Refuses to accept the unproved device `id` unnamed while a believed one is still in use. It may be a stranger's, and a
@@ -358,13 +366,15 @@ fn check_has_no_rival(rights: &Computer, id: DeviceId) -> Result<(), ServiceErro
     let mut callers = since.filter_map(|own| rights.device(own.device?));
     let Some(rival) = callers.find(|own| rights.is_authoritative(Some(own.id))) else { return Ok(()) };
     let why = format!(
-        "device: device {} of {} is still in use, so the unproved one may be a stranger's; to accept it, name it: {id}",
+        "The trusted device {} of {} is still in use, so the unverified device may be an impostor. To \
+         accept it anyway, enter its ID, {id}.",
         rival.id, rights.machine
     );
-    Err(ServiceError::invalid_argument(why).with_field("device"))
+    Err(Invalid::new("device", why).into())
 }
 
 pub(super) fn one_of(field: &str, candidates: &[impl ToString]) -> ServiceError {
     let candidates: Vec<String> = candidates.iter().map(ToString::to_string).collect();
-    Invalid::new(field, format!("one of {}", candidates.join(", "))).into()
+    Invalid::new(field, format!("There are several matches. Enter one of these: {}.", candidates.join(", ")))
+        .into()
 }

@@ -9,6 +9,7 @@ pub(super) fn too_old_for(sequence: u64) -> ServiceError {
         "this program is too old to check audit record {sequence}: upgrade it to Strongroom {} or later",
         env!("CARGO_PKG_VERSION")
     ));
-    let hint = "the trail is not verified; repeat the command after the upgrade, also with the same file";
+    let hint = "the audit trail has not been verified. Repeat the command after the upgrade. You can use the \
+         same file";
     error.with_hint(hint)
 }

@@ -57,7 +57,7 @@ impl HourlyLimit {
         if count >= max {
             let again = Timestamp(now().0 + HOUR.saturating_sub(began.elapsed()).as_millis() as u64);
             let why = format!(
-                "the limit of {} {} in an hour is reached; the next one is possible at {again}",
+                "the hourly limit of {} {} is reached; the next one is possible at {again}",
                 self.max, self.events
             );
             return Err(ServiceError::permission_denied(why).with_cause(DenialCause::Limit(again)));

@@ -109,11 +109,14 @@ impl Checkins {
             service,
             envelope_keys: envelope_keys.into_iter().collect(),
             requests: HourlyLimit::new(settings.requests_per_hour, "requests from one address"),
-            keys_of_fleet: HourlyLimit::new(settings.new_keys_per_hour, "new keys of one fleet"),
-            keys_of_machine: HourlyLimit::new(WRITES_PER_HOUR_MAX, "new keys of one machine"),
+            keys_of_fleet: HourlyLimit::new(settings.new_keys_per_hour, "new keys with one check-in token"),
+            keys_of_machine: HourlyLimit::new(WRITES_PER_HOUR_MAX, "new keys from one computer"),
             keys_of_address: HourlyLimit::new(1, "new keys from one address"),
-            contacts: HourlyLimit::new(WRITES_PER_HOUR_MAX, "contacts of one machine"),
-            failed_envelopes: HourlyLimit::new(FAILED_ENVELOPES_PER_HOUR_MAX, "refused envelopes"),
+            contacts: HourlyLimit::new(WRITES_PER_HOUR_MAX, "check-ins from one computer"),
+            failed_envelopes: HourlyLimit::new(
+                FAILED_ENVELOPES_PER_HOUR_MAX,
+                "FileVault envelopes that could not be decrypted",
+            ),
             settings,
         }
     }
@@ -166,7 +169,10 @@ impl Checkins {
         self.authorize(sender)?;
         let private_keys = self.envelope_keys.clone();
         let place = envelope.choose_key(&private_keys).ok_or_else(|| {
-            ServiceError::not_found("this node opens no envelopes: set web.checkin.envelope_key")
+            ServiceError::not_found(
+                "this node has no private key to decrypt FileVault envelopes. Set \
+                 web.checkin.envelope_key in its node.toml",
+            )
         })?;
         let (service, id) = (&self.service, envelope.key_id());
         if lookup::key(&service.node.view()?, id)?.is_none() {
@@ -193,7 +199,8 @@ impl Checkins {
                 }
             })
         });
-        let expected = "an unchanged envelope of this Mac, for the certificate of web.checkin.envelope_key";
+        let expected = "The FileVault envelope was refused. Send this Mac's own envelope unchanged, and \
+             check that it is encrypted for the certificate whose key is in web.checkin.envelope_key.";
         let refused = || ServiceError::from(Invalid::new("body", expected));
         let Some(secret) = opened.await? else {
             if is_first {
@@ -241,7 +248,8 @@ impl Checkins {
         }
         self.wait_for_quorum().await?;
         let held = self.holdings(sender).await?;
-        held.machine.as_ref().ok_or_else(|| ServiceError::not_found("no machine has this serial number"))?;
+        let unknown = "no computer has this serial number. Check the number, or escrow its key first";
+        held.machine.as_ref().ok_or_else(|| ServiceError::not_found(unknown))?;
         Ok(newest(&held))
     }
 
@@ -288,7 +296,8 @@ impl Checkins {
                 .inspect_err(|_| self.release(sender))?;
             held = self.holdings(sender).await?;
         }
-        let changed = || ServiceError::unavailable("the keys of the machine have changed: try again");
+        let changed =
+            || ServiceError::unavailable("the computer's keys changed during this check-in. Try again");
         let current = held.key_with(fingerprint).ok_or_else(changed)?;
         let is_used_again = held.is_used_again(sender, current, now());
         // Before the confirmation: a device confirms only a key that it has proved.

@@ -72,15 +72,17 @@ impl MachineHoldings {
         }
         if proof != CheckinProof::ClusterCertificate && self.has_enrolled {
             return Err(ServiceError::permission_denied(
-                "this machine has enrolled: show its certificate of the cluster, or have an officer run \
-                 `strongroom machine release`",
+                "this computer is enrolled, so it must check in with the certificate that the cluster \
+                 issued to it. If that certificate is lost, ask an officer to run `strongroom machine \
+                 release`",
             ));
         }
         if proof == CheckinProof::FleetKey
             && self.unreplaced().any(|known| known.key.escrowed_by.role == Role::Agent)
         {
             return Err(ServiceError::permission_denied(
-                "this machine escrows with a certificate: a fleet key does not count for it",
+                "this computer has escrowed a key with a certificate, so a check-in token (fleet key) is \
+                 not accepted for it. Check in with its certificate",
             ));
         }
         Ok(())

@@ -30,7 +30,10 @@ pub(super) fn read_decision(decision: &str, until: Option<Timestamp>) -> Result<
         ("grant", until) => Ok(ExemptionRuling::Grant { until }),
         ("reject", None) => Ok(ExemptionRuling::Reject),
         ("revoke", None) => Ok(ExemptionRuling::Revoke),
-        ("reject" | "revoke", Some(_)) => Err(Invalid::new("until", "left out: only a grant has an end")),
+        ("reject" | "revoke", Some(_)) => Err(Invalid::new(
+            "until",
+            "An expiry date applies only when you grant an exemption. Leave it out.",
+        )),
         _ => Err(Invalid::new("decision", "one of grant, reject, revoke")),
     }
 }
@@ -40,7 +43,7 @@ pub(super) fn list_limit(limit: u32) -> Result<usize, Invalid> {
     match usize::try_from(limit).unwrap_or(usize::MAX) {
         0 => Ok(LIMIT_DEFAULT),
         limit if limit <= LIMIT_MAX => Ok(limit),
-        _ => Err(Invalid::new("limit", format!("at most {LIMIT_MAX}"))),
+        _ => Err(Invalid::new("limit", format!("a number up to {LIMIT_MAX}"))),
     }
 }
 

@@ -259,7 +259,8 @@ async fn answer_batches(
     });
     let mut answers = pin!(answers.buffered(BATCHES_IN_FLIGHT_MAX));
     while let Some(answer) = answers.next().await {
-        let answer = answer.map_err(|error| ServiceError::internal(format!("a batch ended: {error}")))??;
+        let answer = answer
+            .map_err(|error| ServiceError::bug(format!("storing a batch of reports failed: {error}")))??;
         serving.send(answer).await?;
     }
     Ok(())

@@ -96,9 +96,9 @@ impl Service {
         }
         let gone = || {
             let gone = ServiceError::not_found(format!(
-                "no request {id} waits: it is done, rejected or has expired"
+                "there is no open request {id}. It may have been completed or rejected, or it has expired"
             ))
-            .with_hint("`strongroom approval list` shows the open ones");
+            .with_hint("to see the open requests, run `strongroom approval list`");
             // It may have been made at another node that has no quorum either.
             if self.has_no_leader() { gone.degraded() } else { gone }
         };
@@ -266,7 +266,8 @@ fn advice<R: Rows>(rows: &R) -> Result<Vec<String>, StateError> {
     let mut advice = Vec::new();
     if !approvals::is_on(rows)? {
         advice.push(
-            "two-person control is off, so one officer alone can get every key: run `strongroom approval require on`"
+            "two-person control is off, so one officer alone can get every key. To turn it on, run \
+             `strongroom approval require on`"
                 .to_owned(),
         );
     }
@@ -276,8 +277,9 @@ fn advice<R: Rows>(rows: &R) -> Result<Vec<String>, StateError> {
     names.dedup();
     advice.extend(names.into_iter().map(|name| {
         format!(
-            "the profile {name}, which `setup` has left on the first host, still works: once everybody has a \
-             profile under another name, run `strongroom access revoke {name}`, which ends all profiles of that name"
+            "the initial profile {name}, which `setup` created on the first host, still works. When every \
+             administrator has a personal profile, run `strongroom access revoke {name}`, which revokes \
+             all profiles with that name"
         )
     }));
     Ok(advice)

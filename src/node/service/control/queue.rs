@@ -88,7 +88,7 @@ pub(super) fn reply_to<R: Rows>(rows: &R, request: RequestId) -> Result<Option<R
 
 fn of_deed<R: Rows>(rows: &R, caller: &Caller, request: &Request) -> Result<GuardedRequest, StateError> {
     let obstacle = match request.check_second(rows, &caller.identity, &caller.source)? {
-        _ if request.granted_by.is_some() => "it is granted already".to_owned(),
+        _ if request.granted_by.is_some() => "the request is already approved".to_owned(),
         Err(refusal) => refusal.to_string(),
         Ok(()) => String::new(),
     };
@@ -112,7 +112,10 @@ fn details<R: Rows>(rows: &R, request: &Request) -> Result<Vec<String>, StateErr
             difference::between(&Policy::in_force(rows)?.to_json(), &Policy::stored(policy)?.to_json())
         }
         RequestedAction::Admit { invitation, public_key, .. } => vec![
-            format!("fingerprint: {} (have its holder read it out to you)", key_fingerprint(public_key)),
+            format!(
+                "fingerprint: {} (ask the person to read theirs out, and compare)",
+                key_fingerprint(public_key)
+            ),
             format!("invited by: {}, with invitation {invitation}", request.asked_by),
         ],
         RequestedAction::UndoImport { import } => {
@@ -168,7 +171,8 @@ fn of_invitation<R: Rows>(
 }
 
 fn of_exemption<R: Rows>(rows: &R, caller: &Caller, asked: Exemption) -> Result<GuardedRequest, NodeError> {
-    let end = asked.until_ms.map_or_else(|| "for good".to_owned(), |end| format!("until {}", Timestamp(end)));
+    let end =
+        asked.until_ms.map_or_else(|| "permanently".to_owned(), |end| format!("until {}", Timestamp(end)));
     Ok(GuardedRequest {
         id: asked.exemption,
         kind: "exemption".to_owned(),

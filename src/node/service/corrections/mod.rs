@@ -164,7 +164,8 @@ impl Service {
         // The search also gives the rivals of a key.
         found.retain(|found| found.key.id.0.simple().to_string().starts_with(&digits));
         match found.as_slice() {
-            [] => Err(ServiceError::not_found("no key is known whose id begins so")),
+            [] => Err(ServiceError::not_found("no key ID starts with these characters")
+                .with_hint("check the ID, or look the key up with `strongroom find`")),
             [only] => Ok((only.key.id, only.key.machine.clone())),
             several => Err(one_of("key_id", &several.iter().map(|found| found.key.id).collect::<Vec<_>>())),
         }
@@ -181,7 +182,7 @@ fn read_reason(reason: &str) -> Result<String, Invalid> {
 fn read_day(text: &str) -> Result<Option<Timestamp>, Invalid> {
     let text = text.trim();
     let time = || text.parse().or_else(|_: Invalid| format!("{text}T23:59:59.999Z").parse());
-    let wrong = |_| Invalid::new("on", "a day, such as 2030-01-31, or a time, such as 2030-01-31T12:00:00Z");
+    let wrong = |_| Invalid::new("on", "a date, such as 2030-01-31, or a time, such as 2030-01-31T12:00:00Z");
     (!text.is_empty()).then(|| time().map_err(wrong)).transpose()
 }
 

@@ -42,9 +42,11 @@ impl Service {
         let import = self.meant_import(&import)?;
         let after_key: Option<KeyId> = match after.is_empty() || after.starts_with(AT_MACHINES) {
             true => None,
-            false => {
-                Some(after.parse().map_err(|_| Invalid::new("after", "the field next of the step before"))?)
-            }
+            false => Some(
+                after
+                    .parse()
+                    .map_err(|_| Invalid::new("after", "the value of `next` from the previous response"))?,
+            ),
         };
         let read = self.read_state(move |view| {
             Ok(match after.strip_prefix(AT_MACHINES) {
@@ -136,7 +138,10 @@ impl Service {
             .get(..IMPORT_ID_MIN_CHARS)
             .and_then(|first| data_encoding::HEXLOWER.decode(first.as_bytes()).ok());
         let expected = || {
-            Invalid::new("import", format!("at least the first {IMPORT_ID_MIN_CHARS} characters of its id"))
+            Invalid::new(
+                "import",
+                format!("at least the first {IMPORT_ID_MIN_CHARS} characters of the import ID"),
+            )
         };
         let logs: Vec<ImportLog> =
             self.node.view()?.rows(&first.ok_or_else(expected)?, None, PAGE_ROWS).map_err(NodeError::from)?;
@@ -146,7 +151,8 @@ impl Service {
             .filter(|id| id.0.simple().to_string().starts_with(&digits))
             .collect();
         match ids.as_slice() {
-            [] => Err(ServiceError::not_found("no import has this id: `strongroom import list` has them")),
+            [] => Err(ServiceError::not_found("no import has this ID")
+                .with_hint("to see the IDs, run `strongroom import list`")),
             [only] => Ok(*only),
             several => Err(one_of("import", several)),
         }
@@ -198,7 +204,7 @@ fn undone<R: Rows>(
                     users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
                 )
             }
-            AuditEvent::MachineRetired { .. } => "is retired: nothing else has named it".to_owned(),
+            AuditEvent::MachineRetired { .. } => "is retired, because only this import knew it".to_owned(),
             AuditEvent::MachineReactivated { .. } => "is in use again".to_owned(),
             _ => return None,
         };

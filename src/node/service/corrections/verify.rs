@@ -27,7 +27,8 @@ impl Service {
         if self.node.view()?.row::<IndexProgress>(ONLY_ROW).map_err(NodeError::from)?.is_some() {
             return Err(ServiceError::unavailable(
                 "the cluster is still indexing its keys after the upgrade",
-            ));
+            )
+            .with_hint("try again in a few minutes"));
         }
         let node = self.node.clone();
         let answers = on_own_thread(move || {
@@ -88,16 +89,19 @@ fn verify_one<R: Rows>(
     };
     let id = key.id;
     Ok(if keyring.check_kept(&key).is_err() {
-        missing(format!("key {id} is stored, but does not open at this node: run `strongroom custody {id}`"))
+        missing(format!(
+            "key {id} is stored, but this node cannot decrypt it. To check the other nodes, run \
+             `strongroom custody {id}`"
+        ))
     } else if !has_package(&key) {
-        missing(format!("key {id} is stored without this package"))
+        missing(format!("key {id} is stored, but without this BitLocker key package"))
     } else {
         let remark = match () {
             () if key.state.is_disputed_or_withdrawn() => {
-                format!("it is {} as {id}, under {}", key.state, key.machine)
+                format!("the key is stored as {id} for computer {}, but is {}", key.machine, key.state)
             }
             () if key.machine != machine && deposit.machine != MachineId::none() => {
-                format!("it is under {}", key.machine)
+                format!("the key is stored for computer {}", key.machine)
             }
             () if key.machine.has_host_of(&deposit.machine) => {
                 let rights =
@@ -116,7 +120,7 @@ fn why_absent<R: Rows>(
     secret: &SecretRecord,
 ) -> Result<&'static str, StateError> {
     Ok(match id.map(|id| lookup::key(rows, id)).transpose()?.flatten() {
-        Some(_) => "another secret is stored under this id",
+        Some(_) => "a different key is stored under this key ID",
         None if secret.is_purged() && id.is_some_and(|id| secret.former_ids.contains(&id)) => {
             "this key was purged"
         }

@@ -39,13 +39,15 @@ impl Guesses {
         });
         if all.len() >= PEOPLE_MAX && !all.contains_key(person) {
             return Err(ServiceError::permission_denied(
-                "too many people gave wrong secrets: try again in an hour",
+                "too many people have submitted keys that did not match, so comparisons are paused. Try \
+                 again in an hour",
             ));
         }
         let times = all.entry(person.to_owned()).or_default();
         if times.len() >= WRONG_MAX {
             return Err(ServiceError::permission_denied(format!(
-                "{WRONG_MAX} secrets you gave within an hour were not the kept one: no more are compared until an hour is over"
+                "you submitted {WRONG_MAX} keys within an hour that did not match the escrowed key. Try \
+                 again in an hour"
             )));
         }
         times.push_back(now);

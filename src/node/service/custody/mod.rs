@@ -64,7 +64,10 @@ impl Service {
             self.guesses.take(&person)?;
         }
         let mut nonce = [0; NONCE_BYTES];
-        aws_lc_rs::rand::fill(&mut nonce).map_err(|_| ServiceError::internal("no randomness"))?;
+        aws_lc_rs::rand::fill(&mut nonce).map_err(|_| {
+            ServiceError::internal("the node's random number generator failed")
+                .with_hint("try another node, and check this node's system log")
+        })?;
         let challenge =
             ProveCustodyRequest { key_id: key_id.to_string(), nonce: nonce.to_vec().into(), min_index };
         let members = self.node.members();
@@ -88,7 +91,7 @@ impl Service {
     ) -> Result<Option<Reference>, ServiceError> {
         let Some(sealed) = self.sealed_key(key_id).await? else { return Ok(None) };
         let (secret, origin) = match given {
-            Some(given) => (secrets::canonical(sealed.key.kind, &given)?, "that was given".to_owned()),
+            Some(given) => (secrets::canonical(sealed.key.kind, &given)?, "that you supplied".to_owned()),
             None => match sealed.open() {
                 Ok(own) => (own, format!("that node {} holds", self.node.options().id)),
                 Err(_) => return Ok(None),
@@ -110,7 +113,11 @@ impl Service {
                 let proof = keyring.prove_custody(nonce, self.node.options().id, key_id, &secret);
                 ("proven", proof.to_vec(), String::new())
             }
-            Ok(None) => ("absent", Vec::new(), format!("no key {key_id} at index {applied}")),
+            Ok(None) => (
+                "absent",
+                Vec::new(),
+                format!("the node does not have key {key_id} (as of log index {applied})"),
+            ),
             Err(error) => ("cannot-open", Vec::new(), strongroom_util::error::chain(&error)),
         };
         ProveCustodyResponse { outcome: outcome.to_owned(), proof: proof.into(), applied, detail }
@@ -144,11 +151,11 @@ impl Service {
                 (outcome, detail)
             }
             Some(Reference { origin, .. }) => {
-                ("mismatch".to_owned(), format!("the secret it holds is not the one {origin}"))
+                ("mismatch".to_owned(), format!("the node's copy differs from the key {origin}"))
             }
             None => {
-                let why = "which was asked, has nothing to check it with";
-                ("unjudged".to_owned(), format!("it sent a proof, but node {own_id}, {why}"))
+                let why = "has no readable copy to compare it with. Ask another node";
+                ("unjudged".to_owned(), format!("the node sent a proof, but node {own_id} {why}"))
             }
         };
         CustodyAnswer { node, outcome, detail, applied }
@@ -159,11 +166,14 @@ impl Service {
         node: NodeId,
         challenge: ProveCustodyRequest,
     ) -> Result<ProveCustodyResponse, String> {
-        let mut client = self.node.member_client(node).ok_or("no longer a member")?;
+        let mut client =
+            self.node.member_client(node).ok_or("the node is no longer a member of the cluster")?;
         match timeout(CUSTODY_TIMEOUT, client.prove_custody(challenge)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) => Err(strongroom_protocol::proto::status_text(&status)),
-            Err(_) => Err(format!("no answer within {} ms", CUSTODY_TIMEOUT.as_millis())),
+            Err(_) => {
+                Err(format!("the node did not answer within {} seconds", CUSTODY_TIMEOUT.as_secs_f32()))
+            }
         }
     }
 }

@@ -22,6 +22,7 @@ use crate::raft::NodeError;
 use crate::raft::membership::Obstacle;
 use crate::raft::network::PeerError;
 use crate::seal::SealError;
+use crate::service::health::minute;
 
 impl From<NodeError> for ServiceError {
     fn from(error: NodeError) -> Self {
@@ -70,22 +71,25 @@ impl From<NodeError> for ServiceError {
         match &error {
             NodeError::Change(refused) => failure.with_hint(&refused.instead),
             NodeError::Keyring(SealError::Plugin { .. }) => failure.with_hint(
-                "every node needs the plugins of the offline recipients: install it, or run `strongroom keyring recipient remove`",
+                "install the plugin on every node, or remove the disaster recovery key that needs it with \
+                 `strongroom keyring recipient remove`",
             ),
             NodeError::NoCluster => failure.with_hint(
-                "a node that has run `join` adds itself; with a CA of your own, run `strongroom member add`",
+                "after `strongroom join`, wait until the node has added itself. If you use your own CA, \
+                 add the node with `strongroom member add`",
             ),
             NodeError::DiskFull(_) => {
-                failure.with_hint("make room on these disks; writes resume by themselves")
+                failure.with_hint("free up space on these disks. Writes then resume automatically")
             }
             NodeError::Clock(_)
             | NodeError::NoQuorum(_)
             | NodeError::NotLeader(_)
             | NodeError::Overloaded { .. }
             | NodeError::Quarantined(_) => failure.not_begun(),
-            NodeError::Unconfirmed(_) => {
-                failure.with_hint("the outcome is unknown; repeating the request with the same id is safe")
-            }
+            NodeError::Unconfirmed(_) => failure.with_hint(
+                "the change may or may not have been made. It is safe to repeat the request with the \
+                 same request ID",
+            ),
             _ => failure,
         }
     }
@@ -104,9 +108,8 @@ impl From<BackupError> for ServiceError {
     fn from(error: BackupError) -> Self {
         match error {
             BackupError::Node(error) => error.into(),
-            BackupError::Missing(_) => {
-                Self::not_found(error.to_string()).with_hint("set backup.every in its configuration")
-            }
+            BackupError::Missing(_) => Self::not_found(error.to_string())
+                .with_hint("to schedule backups, set backup.every in the node's node.toml"),
             error => Self::internal(chain(&error)),
         }
     }
@@ -125,12 +128,15 @@ pub(in crate::service) fn degraded_reveal(
 ) -> ServiceError {
     let Refusal::NotFound(what) = refusal else { return ServiceError::refused(refusal, denial).degraded() };
     let what = format!("{what} at node {node}, which has no quorum: this answer may be incomplete");
-    degraded(Refusal::NotFound(what)).with_hint("a node that is down or cut off may have the key")
+    degraded(Refusal::NotFound(what)).with_hint(
+        "a node that is offline may have the key. Try another node, or try again when the cluster has a \
+         quorum",
+    )
 }
 
 /// The key of a reveal is no longer the one that was allowed.
 pub(in crate::service) fn key_changed() -> ServiceError {
-    ServiceError::unavailable("the key was corrected or purged during this request: ask again")
+    ServiceError::unavailable("the key was moved, changed or deleted during this request. Look it up again")
 }
 
 /// The error for a failure that several callers share.
@@ -146,6 +152,11 @@ pub fn shared(error: Arc<NodeError>) -> ServiceError {
 }
 
 impl ServiceError {
+    /// An error that only a bug can cause.
+    pub(in crate::service) fn bug(what: impl Into<String>) -> Self {
+        Self::internal(what).with_hint("this is a bug. Try again, and report it with the node's log")
+    }
+
     /// A refusal of the domain, with the rule behind it if that is known.
     pub(in crate::service) fn refused(refusal: Refusal, denial: Option<Denial>) -> Self {
         match denial {
@@ -158,7 +169,8 @@ impl ServiceError {
                 let mut denied = match denial {
                     Denial::Waits { request, .. } => {
                         let hint = format!(
-                            "once somebody has run `strongroom approval grant {request}`, run the same command again"
+                            "ask an approver to run `strongroom approval grant {request}`, then run the \
+                             same command again"
                         );
                         waits_for(request, refusal.to_string(), &hint)
                     }
@@ -200,9 +212,13 @@ impl From<StateError> for ServiceError {
 /// Tells the caller of a reveal that a second person must approve it.
 pub fn needs_approval(asked: &ApprovalAsked) -> ServiceError {
     let ApprovalAsked { approval, expires_at } = asked;
-    let why = format!("another person must approve this reveal: request {approval}, until {expires_at}");
+    let why = format!(
+        "another person must approve this reveal: request {approval}, which expires at {}",
+        minute(*expires_at)
+    );
     let hint = format!(
-        "once somebody has run `strongroom approval grant {approval}`, run the same command again, word for word"
+        "ask an approver to run `strongroom approval grant {approval}`, then run exactly the same command \
+         again"
     );
     waits_for(*approval, why, &hint)
 }
@@ -211,10 +227,13 @@ pub fn needs_approval(asked: &ApprovalAsked) -> ServiceError {
 pub fn needs_approval_alone(ask: &DegradedAsk) -> ServiceError {
     let DegradedAsk { approval, expires_at, source: Source { node, .. }, .. } = ask;
     let why = format!(
-        "another person must approve this reveal: request {approval}, until {expires_at}, at node {node}, which decides without a quorum"
+        "another person must approve this reveal: request {approval}, which expires at {}. Only node \
+         {node} has the request, because that node has no quorum",
+        minute(*expires_at)
     );
     let hint = format!(
-        "once somebody has run `strongroom approval grant {approval}` at that node, run the same command again there, word for word; with a quorum, ask anew"
+        "ask an approver to run `strongroom approval grant {approval}` against that node, then run \
+         exactly the same command against it again. If the quorum returns first, make a new request"
     );
     waits_for(*approval, why, &hint).degraded()
 }
@@ -226,7 +245,7 @@ fn waits_for(approval: RequestId, why: String, hint: &str) -> ServiceError {
 /// A reply that does not belong to its command: a bug of ours.
 pub(in crate::service) fn unexpected(reply: &Reply) -> ServiceError {
     tracing::error!(?reply, "unexpected reply to a command");
-    ServiceError::internal("the cluster gave an answer that does not belong to the request")
+    ServiceError::bug("the cluster's answer does not match the request")
 }
 
 /// The refusal of one record among many, which alone would have been answered with `error`.

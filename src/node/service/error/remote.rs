@@ -68,7 +68,10 @@ fn received<'a>(code: i32, message: &str, detail: impl Fn(&str) -> Option<&'a st
 pub(in crate::service) fn interrupted(status: Status) -> ServiceError {
     if is_broken(&status) {
         let why = strongroom_protocol::proto::status_text(&status);
-        return NodeError::from(Refused::interrupted(format!("the leader went away: {why}"))).into();
+        return NodeError::from(Refused::interrupted(format!(
+            "the connection to the leader was lost: {why}"
+        )))
+        .into();
     }
     status.into()
 }

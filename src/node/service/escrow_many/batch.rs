@@ -266,8 +266,8 @@ impl Service {
                         }
                     }
                     EscrowAnswer::Deferred => {
-                        let why =
-                            "the key is stored under another machine: send it again at the end of the import";
+                        let why = "the key is already stored for another computer. Send it again at the end \
+                             of the import";
                         batch.answers[record.place] = Some(refused(&ServiceError::aborted(why)));
                     }
                     EscrowAnswer::Escrowed(escrowed) => {
@@ -287,7 +287,7 @@ impl Service {
             if !outdated.is_empty() {
                 sealed_again += 1;
                 if sealed_again == SEALINGS_MAX {
-                    let what = "changes of what keys are sealed by, during one import";
+                    let what = "attempts to encrypt imported keys while the cluster's data kept changing";
                     return Err(NodeError::Overloaded { what, limit: SEALINGS_MAX }.into());
                 }
                 let count = outdated.len();
@@ -333,7 +333,8 @@ impl Service {
 fn read(message: EscrowRequest) -> Result<(RequestId, ImportedDeposit), Invalid> {
     let (request, key) = wire::deposit(message)?;
     if key.deposit.pending {
-        let expected = "not set: a device escrows the key it is about to use by itself";
+        let expected = "An imported key cannot be pending: only a computer can escrow a key that it is \
+             about to use. Leave this field out.";
         return Err(Invalid::new("pending", expected));
     }
     Ok((request, key))

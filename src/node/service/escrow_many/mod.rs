@@ -154,7 +154,8 @@ impl KeyImport {
             tokio::select! {
                 biased;
                 Some(done) = self.in_flight.next(), if !self.in_flight.is_empty() => {
-                    let response = done.map_err(|error| ServiceError::internal(format!("a batch ended: {error}")))??;
+                    let failed = |error| ServiceError::bug(format!("storing a batch of keys failed: {error}"));
+                    let response = done.map_err(failed)??;
                     self.answer(serving, response).await?;
                 }
                 message = serving.next(&mut records), if reads => {

@@ -69,8 +69,8 @@ impl Gate {
     /// request would have.
     pub(crate) fn refuse(&self) -> ServiceError {
         self.shed.count(ShedReason::Busy);
-        ServiceError::resource_exhausted("this node is busy with other devices and imports")
-            .with_hint("try again in a moment, or ask another node")
+        ServiceError::resource_exhausted("this node is busy with other check-ins and imports")
+            .with_hint("try again in a moment, or use another node")
             .with_retry_after(RETRY_AFTER_SECONDS)
             .not_begun()
     }

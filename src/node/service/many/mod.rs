@@ -56,7 +56,9 @@ impl Service {
                 return Ok(page);
             }
         }
-        Err(ServiceError::unavailable("the keys of this page keep changing: try again"))
+        Err(ServiceError::unavailable(
+            "the requested keys kept changing while they were being read. Try again",
+        ))
     }
 
     /// The first `limit` computers or keys that the file for boot media will lack. This reveals nothing.
@@ -151,9 +153,11 @@ impl Service {
                 freshness: None,
             }))
         });
-        let answer = answer
-            .await?
-            .ok_or_else(|| ServiceError::unavailable("the request has just ended: try again"))?;
+        let answer = answer.await?.ok_or_else(|| {
+            ServiceError::unavailable(
+                "the request for these keys has just expired or was closed. Make the request again",
+            )
+        })?;
         tracing::info!(request = %id, machines = answer.machines, "many keys are asked for");
         Ok(AskManyResponse { freshness: Some(wire::freshness(&self.node, consistency)), ..answer })
     }

@@ -79,16 +79,21 @@ fn describe(view: &View, caller: &Caller, many: &ManyRequest) -> Result<Option<G
     let Request { id, deed, machines, asked_by, asked_at, expires_at, .. } = &many.request;
     let granted_by = many.second(&lookup::policy(view)?).ok();
     let obstacle = match granted_by {
-        Some(_) => Some("it is granted already".to_owned()),
+        Some(_) => Some("the request is already approved".to_owned()),
         None => many.check_second(view, &caller.identity, &caller.source)?.err().map(|why| why.to_string()),
     };
     let mut details = vec![
-        "keys: those that the computers had when it was asked for; each is audited, and its rotation becomes due".to_owned(),
-        "left out: the keys of lost and guarded computers, which need approvals of their own".to_owned(),
+        "keys: those that the computers had at the time of the request. Each reveal is audited, and each \
+         key becomes due for rotation"
+            .to_owned(),
+        "left out: the keys of computers that are lost or require approval. Request these separately"
+            .to_owned(),
         "why: a request for many keys always needs approval".to_owned(),
     ];
     if many.held.is_some() {
-        details.push("without a quorum: it counts at this node alone, until a quorum answers".to_owned());
+        details.push(
+            "without a quorum: the request is valid only on this node, until the quorum returns".to_owned(),
+        );
     }
     Ok(Some(GuardedRequest {
         id: id.to_string(),

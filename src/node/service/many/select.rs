@@ -10,7 +10,8 @@ use strongroom_protocol::proto::latest::AskManyRequest;
 use crate::service::authz::Caller;
 use crate::service::{Service, ServiceError};
 
-pub(super) const NO_MACHINES: &str = "none of your computers has these names, or matches these filters";
+pub(super) const NO_MACHINES: &str =
+    "no computer that you have access to matches these names or filters. Check the spelling";
 /// Names that are looked up in one read. Writes to the database wait during a read.
 const STEP_NAMES: usize = 1_000;
 
@@ -19,7 +20,11 @@ pub(super) fn id_of(request: &AskManyRequest) -> Result<RequestId, Invalid> {
     let AskManyRequest { machines, pattern, group, unit, list, .. } = request;
     let filters = [pattern, group, unit];
     if machines.is_empty() == filters.iter().all(|filter| filter.is_empty()) {
-        return Err(Invalid::new("machines", "either names or filters; the pattern * matches all computers"));
+        return Err(Invalid::new(
+            "machines",
+            "Select the computers either by name or with filters (pattern, group, OU), but not both. The \
+             pattern * matches all computers.",
+        ));
     }
     if machines.len() as u64 > LISTED_MAX {
         return Err(too_many());
@@ -62,7 +67,11 @@ impl Service {
         if request.machines.is_empty() {
             let texts = [&request.pattern, &request.group, &request.unit].map(|text| text.trim());
             if texts.iter().all(|text| text.is_empty()) {
-                return Err(Invalid::new("pattern", "more than white space").into());
+                return Err(Invalid::new(
+                    "pattern",
+                    "The filter is blank. Enter a name pattern, a group or an OU.",
+                )
+                .into());
             }
             let mut filter = Filter::new(members, &self.policy()?, texts)?;
             let mut after: Option<MachineId> = None;
@@ -84,5 +93,10 @@ impl Service {
 }
 
 fn too_many() -> Invalid {
-    Invalid::new("machines", format!("at most {LISTED_MAX} in one request: narrow the list"))
+    Invalid::new(
+        "machines",
+        format!(
+            "One request can cover at most {LISTED_MAX} computers. Split the list, or narrow the filters."
+        ),
+    )
 }

@@ -109,7 +109,8 @@ impl Service {
         if members.is_limited()
             && lookup::key(&members.over(&self.node.view()?), request.key_id.parse()?)?.is_none()
         {
-            return Err(ServiceError::not_found("there is no key of this id in your groups"));
+            return Err(ServiceError::not_found("no computer in your groups has a key with this ID")
+                .with_hint("check the ID, or ask somebody whose role covers that computer"));
         }
         self.prove_everywhere(caller, request).await
     }
@@ -419,7 +420,7 @@ impl Service {
             JournalEvent::Reveal(reveal) => reveal,
             JournalEvent::ApprovalAsked(request) => return Err(self.needs_approval_alone(&request)),
             JournalEvent::ApprovalDecided(_) => {
-                return Err(ServiceError::internal("a reveal was taken for a decision"));
+                return Err(ServiceError::bug("the node recorded this reveal as an approval decision"));
             }
         };
         if let Some(refusal) = granted.denied {

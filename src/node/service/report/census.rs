@@ -87,9 +87,11 @@ impl FleetPart {
 
 pub(crate) fn why_outdated(census: &KeptCensus) -> Option<&'static str> {
     if !census.is_current {
-        return Some("newer ones are being counted: look again in a minute");
+        return Some("the totals are being recalculated. Look again in a minute");
     }
-    census.has_too_many_combinations().then_some("the groups overlap in too many ways to count them all")
+    census.has_too_many_combinations().then_some(
+        "the policy groups overlap in too many combinations to count them all. Use fewer overlapping groups",
+    )
 }
 
 impl Service {
@@ -194,15 +196,17 @@ impl Service {
         let ReportSource { data: SourceData::Machine(mut bundle), policy, .. } =
             self.one_machine(members, machine).await?
         else {
-            return Err(ServiceError::internal("one machine was read as something else"));
+            return Err(ServiceError::bug("the node read the wrong kind of data for this computer"));
         };
         if !names_users(role) {
             bundle.machine.users.clear();
             bundle.compliance.iter_mut().for_each(|record| record.report.users.clear());
         }
         let portrait = MachinePortrait::of(&bundle, &MachineQuery::of_all(past, now()), &policy);
-        let mut portrait =
-            portrait.ok_or_else(|| ServiceError::not_found("the machine was not known at that time"))?;
+        let mut portrait = portrait.ok_or_else(|| {
+            ServiceError::not_found("the computer was not known at that time")
+                .with_hint("choose a later time")
+        })?;
         portrait.line.is_revoked = past.is_none() && is_reporter_revoked(&self.node.view()?, &bundle)?;
         Ok((portrait, bundle))
     }

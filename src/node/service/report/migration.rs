@@ -91,6 +91,6 @@ impl Service {
                 }
             }
         }
-        Err(ServiceError::internal("the report ends early"))
+        Err(ServiceError::bug("the migration report ended before it was complete"))
     }
 }

@@ -189,7 +189,7 @@ impl Service {
         let ReportSource { data: SourceData::Machine(mut bundle), policy, .. } =
             self.one_machine(members, id).await?
         else {
-            return Err(ServiceError::internal("one machine was read as something else"));
+            return Err(ServiceError::bug("the node read the wrong kind of data for this computer"));
         };
         let query = MachineQuery {
             kind: ReportKind::Computer,

@@ -54,25 +54,44 @@ impl ReportQuery {
             (ReportKind::Computer, machine) => Some(MachineId::called(machine)?),
             (_, "") => None,
             _ => {
-                return Err(Invalid::new("machine", "left out: only the computer report is of one machine"));
+                return Err(Invalid::new(
+                    "machine",
+                    "Only the computer report takes a single computer. Leave this value out.",
+                ));
             }
         };
         if as_of_ms.is_some() && !kind.has_past() {
-            return Err(Invalid::new("as_of", format!("left out: report {kind} is of what is known now")));
+            return Err(Invalid::new(
+                "as_of",
+                format!("The {kind} report cannot show an earlier state. Leave this option out."),
+            ));
         }
         if as_of_ms.is_some() && at_ms.is_some() {
-            return Err(Invalid::new("at", "left out: how things stood at a time is judged at that time"));
+            return Err(Invalid::new(
+                "at",
+                "This option cannot be combined with an as-of time. Use only one of the two.",
+            ));
         }
         if at_ms.is_some() && kind == ReportKind::RecoveryAudit {
-            return Err(Invalid::new("at", format!("left out: report {kind} judges nothing")));
+            return Err(Invalid::new(
+                "at",
+                format!(
+                    "The {kind} report does not evaluate compliance, so this option does not apply. Leave it \
+                     out."
+                ),
+            ));
         }
         let column = wire::optional(sort, |name| kind.column(name))?;
         if column.is_some() && !filter.after.is_empty() {
-            let expected = "left out where rows are sorted: pages are in the order of machines";
+            let expected = "A report that is sorted by a column cannot be continued after a computer. Leave \
+                 out either this option or the sort column.";
             return Err(Invalid::new("after", expected));
         }
         if *descending && column.is_none() {
-            return Err(Invalid::new("descending", "given together with a column to sort by"));
+            return Err(Invalid::new(
+                "descending",
+                "Descending order needs a column to sort by. Add a sort column.",
+            ));
         }
         let at = as_of_ms.or(*at_ms).map_or_else(now, Timestamp);
         let stale_days = Some(filter.stale_days).filter(|days| *days > 0).map(query::stale_days);
@@ -133,7 +152,10 @@ fn check_filter_applies(kind: ReportKind, filter: &ReportFilter) -> Result<(), I
         ("actor", !actor.is_empty(), audit),
     ];
     match given.iter().find(|(_, is_given, applies)| *is_given && !applies) {
-        Some((field, ..)) => Err(Invalid::new(*field, format!("left out: report {kind} does not go by it"))),
+        Some((field, ..)) => Err(Invalid::new(
+            *field,
+            format!("The {kind} report does not support this filter. Leave it out."),
+        )),
         None => Ok(()),
     }
 }
@@ -159,7 +181,7 @@ fn filter_values<T: std::str::FromStr<Err = Invalid>>(
     words: &[String],
 ) -> Result<Vec<T>, Invalid> {
     if words.len() > WORDS_MAX {
-        return Err(Invalid::new(field, format!("at most {WORDS_MAX} of them")));
+        return Err(Invalid::new(field, format!("at most {WORDS_MAX} values")));
     }
     words.iter().map(|word| word.parse()).collect()
 }

@@ -308,7 +308,9 @@ impl ReportSender {
     /// Checks whether the report may continue. It can last long after its client was authorised.
     fn check(&self) -> Result<(), ReportError> {
         if self.serving.is_abandoned() {
-            return Err(ReportError(ServiceError::cancelled("nobody reads it any more")));
+            return Err(ReportError(ServiceError::cancelled(
+                "the report was cancelled, because the client disconnected",
+            )));
         }
         self.serving.check().map_err(ReportError)
     }
