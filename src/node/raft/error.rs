@@ -24,7 +24,10 @@ use crate::seal::SealError;
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// This replica did not apply an index within the time allowed.
-    #[error("this node has applied index {applied}, not yet {wanted}")]
+    #[error(
+        "this node has not caught up with the cluster yet (it is at log entry {applied} of {wanted}). Try \
+         again in a moment, or use another node"
+    )]
     Behind {
         /// Last applied index.
         applied: u64,
@@ -35,10 +38,13 @@ pub enum NodeError {
     #[error(transparent)]
     Change(#[from] Refused),
     /// This node's clock is too wrong to stamp commands.
-    #[error("this node takes no commands: {0}")]
+    #[error(
+        "this node does not accept changes: {0}. Correct the time on its host, and check its time \
+         synchronisation (NTP)"
+    )]
     Clock(Skew),
     /// The leader refused the request. Nothing was written.
-    #[error("the leader refused the request: {0}")]
+    #[error("the cluster's leader refused the request, and nothing was changed: {0}")]
     Declined(String),
     /// A rule of the domain denies the command of a person, such as one that waits for a second person.
     #[doc(hidden)]
@@ -48,32 +54,43 @@ pub enum NodeError {
     #[error("the cluster refuses this node: {0}")]
     Excluded(String),
     /// The consensus core has stopped. The node must be restarted.
-    #[error("this node has stopped taking part: {0}")]
+    #[error(
+        "this node is out of service: {0}. Use another node. Unless this node was stopped on purpose, check \
+         its log and restart it"
+    )]
     Fatal(String),
     /// The journal of reveals refused or failed to store an entry.
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// The keyring cannot be opened or used.
-    #[error("keyring: {0}")]
+    #[error("{0}")]
     Keyring(#[from] SealError),
     /// Only the leader can do this. Contains the leader, if it is known.
-    #[error("not the leader (the leader is {})", .0.map_or_else(|| "unknown".to_owned(), |id| format!("node {id}")))]
+    #[error(
+        "this node is not the leader of the cluster (the leader is {}). Try again in a few seconds. If the \
+         error persists, run `strongroom status`",
+        .0.map_or_else(|| "unknown".to_owned(), |id| format!("node {id}"))
+    )]
     NotLeader(Option<NodeId>),
     /// This node does not belong to a cluster yet.
-    #[error("this node belongs to no cluster yet")]
+    #[error("this node has not joined a cluster yet")]
     NoCluster,
     /// The request is malformed.
     #[error(transparent)]
     Invalid(#[from] Invalid),
     /// No majority of the voters has free disk space, and this command can wait. Contains the
     /// full nodes. Nothing was written.
-    #[error("no majority of the voters has room on its disk (full: {})", full_text(.0))]
+    #[error(
+        "the cluster cannot save changes, because too many voting nodes are out of disk space (full: {})",
+        full_text(.0)
+    )]
     DiskFull(Vec<NodeId>),
     /// No majority answered within the time allowed. Nothing was written.
-    #[error("no quorum answered within {} ms", .0.as_millis())]
+    #[error("the cluster has no quorum: a majority of its voting nodes did not answer within {:.1} seconds. Run \
+         `strongroom status`, and start or reconnect the nodes that are offline", .0.as_secs_f64())]
     NoQuorum(Duration),
     /// Too many requests are in progress. Nothing was started.
-    #[error("this node is overloaded: it has reached the limit of {limit} for {what}")]
+    #[error("this node is overloaded: it has reached the limit of {limit} for {what}. Try again later")]
     Overloaded {
         /// What there is too much of.
         what: &'static str,
@@ -85,7 +102,10 @@ pub enum NodeError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// This node is quarantined because its state differs from that of the others.
-    #[error("this node is quarantined: {0}")]
+    #[error(
+        "this node is quarantined: {0}. Use another node while this one repairs itself, and check its disk \
+         and memory"
+    )]
     Quarantined(Quarantine),
     /// A message of a peer is invalid or incomplete.
     #[error(transparent)]
@@ -101,7 +121,8 @@ pub enum NodeError {
     Store(#[from] StoreError),
     /// No majority confirmed a write within the time allowed. It may still take effect. Repeating it
     /// with the same request id is safe.
-    #[error("no quorum confirmed within {} ms", .0.as_millis())]
+    #[error("no quorum (a majority of the voting nodes) confirmed the change within {:.1} seconds, so it may or \
+         may not have been saved. Run `strongroom status` to see which nodes are offline", .0.as_secs_f64())]
     Unconfirmed(Duration),
 }
 
@@ -112,7 +133,7 @@ fn full_text(full: &[NodeId]) -> String {
 impl NodeError {
     /// The error for store work that panicked, or that was cancelled because the node is stopping.
     pub(super) fn cut_off(why: std::io::Error) -> Self {
-        Self::Fatal(format!("a read was cut off: {why}"))
+        Self::Fatal(format!("a database read was interrupted: {why}"))
     }
 }
 

@@ -62,6 +62,8 @@ fn every(period: Duration) -> Interval {
 pub(crate) fn unexpected(reply: Reply) -> NodeError {
     match reply {
         Reply::Refused(refusal) => refusal.into(),
-        other => NodeError::Fatal(format!("unexpected answer {other:?}")),
+        other => {
+            NodeError::Fatal(format!("internal error: the cluster gave an unexpected answer ({other:?})"))
+        }
     }
 }

@@ -65,7 +65,7 @@ impl Node {
         tokio::select! {
             // First, because the end of a duty may look like the end of the core.
             biased;
-            duty = self.duties().panicked() => NodeError::Fatal(format!("the background duty {duty} has panicked")),
+            duty = self.duties().panicked() => NodeError::Fatal(format!("the background task {duty} has crashed")),
             error = self.maintenance.divergence.log_overflow() => error,
             error = self.forked() => error,
             error = self.ended() => error,

@@ -17,15 +17,16 @@ pub enum StopReason {
     },
     /// The cluster went on without entries that this node knows to be committed.
     #[error(
-        "the cluster went on without entries that this node had: at its next start it sets its own data aside, follows \
-         the cluster, and gives back the lost keys; do not wipe its disk before that"
+        "this node has stopped because it has changes that the rest of the cluster has lost. Start it \
+         again, and do not wipe its disk: it will set its own data aside, rejoin the cluster, and return \
+         the lost keys"
     )]
     Forked,
     /// A committed entry cannot be applied to this node's state, and no other member could provide a state.
     #[error(
-        "the state of this node is wrong: entry {index} cannot be applied to it ({failure}), and no other member \
-         provided a correct one ({reason}); start the other members and then this node, or replace it \
-         (`member invite --replace` or `member replace`)"
+        "the database of this node is damaged: log entry {index} cannot be applied to it ({failure}), and \
+         no other node provided a correct copy ({reason}). Start the other nodes and then this one, or \
+         replace this node with `strongroom member invite --replace` or `strongroom member replace`"
     )]
     Inapplicable {
         /// Index of the entry.
@@ -37,10 +38,10 @@ pub enum StopReason {
     },
     /// This node has been quarantined so long that its log has outgrown its limit.
     #[error(
-        "this node is quarantined and could not be repaired; its log has grown to {} bytes, and may have at most {}: {}; \
-         bring the other voters back and raise raft.snapshot_log_bytes for the repair, or replace the node (`member \
-         invite --replace` or `member replace`)",
-        .0.bytes, .0.max_bytes, .0.quarantine
+        "this node is quarantined and could not be repaired before its log grew to {} MiB (the limit is {} \
+         MiB): {}. Start the other voting nodes, then raise raft.snapshot_log_bytes on this node and start \
+         it again. Or replace it with `strongroom member invite --replace` or `strongroom member replace`",
+        .0.bytes >> 20, .0.max_bytes >> 20, .0.quarantine
     )]
     Unrepaired(HeldLog),
 }
@@ -49,11 +50,15 @@ fn feature_level_text(level: FeatureLevel, supported: FeatureLevel) -> String {
     let release = FeatureLevel::SUPPORTED;
     if level > release {
         return format!(
-            "this release ({}) supports feature levels up to {release}, and the data of this node is of a cluster at level {level}: install a release that supports level {level}",
+            "this release ({}) is too old for this node's data: it supports feature levels up to {release}, \
+             and the cluster is at level {level}. Install a release that supports level {level}, such as \
+             the one on the other nodes",
             env!("CARGO_PKG_VERSION")
         );
     }
     format!(
-        "upgrade.hold_feature_level keeps this node at feature level {supported}, but its cluster is at level {level} already, and a level never goes back: remove the setting (this release supports up to level {release})"
+        "the setting upgrade.hold_feature_level keeps this node at feature level {supported}, but the \
+         cluster is already at level {level} and cannot go back. Remove the setting (this release supports \
+         up to level {release})"
     )
 }

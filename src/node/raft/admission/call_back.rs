@@ -169,5 +169,8 @@ fn is_another(answer: &CallBackResponse, process: &str) -> bool {
 }
 
 fn clone_error(node: NodeId) -> NodeError {
-    NodeError::Excluded(format!("it is a clone: another process answers at the address of node {node}"))
+    NodeError::Excluded(format!(
+        "it is a clone of node {node}, which is still running at its own address. Stop the clone, and keep \
+         the original"
+    ))
 }

@@ -40,8 +40,17 @@ pub struct HeldBack {
 impl fmt::Display for HeldBack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.supports {
-            Some(level) => write!(f, "node {} supports feature level {level} only", self.node),
-            None => write!(f, "node {} cannot be asked what it supports", self.node),
+            Some(level) => write!(
+                f,
+                "node {} supports only feature level {level}. Upgrade it, or remove its setting \
+                 upgrade.hold_feature_level",
+                self.node
+            ),
+            None => write!(
+                f,
+                "node {} does not answer, so its version is unknown. Start it, or remove it from the cluster",
+                self.node
+            ),
         }
     }
 }
@@ -183,7 +192,7 @@ mod tests {
     fn the_refusal_to_start_names_the_remedy() {
         let newer = FeatureLevel(FeatureLevel::SUPPORTED.0 + 1);
         let error = check(newer, FeatureLevel::SUPPORTED).unwrap_err().to_string();
-        assert!(error.contains(&format!("install a release that supports level {newer}")), "{error}");
+        assert!(error.contains(&format!("Install a release that supports level {newer}")), "{error}");
         let error = check(FeatureLevel::SUPPORTED, FeatureLevel::FIRST).unwrap_err().to_string();
         assert!(error.contains("hold_feature_level"), "{error}");
         check(FeatureLevel::FIRST, FeatureLevel::SUPPORTED).unwrap();

@@ -114,12 +114,28 @@ impl Consensus {
         {
             ("addresses", format!("1 to {ADDRESSES_MAX} addresses"))
         } else if own.origin.parted_at(&other.origin).is_none() {
-            ("origin", "that of a related cluster".to_owned())
+            (
+                "origin",
+                "The calling node belongs to an unrelated cluster. Check which addresses it is configured \
+                 to contact."
+                    .to_owned(),
+            )
         } else if !self.keyring()?.verify_kinship(&proof, node, other.origin.cluster, token) {
-            ("proofs", "made with the keyring and the state of this cluster".to_owned())
+            (
+                "proofs",
+                "The calling node could not prove that its cluster shares its origin and keyring with this \
+                 one. If it holds keys that you need, stop it and run `strongroom salvage` on its data \
+                 directory."
+                    .to_owned(),
+            )
         } else if !certificate.is_related() && !may_represent_related_cluster(&self.view()?, node)? {
             // A node with another key merely has the id of a removed one.
-            ("origin", format!("from a node that was not removed; node {node} was"))
+            (
+                "origin",
+                format!(
+                    "Node {node} was removed from the cluster, so its requests are refused. Stop that node."
+                ),
+            )
         } else {
             return Ok((own, other));
         };
@@ -237,7 +253,7 @@ impl Learned {
 }
 
 fn id_in(certificate: &PeerCertificate) -> Result<NodeId, Invalid> {
-    certificate.identity.node_id().ok_or_else(|| Invalid::new("caller", "a node"))
+    certificate.identity.node_id().ok_or_else(|| Invalid::new("caller", "the certificate of a cluster node"))
 }
 
 fn is_address(text: &str) -> bool {

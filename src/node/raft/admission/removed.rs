@@ -33,8 +33,9 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The message of a node that release 0.2.0 has ended for a restored cluster.
-const ENDED: &str = "an earlier release has ended this node for a restored cluster; its disk is whole: bring its keys \
-    back with `strongroom salvage`, or go on from it with `strongroom restore`";
+const ENDED: &str = "an earlier release took this node out of service because its cluster was replaced by \
+    a restored one. Its data is intact: copy its keys into the new cluster with `strongroom salvage`, or \
+    restore a cluster from it with `strongroom restore`";
 
 /// Whether this node was removed, and which removed nodes it has told of their own removal.
 pub struct Removal {
@@ -100,8 +101,8 @@ impl Removal {
 /// The message to a node that was removed.
 pub fn sentence(node: NodeId) -> String {
     format!(
-        "node {node} was removed from the cluster; keep its disk until `strongroom salvage` has read it; its host can \
-         join again under a new id"
+        "node {node} was removed from the cluster. Keep its disk until you have checked it for missing keys \
+         with `strongroom salvage`. Its host can join again as a new node"
     )
 }
 

@@ -61,22 +61,34 @@ impl Strays {
 /// The warning about a stray.
 pub fn sentence(stray: &Stray) -> String {
     let Stray { node, address, cluster, .. } = stray;
-    let paused = format!("node {node} of the related cluster {cluster} is paused at {address}");
+    let paused = format!(
+        "node {node} at {address} is paused because it belongs to cluster {cluster}, another copy of this \
+         cluster"
+    );
     let settle = format!(
-        "run `{STOP_FOR_GOOD}`, copy the data directory to a host of the cluster that stays, and there run `{SALVAGE}`"
+        "run `{STOP_FOR_GOOD}`. Then copy the data directory to a host of the cluster that you keep, and \
+         run `{SALVAGE}` there"
     );
     match stray.kind() {
-        Kind::Clone => format!("two processes claim node {node}: the one on {address} is a clone; stop it"),
+        Kind::Clone => {
+            format!("two servers are running as node {node}. The one on {address} is a clone, so stop it")
+        }
         Kind::Rival | Kind::Unspecified => format!(
-            "node {node} at {address} serves cluster {cluster}, which has the same origin as this one: only one of the two may \
-             run; on each host of the one that is to stop, {settle}"
+            "node {node} at {address} serves cluster {cluster}, which is another copy of this cluster, for \
+             example from a restore. Only one of the two clusters may run. On each host of the one that you \
+             give up, {settle}"
         ),
-        Kind::HandingOver => format!("{paused}, and is handing over its keys and reveals: leave it running"),
+        Kind::HandingOver => {
+            format!("{paused}. It is handing over its keys and audit records, so leave it running")
+        }
         Kind::HandedOver => {
-            format!("{paused}, and has handed over its keys and reveals: on that host, run `{STOP_FOR_GOOD}`")
+            format!(
+                "{paused}. It has handed over its keys and audit records. On that host, run \
+                 `{STOP_FOR_GOOD}`"
+            )
         }
         Kind::KeysLeft => {
-            format!("{paused}, and may have keys that this cluster lacks: on that host, {settle}")
+            format!("{paused}. It may have keys that this cluster lacks. On that host, {settle}")
         }
     }
 }

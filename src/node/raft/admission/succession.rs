@@ -82,12 +82,15 @@ struct Known {
 impl std::fmt::Display for Pause {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (cluster, addresses) = (self.cluster, Vec::from_iter(self.addresses.iter().cloned()).join(", "));
-        let kinship =
-            if self.is_successor { "which was restored from its own" } else { "the original of its own" };
+        let kinship = if self.is_successor {
+            "which was restored from this node's cluster"
+        } else {
+            "from which this node's cluster was restored"
+        };
         write!(
             f,
-            "this node is paused while cluster {cluster}, {kinship}, serves at {addresses}; it goes on by itself \
-             within a minute when that cluster is gone"
+            "this node is paused because cluster {cluster}, {kinship}, is running at {addresses}. Only one \
+             of the two may run. This node resumes within a minute if that cluster is stopped"
         )
     }
 }

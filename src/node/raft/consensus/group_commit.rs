@@ -131,7 +131,11 @@ async fn send_batches<T, A>(
             let began = Instant::now();
             // A batch is the work of its requests, so its panic must not stop the node.
             let results = AssertUnwindSafe(async { send(commands).await }).catch_unwind().await;
-            report(results.as_ref().map(drop).map_err(|_| Failure::new("a batch of commands has panicked")));
+            report(results.as_ref().map(drop).map_err(|_| {
+                Failure::new(
+                    "a batch of changes failed with an internal error. Report this bug with the node's log",
+                )
+            }));
             company = Company::after(waiters.len() + queued.len(), began.elapsed());
             send_results(waiters, results.unwrap_or_default());
         }

@@ -391,7 +391,9 @@ impl Consensus {
         // This channel closes after openraft has published the reason.
         let mut changes = self.leader_changes();
         while self.running().is_ok() && changes.changed().await.is_ok() {}
-        self.running().err().unwrap_or_else(|| NodeError::Fatal("the consensus core has ended".to_owned()))
+        self.running()
+            .err()
+            .unwrap_or_else(|| NodeError::Fatal("its replication service has stopped".to_owned()))
     }
 
     /// Stops the consensus core and closes the storage.

@@ -33,14 +33,16 @@ impl Consensus {
         let storage = storage.filter(|_| !Mutation::IgnoreStorageId.is_active());
         if let Some(wanted) = storage.filter(|wanted| *wanted != own_storage) {
             return Err(format!(
-                "node {} has data directory {own_storage}, the cluster knows it by {wanted}: its disk was replaced or wiped; remove the node and add it under a new id",
+                "the disk of node {} was replaced or wiped: its data directory has the ID {own_storage}, \
+                 but the cluster expects {wanted}. Remove the node, and add its host again as a new node",
                 self.core.options.id
             ));
         }
         match (cluster, self.core.cluster.get()) {
-            (Some(wanted), Some(own)) if wanted != own.to_string() => {
-                Err(format!("this node belongs to cluster {own}, the call is for {wanted}"))
-            }
+            (Some(wanted), Some(own)) if wanted != own.to_string() => Err(format!(
+                "this node belongs to cluster {own}, but the request is for cluster {wanted}. Check \
+                     whether a node of that cluster used to have this address"
+            )),
             _ => Ok(()),
         }
     }
@@ -54,7 +56,11 @@ impl Consensus {
             return Ok(());
         }
         self.check_is_not_paused()?;
-        Err(NodeError::Excluded("an earlier release has ended this node".to_owned()))
+        Err(NodeError::Excluded(
+            "an earlier release took it out of service because its cluster was replaced by a restored one. \
+             Use the restored cluster"
+                .to_owned(),
+        ))
     }
 
     /// Checks that no related cluster serves in the place of this node.
@@ -167,9 +173,9 @@ impl Consensus {
         E: std::fmt::Display,
     {
         let transfer_error = |why: &str| NodeError::from(PeerError::Transfer(why.to_owned()));
-        let first = chunks.next().await.ok_or_else(|| transfer_error("it is empty"))?;
+        let first = chunks.next().await.ok_or_else(|| transfer_error("the transfer is empty"))?;
         let Ok(SnapshotChunk { part: Some(snapshot_chunk::Part::Header(header)) }) = first else {
-            return Err(transfer_error("it does not begin with a header"));
+            return Err(transfer_error("the transfer does not begin with a header"));
         };
         let header: SnapshotHeader = format::decode(&header)?;
         check_sender(caller, &header.vote)?;
@@ -179,7 +185,7 @@ impl Consensus {
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|error| transfer_error(&error.to_string()))?;
             let Some(snapshot_chunk::Part::Data(data)) = chunk.part else {
-                return Err(transfer_error("a second header"));
+                return Err(transfer_error("the transfer has a second header"));
             };
             receiver.write(&data).await?;
         }

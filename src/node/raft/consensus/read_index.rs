@@ -61,7 +61,7 @@ impl Consensus {
         // Weak, so that the tasks do not keep alive the node that owns them.
         let weak = self.downgrade();
         let node = move || {
-            let stopping = || NodeError::Fatal("the node is stopping".to_owned());
+            let stopping = || NodeError::Fatal("it is shutting down".to_owned());
             weak.upgrade().map(|core| Self { core }).ok_or_else(stopping)
         };
         let leader_reads = ReadIndex::new(duties, "leader-reads", {
@@ -116,7 +116,7 @@ impl Consensus {
 }
 
 async fn confirmed_index(reads: Option<&ReadIndex>) -> Result<u64, Arc<NodeError>> {
-    let reads = reads.ok_or_else(|| NodeError::Fatal("the node has not started".to_owned()))?;
+    let reads = reads.ok_or_else(|| NodeError::Fatal("it has not finished starting".to_owned()))?;
     // A reader that arrives during a confirmation that fails would otherwise wait for two timeouts.
     timeout(READ_TIMEOUT, reads.confirm()).await.map_err(|_| NodeError::NoQuorum(READ_TIMEOUT))?
 }
@@ -160,7 +160,7 @@ impl ReadIndex {
         self.arrivals
             .try_send(reader)
             .map_err(|_| NodeError::Overloaded { what: "quorum reads", limit: READERS_MAX })?;
-        index.await.map_err(|_| NodeError::Fatal("the node is stopping".to_owned()))?
+        index.await.map_err(|_| NodeError::Fatal("it is shutting down".to_owned()))?
     }
 }
 

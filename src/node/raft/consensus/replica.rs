@@ -119,7 +119,9 @@ impl Consensus {
     pub fn check_stays(&self) -> Result<(), NodeError> {
         let id = self.options().id;
         if lookup::has_departed(&self.view()?, id)? {
-            return Err(NodeError::Excluded(format!("node {id} was removed; ask another")));
+            return Err(NodeError::Excluded(format!(
+                "node {id} was removed from the cluster. Use another node"
+            )));
         }
         Ok(())
     }

@@ -164,7 +164,7 @@ impl SnapshotOffers {
             return Err(NodeError::Quarantined(quarantine));
         }
         if self.divergence.agreement() == Agreement::Differs {
-            let why = "this node differs from others, and its own state may be the wrong one";
+            let why = "the data of the sending node differs from that of other nodes, and may be wrong";
             return Err(PeerError::Transfer(why.to_owned()).into());
         }
         Ok(())
@@ -183,7 +183,8 @@ pub(in crate::raft) async fn fetch(
     min_index: u64,
 ) -> Result<SnapshotFile, NodeError> {
     let failed = |why: String| NodeError::from(PeerError::Transfer(why));
-    let stalled = |limit: Duration| failed(format!("the peer sent nothing for {} s", limit.as_secs()));
+    let stalled =
+        |limit: Duration| failed(format!("the other node sent nothing for {} seconds", limit.as_secs()));
     let asked = timeout(HEADER_TIMEOUT, peer.fetch_snapshot(FetchSnapshotRequest { min_index })).await;
     let asked = asked.map_err(|_| stalled(HEADER_TIMEOUT))?;
     let mut chunks =
@@ -208,7 +209,7 @@ pub(in crate::raft) async fn fetch(
             }
         }
     };
-    let too_slow = |_| failed(format!("the transfer was not complete after {} s", limit.as_secs()));
+    let too_slow = |_| failed(format!("the transfer was not complete after {} seconds", limit.as_secs()));
     timeout(limit, received).await.map_err(too_slow)?
 }
 

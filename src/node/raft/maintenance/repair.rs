@@ -103,7 +103,8 @@ impl Divergence {
         // after a power cut at the wrong moment. One of the same index is good enough: an idle cluster
         // may write no newer one for hours.
         let min_index = log.purged.max(newest).map_or(0, |position| position.index).max(1);
-        let mut outcome = Err(PeerError::Transfer("no other node can send its state".to_owned()).into());
+        let mut outcome =
+            Err(PeerError::Transfer("no other node is available to send a copy".to_owned()).into());
         for id in sources {
             let Some(peer) = self.consensus.member_connection(*id) else { continue };
             tracing::info!(node = id, "fetching the state of another node");

@@ -141,7 +141,7 @@ async fn fetch_state(
     let peers = Peers::new(tls.clone(), Arc::new(OnceLock::from(list.cluster)));
     let deadline = Instant::now() + FETCH_TIMEOUT;
     loop {
-        let mut last = NodeError::from(PeerError::Transfer("no other member is known".to_owned()));
+        let mut last = NodeError::from(PeerError::Transfer("this node knows no other node".to_owned()));
         for other in list.members.iter().filter(|other| other.id != id) {
             match fetch(peers.member(other.id, &other.member), &snapshots, min_index).await {
                 Ok(file) => {

@@ -95,7 +95,7 @@ async fn a_panic_in_a_duty_stops_the_node_with_an_error_and_it_can_start_again()
         let _ = on_own_thread::<()>(|| panic!("on purpose")).await;
     });
     let error = running.ended().await.expect_err("a failure").to_string();
-    assert!(error.contains("the background duty doomed has panicked"), "{error}");
+    assert!(error.contains("the background task doomed has crashed"), "{error}");
     fixture.serve(1).await.stop().await;
 }
 

@@ -118,7 +118,7 @@ impl Announcer {
         {
             let why = &answer.identity_refusal;
             return Err(Failure::new(format!(
-                "node {other} does not admit the new identity of this node: {why}"
+                "node {other} does not accept the new private key of this node: {why}"
             )));
         }
         admitted?;

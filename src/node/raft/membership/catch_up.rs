@@ -73,13 +73,15 @@ impl Membership {
             let is_member = self.consensus.is_member(id);
             if was_member && !is_member {
                 let why = format!("node {id} was removed while it was catching up");
-                return Err(Refused::conflict(why, "see `strongroom member list`").into());
+                return Err(
+                    Refused::conflict(why, "run `strongroom member list` to see the current nodes").into()
+                );
             }
             was_member |= is_member;
             // Without a caller, stop here and let other changes proceed. The learner keeps what it has
             // received, and repeating the command continues from there.
             if context.progress.is_closed() {
-                return Err(Refused::interrupted("the caller has gone").into());
+                return Err(Refused::interrupted("the client disconnected").into());
             }
             let mut progress = self.progress(id, peer.bytes_sent().saturating_sub(sent_before))?;
             if progress.has_received() {
@@ -99,13 +101,15 @@ impl Membership {
             if moved_at.elapsed() > STALL_TIMEOUT {
                 return Err(Refused::unavailable(
                     format!(
-                        "node {id} has made no progress for {} s (received up to index {}, applied up to {}, of {}); it stays a learner",
+                        "node {id} has made no progress in copying the cluster's data for {} seconds (log \
+                         entries received: {}, applied: {}, total: {}). It remains a learner (a node that \
+                         does not vote)",
                         STALL_TIMEOUT.as_secs(),
                         progress.matched,
                         progress.applied,
                         progress.target
                     ),
-                    "look at its log, then run the same command again: it continues where it stopped",
+                    "check the log of that node, then run the same command again to continue",
                 )
                 .into());
             }

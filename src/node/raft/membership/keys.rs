@@ -136,11 +136,11 @@ impl Membership {
         write.await.map_err(fatal)?;
         let unconfirmed = |_| NodeError::Unconfirmed(COMMAND_TIMEOUT);
         let answer = timeout(COMMAND_TIMEOUT, answer).await.map_err(unconfirmed)?;
-        let answer = answer.map_err(|_| fatal("the consensus core has ended"))?;
+        let answer = answer.map_err(|_| fatal("its replication service has stopped"))?;
         match answer {
             Ok(written) => {
                 let reply = written.data.0.into_iter().next().map(|answer| answer.reply);
-                reply.ok_or_else(|| fatal("a command got no reply"))
+                reply.ok_or_else(|| fatal("its replication service did not answer a write"))
             }
             Err(ClientWriteError::ForwardToLeader(to)) => Err(NodeError::NotLeader(to.leader_id)),
             Err(ClientWriteError::LogEntryDiscarded(_)) => Err(NodeError::Unconfirmed(COMMAND_TIMEOUT)),
@@ -162,6 +162,10 @@ impl Membership {
 fn unexpected(reply: Reply) -> NodeError {
     match reply {
         Reply::Refused(refusal) => refusal.into(),
-        other => Refused::conflict(format!("unexpected reply {other:?}"), "look at the leader's log").into(),
+        other => Refused::conflict(
+            format!("internal error: the cluster gave an unexpected answer ({other:?})"),
+            "report this bug with the log of the leader node",
+        )
+        .into(),
     }
 }

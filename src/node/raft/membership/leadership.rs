@@ -101,10 +101,11 @@ impl Membership {
         tracing::info!(to, "handing the leadership over");
         let reason = match timeout(limit, self.transfer_until_another_leads(to)).await.ok().transpose()? {
             Some(leader) if leader == to => return Ok(()),
-            Some(other) => format!("node {other} took the leadership over instead of node {to}"),
-            None => format!("node {to} did not take the leadership over within {} ms", limit.as_millis()),
+            Some(other) => format!("node {other} became the leader instead of node {to}"),
+            None => format!("node {to} did not become the leader within {:.1} seconds", limit.as_secs_f64()),
         };
-        Err(Refused::unavailable(reason, "the voters hold an election; try again after it").into())
+        Err(Refused::unavailable(reason, "wait until `strongroom status` shows a leader, then try again")
+            .into())
     }
 
     /// Asks `to` to take over, and returns the node that does. It asks again in each term that this node wins: `to` gives up

@@ -71,7 +71,7 @@ impl MembershipLock {
         *self.caller.lock().unwrap_or_else(PoisonError::into_inner) = Some(caller.downgrade());
         let configuration = timeout(self.wait_limit, self.configuration.lock()).await.map_err(|_| {
             Refused::unavailable(
-                "the leader is still settling an earlier membership change",
+                "the cluster is still completing an earlier membership change",
                 "run the same command again in a moment",
             )
         })?;
@@ -94,8 +94,8 @@ impl MembershipLock {
             let limit = if self.caller_has_gone() { self.wait_limit } else { CALLER_GRACE };
             if began.elapsed() >= limit {
                 return Err(Refused::conflict(
-                    "another membership change is under way",
-                    "try again when it is done; `strongroom member list` shows the members",
+                    "another membership change is in progress",
+                    "try again when it has finished. `strongroom member list` shows the current nodes",
                 ));
             }
             sleep(POLL).await;

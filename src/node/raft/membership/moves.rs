@@ -60,7 +60,9 @@ impl Membership {
     ) -> Result<AnnounceResponse, NodeError> {
         check(&announced)?;
         let (id, own, members) = (call.id, self.consensus.options().id, self.known_members());
-        let recorded = members.get(&id).ok_or_else(|| Invalid::new("caller", "a member"))?;
+        let recorded = members
+            .get(&id)
+            .ok_or_else(|| Invalid::new("caller", "a node that is a member of this cluster"))?;
         let address = &announced.peer_address;
         let followed = self.follow(id, recorded, address, Some(call)).await;
         let identity_refusal = match (&followed, &announced.new_identity) {
@@ -73,10 +75,14 @@ impl Membership {
             }
             Ok(()) | Err(NotFollowed::Clone) => None,
             Err(NotFollowed::Unreachable(why)) => {
-                let origin = if id == own { String::new() } else { format!("; it calls from {}", call.host) };
+                let origin = if id == own {
+                    String::new()
+                } else {
+                    format!(". Its connections come from {}", call.host)
+                };
                 Some(format!(
-                    "node {id} announces the address {address}, but node {own} cannot reach it there ({why}){origin}: \
-                     check advertise.peer, the DNS and the firewall"
+                    "node {id} advertises the address {address}, but node {own} cannot reach it there \
+                     ({why}){origin}. Check its setting advertise.peer, DNS and the firewall"
                 ))
             }
         };
@@ -100,18 +106,24 @@ impl Membership {
         let status = described.status.unwrap_or_default();
         let (id, recorded) = (status.id, self.known_members().remove(&status.id));
         let Some(recorded) = recorded.filter(|member| member.storage.to_string() == described.storage) else {
-            let why = format!("the node at {address} is no member of this cluster");
-            return Err(Refused::conflict(why, "`strongroom member list` shows the members").into());
+            let why = format!("the node at {address} is not a member of this cluster");
+            return Err(Refused::conflict(
+                why,
+                "check the address. `strongroom member list` shows the nodes of this cluster",
+            )
+            .into());
         };
         let refused = match self.follow(id, &recorded, &status.peer_address, None).await {
             Ok(()) => return Ok(id),
             Err(NotFollowed::Unreachable(why)) => Refused::unavailable(
                 format!("node {id} cannot be reached: {why}"),
-                "check its advertise.peer",
+                "check the setting advertise.peer on that node, DNS and the firewall",
             ),
             Err(NotFollowed::Clone) => Refused::conflict(
-                format!("the node at {address} is a clone: it has run beside node {id}"),
-                "stop it, and keep the original",
+                format!(
+                    "the node at {address} is a clone of node {id}: both have been running at the same time"
+                ),
+                "stop the clone, and keep the original",
             ),
         };
         Err(refused.into())
@@ -163,7 +175,7 @@ impl Membership {
         }
         // Another member may name an address that still works, but that this one has given up.
         if found.status.is_none_or(|status| status.peer_address != address) {
-            return Err(NotFollowed::Unreachable("it announces another address".to_owned()));
+            return Err(NotFollowed::Unreachable("the node there advertises a different address".to_owned()));
         }
         if address == current {
             return Ok(());
@@ -200,9 +212,9 @@ impl Membership {
         {
             let (own, kept) = (self.consensus.options().id, &recorded.api_address);
             objection = Some(format!(
-                "node {id} announces the API address {api_address}, but node {own} cannot reach it there ({why}), \
-                 so clients still get {kept}: check advertise.api; if only clients can reach it, run \
-                 `strongroom member add {peer_address}`"
+                "node {id} advertises the API address {api_address}, but node {own} cannot reach it there \
+                 ({why}), so clients are still sent to {kept}. Check its setting advertise.api. If only \
+                 clients can reach the new address, confirm it with `strongroom member add {peer_address}`"
             ));
             api_address.clone_from(kept);
         }
@@ -225,7 +237,7 @@ impl Membership {
             // The API has no peer service.
             Err(status) if status.code() == Code::Unimplemented => Ok(()),
             Err(status) => Err(status_text(&status)),
-            Ok(_) => Err("that is a peer port".to_owned()),
+            Ok(_) => Err("that is a peer port, not an API port".to_owned()),
         }
     }
 

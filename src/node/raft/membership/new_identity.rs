@@ -44,10 +44,19 @@ impl Membership {
         self.refuse_in_quarantine()?;
         let expected = consensus.keyring()?.identity_proof(id, recipient);
         if verify_slices_are_equal(proof, &expected).is_err() || !is_recipient(recipient) {
-            return Err(Invalid::new("new_identity", "one that is proved with the current data key").into());
+            return Err(Invalid::new(
+                "new_identity",
+                "The node could not prove that it has the cluster's current data encryption key. Replace it \
+                 with `strongroom member invite --replace`.",
+            )
+            .into());
         }
         if lookup::nodes(&consensus.view()?)?.iter().any(|other| other.recipient == *recipient) {
-            return Err(Invalid::new("new_identity", "one that no other node has").into());
+            return Err(Invalid::new(
+                "new_identity",
+                "Another node already uses this private key. Give each node its own key.",
+            )
+            .into());
         }
         let node = NodeRecord { recipient: recipient.clone(), ..known };
         let keyring = consensus.resealed(KeyringChange::Joins(node.clone())).await?;

@@ -45,7 +45,7 @@ impl Refused {
 
     /// The leadership moved, or no majority answered, during the change.
     pub fn interrupted(reason: impl fmt::Display) -> Self {
-        Self::unavailable(format!("the change was interrupted: {reason}"), REPEAT_HINT)
+        Self::unavailable(format!("the membership change was interrupted: {reason}"), REPEAT_HINT)
     }
 }
 

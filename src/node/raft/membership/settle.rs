@@ -103,8 +103,10 @@ impl Membership {
             }
             if Instant::now() >= deadline {
                 return Err(Refused::conflict(
-                    "an earlier membership change is not complete: no majority has confirmed its configuration yet",
-                    "bring back the missing voters; the change then completes by itself",
+                    "an earlier membership change is not complete, because a majority of the voting nodes \
+                     has not confirmed it yet",
+                    "bring the offline nodes back (see `strongroom status`). The earlier change then \
+                     completes automatically",
                 )
                 .into());
             }

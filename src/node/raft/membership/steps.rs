@@ -206,7 +206,7 @@ impl Membership {
                 Err(NodeError::Unconfirmed(STEP_TIMEOUT))
             }
             Err(RaftError::APIError(error)) => Err(Refused::unavailable(
-                format!("the configuration cannot be changed now: {error}"),
+                format!("the cluster's membership cannot be changed at the moment: {error}"),
                 REPEAT_HINT,
             )
             .into()),

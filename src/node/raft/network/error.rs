@@ -9,19 +9,34 @@ use crate::raft::leader::COMMAND_MAX_BYTES;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum PeerError {
-    #[error("decoding a peer's message: {0}")]
+    #[error("a message from another node cannot be read: {0}. Check that all nodes run compatible releases")]
     Decode(#[from] FormatError),
     /// What a node of a replaced cluster has did not reach the successor. The node tries again.
-    #[error("handing over to the successor: {0}")]
+    #[error(
+        "this node could not send its keys to the restored cluster that replaces its own: {0}. Leave the \
+         node running, because it retries automatically"
+    )]
     Handover(String),
-    #[error("node {caller} sent a message in the name of node {named}")]
+    #[error(
+        "node {caller} sent a message in the name of node {named}. Check that node_id and the certificate \
+         of node {caller} match"
+    )]
     Imposter { caller: NodeId, named: NodeId },
     /// This node may have forgotten entries that it acknowledged, so it takes no part in elections or writes.
-    #[error("this node is in doubt: its log came back with less than it had acknowledged")]
+    #[error(
+        "this node has lost recent changes, for example because its disk was restored from an image. Leave \
+         it running until it has caught up, and use another node meanwhile"
+    )]
     Recovering,
-    #[error("a command of {bytes} bytes; at most {COMMAND_MAX_BYTES} are accepted")]
+    #[error(
+        "the request is too large: it has {bytes} bytes, and the limit is {COMMAND_MAX_BYTES}. Send fewer \
+         records at a time"
+    )]
     TooLarge { bytes: usize },
     /// A snapshot did not arrive whole. The old state stays.
-    #[error("receiving a snapshot: {0}")]
+    #[error(
+        "the database could not be copied from one node to another: {0}. Run `strongroom status`, and check \
+         the network between the nodes"
+    )]
     Transfer(String),
 }

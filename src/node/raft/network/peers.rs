@@ -194,7 +194,10 @@ impl Peers {
 pub async fn describe(client: &mut PeerClient, limit: Duration) -> Result<DescribeResponse, Status> {
     match timeout(limit, client.describe(DescribeRequest {})).await {
         Ok(answer) => answer.map(Response::into_inner),
-        Err(_) => Err(Status::deadline_exceeded(format!("no answer within {} s", limit.as_secs()))),
+        Err(_) => Err(Status::deadline_exceeded(format!(
+            "the node did not answer within {} seconds",
+            limit.as_secs()
+        ))),
     }
 }
 

@@ -85,7 +85,8 @@ pub async fn ask(peers: &Peers, id: NodeId, address: &str) -> Result<Survivor, S
     let mut client = peers.stranger(address, ExpectedPeer::Node(id));
     let described = describe_at(address, &mut client, ASK_TIMEOUT).await;
     let described = described.map_err(|status| strongroom_protocol::proto::status_text(&status))?;
-    decode_survivor(described).ok_or_else(|| "its answer is invalid".to_owned())
+    decode_survivor(described)
+        .ok_or_else(|| "the node's answer cannot be read. Check that it runs a compatible release".to_owned())
 }
 
 fn decode_survivor(described: DescribeResponse) -> Option<Survivor> {
@@ -368,7 +369,9 @@ impl Consensus {
         }
         match self.voters() {
             voters if voters == [id] => Ok(()),
-            voters => Err(NodeError::Fatal(format!("the voters are {voters:?}, not this node alone"))),
+            voters => Err(NodeError::Fatal(format!(
+                "the restore expected it to be the only voting node, but the voting nodes are {voters:?}"
+            ))),
         }
     }
 
@@ -401,9 +404,12 @@ impl Consensus {
         let recipients = [vec![self.recipient()], OfflineRecipients::in_use(&view)?].concat();
         drop(view);
         let (keyring, left_out) = next_keyring(&restored, &record, &recipients)?;
-        let left_out = left_out
-            .iter()
-            .map(|why| format!("a recipient opens no new backup until its plugin works: {why}"));
+        let left_out = left_out.iter().map(|why| {
+            format!(
+                "one of the disaster recovery keys cannot decrypt new backups until its plugin works on \
+                 this node: {why}"
+            )
+        });
         let warnings = left_out.chain(opened.root_warning()).collect();
         let survivor = self.options().id;
         let action = Action::RecoverCluster(RecoverCluster { cluster, survivor, keyring });

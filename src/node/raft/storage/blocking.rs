@@ -66,7 +66,7 @@ impl BlockingPolicy {
         }
         done.map_err(|panic| {
             pass_on_panic(panic);
-            io::Error::other("a store operation panicked, see the log")
+            io::Error::other("a storage operation crashed. Report this bug with the node's log")
         })
     }
 

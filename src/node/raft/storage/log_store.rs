@@ -117,7 +117,9 @@ impl EntryBatches {
         // The first entry may come after `from`. Later, a gap means that entries were purged between two
         // batches. It must not be applied.
         if let Some(next) = self.next.filter(|&next| next != index) {
-            return Err(io::Error::other(format!("entry {next} was purged while the log was read")));
+            return Err(io::Error::other(format!(
+                "log entry {next} was removed by log compaction while it was being read"
+            )));
         }
         self.next = Some(index + 1);
         Ok(Some((entry, self)))
@@ -221,7 +223,9 @@ fn encode_entry(entry: &EntryOf<TypeConfig>) -> Vec<u8> {
 }
 
 fn decode_entry(position: LogPosition, record: &Bytes) -> io::Result<EntryOf<TypeConfig>> {
-    let payload = match Payload::decode(record).map_err(|error| invalid("a log record", error))? {
+    let payload = match Payload::decode(record)
+        .map_err(|error| invalid("an entry of the Raft log is damaged", error))?
+    {
         Payload::Blank => EntryPayload::Blank,
         Payload::Commands(commands) => {
             // Slices of the record, not copies.

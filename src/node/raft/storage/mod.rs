@@ -85,7 +85,12 @@ pub enum ErasureStep {
 impl fmt::Display for HeldLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (size, max) = (self.bytes >> 20, self.max_bytes >> 20);
-        write!(f, "{}; {size} MiB of log wait for the repair, at most {max}", self.quarantine)
+        write!(
+            f,
+            "{}. Its log has grown to {size} MiB, and the node stops if it reaches {max} MiB before the \
+             repair",
+            self.quarantine
+        )
     }
 }
 
@@ -315,7 +320,7 @@ fn refuse_newer_entries(log: &Log, path: &Path) -> Result<(), StoreError> {
     match last.map(|(_, record)| Payload::decode(&record).map(drop)) {
         Some(Err(FormatError::Newer { found })) => Err(StoreError::Newer {
             path: path.to_owned(),
-            what: "holds entries",
+            what: "contains log entries",
             found: found.into(),
             supported: VERSION.into(),
         }),

@@ -110,7 +110,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if snapshot_meta(&snapshot)? != *meta {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("the snapshot file is not the one announced: {meta}"),
+                format!(
+                    "the database snapshot that was received is not the one that the leader announced: \
+                     {meta}"
+                ),
             ));
         }
         // openraft treats any error of this function as fatal, but a full disk is no reason to

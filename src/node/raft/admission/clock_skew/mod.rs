@@ -52,7 +52,7 @@ impl fmt::Display for Skew {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let way = if self.0 < 0 { "behind" } else { "ahead of" };
         let seconds = self.0.unsigned_abs().saturating_add(500) / 1_000;
-        write!(f, "its clock is {seconds} s {way} those of a majority of the voters")
+        write!(f, "its clock is {seconds} seconds {way} the clocks of most voting nodes")
     }
 }
 

@@ -155,7 +155,7 @@ async fn a_node_with_a_wrong_clock_neither_stamps_commands_nor_leads() {
         until("another node leads", || node.leader_in_contact().is_some_and(|leader| leader != 1)).await;
     }
     assert!(refused(&first).await && !refused(&second).await && !refused(&third).await);
-    assert!(first.node.clock_fault().unwrap().to_string().starts_with("its clock is 3600 s ahead of"));
+    assert!(first.node.clock_fault().unwrap().to_string().starts_with("its clock is 3600 seconds ahead of"));
     assert!(last_stamp(&second.node).0 <= crate::raft::now().0, "none of its timestamps was committed");
 
     first.node.clock().set_ahead(Duration::ZERO);

@@ -170,7 +170,9 @@ impl Forwarding {
         let request_id = TraceId::current().map_or_else(String::new, |id| id.to_string());
         let command = ForwardedCommand { body, request_id };
         let outcome = self.queue_for(leader).submit(command, permit, batching).await;
-        outcome.unwrap_or_else(|| Err(Status::unavailable("a command got no reply")))
+        outcome.unwrap_or_else(|| {
+            Err(Status::unavailable("the cluster's leader did not answer the forwarded request. Try again"))
+        })
     }
 
     fn queue_for(&self, leader: NodeId) -> Arc<LeaderQueue> {
@@ -193,7 +195,11 @@ impl Forwarding {
                 let count = commands.len();
                 let outcomes = match client {
                     Some(client) => propose_many(client, commands).await,
-                    None => Err(not_begun(Code::Unavailable, "the leader is not known as a member")),
+                    None => Err(not_begun(
+                        Code::Unavailable,
+                        "this node does not know the address of the cluster's leader yet. Try again in a \
+                         moment",
+                    )),
                 };
                 outcomes.unwrap_or_else(|status| vec![Err(status); count])
             }
@@ -253,7 +259,12 @@ fn not_begun(code: Code, why: impl Into<String>) -> Status {
 /// # Errors
 /// [`Code::Unknown`]: the leader did something, but its answer cannot be read.
 fn decode_committed(body: &[u8]) -> ForwardingOutcome {
-    format::decode(body).map_err(|error| Status::unknown(format!("decoding the leader's answer: {error}")))
+    format::decode(body).map_err(|error| {
+        Status::unknown(format!(
+            "the answer of the cluster's leader cannot be read: {error}. Check that all nodes run compatible \
+         releases"
+        ))
+    })
 }
 
 fn decode_outcome(outcome: ForwardedOutcome) -> ForwardingOutcome {
@@ -265,7 +276,10 @@ fn decode_outcome(outcome: ForwardedOutcome) -> ForwardingOutcome {
         Some(forwarded_outcome::Outcome::Refusal(ForwardedRefusal { code, message, .. })) => {
             Err(Status::new(Code::from(code), message))
         }
-        None => Err(Status::unknown("the leader's answer omits the outcome of a command")),
+        None => Err(Status::unknown(
+            "the cluster's leader did not say whether the change was saved. Check that all nodes run \
+             compatible releases",
+        )),
     }
 }
 
@@ -290,7 +304,8 @@ pub fn check_size(request: &ProposeManyRequest) -> Result<(), Status> {
     match request.commands.len() {
         0..=COMMANDS_PER_GROUP_MAX => Ok(()),
         count => Err(Status::invalid_argument(format!(
-            "{count} commands in one call; at most {COMMANDS_PER_GROUP_MAX} are accepted"
+            "another node forwarded {count} requests in one call, and the limit is \
+             {COMMANDS_PER_GROUP_MAX}. Check that all nodes run compatible releases"
         ))),
     }
 }

@@ -179,7 +179,8 @@ impl Consensus {
 
     /// Reserves memory for a command of `bytes`.
     pub(super) fn memory_permit(&self, bytes: usize) -> Result<MemoryPermit, NodeError> {
-        let overloaded = || NodeError::Overloaded { what: "requests", limit: PROPOSALS_MAX_KIB };
+        let overloaded =
+            || NodeError::Overloaded { what: "waiting requests (in KiB)", limit: PROPOSALS_MAX_KIB };
         let kib = u32::try_from(bytes / 1024 + 1).map_err(|_| overloaded())?;
         self.core.proposals.clone().try_acquire_many_owned(kib).map(Arc::new).map_err(|_| overloaded())
     }
@@ -226,7 +227,9 @@ impl Consensus {
             Some(Err(WriteError::Discarded)) => return Err(NodeError::Unconfirmed(fresh)),
             Some(Err(WriteError::Failed(why))) => return Err(NodeError::Fatal(why)),
             Some(Err(WriteError::NotLeader(leader))) => return Err(NodeError::NotLeader(leader)),
-            None => return Err(NodeError::Fatal("a command got no reply".to_owned())),
+            None => {
+                return Err(NodeError::Fatal("its replication service did not answer a write".to_owned()));
+            }
         };
         self.options().metrics.raft.commit.observe(began.elapsed());
         Ok(committed)
@@ -287,7 +290,7 @@ impl Consensus {
                 let attempt = tokio::select! {
                     attempt = ask(leader) => attempt?,
                     () = self.leader_replaced(leader) => Attempt::Unknown,
-                    () = self.core.stop.cancelled() => return Err(NodeError::Fatal("it is stopping".to_owned())),
+                    () = self.core.stop.cancelled() => return Err(NodeError::Fatal("it is shutting down".to_owned())),
                     () = sleep_until(deadline) => Attempt::Unknown,
                 };
                 refusal = None;
@@ -305,7 +308,7 @@ impl Consensus {
             }
             let pause_end = deadline.min(Instant::now() + RETRY_INTERVAL);
             if let Ok(Err(_)) = timeout_at(pause_end, known.changed()).await {
-                return Err(NodeError::Fatal("the consensus core has ended".to_owned()));
+                return Err(NodeError::Fatal("its replication service has stopped".to_owned()));
             }
             let last_retry = if refusal.is_some() { deadline - NO_RETRY_BEFORE_DEADLINE } else { deadline };
             if Instant::now() >= last_retry {

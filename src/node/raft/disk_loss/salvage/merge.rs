@@ -112,7 +112,7 @@ impl Consensus {
             }
         }
         Err(NodeError::Overloaded {
-            what: "changes of the state while keys were taken back",
+            what: "retries of a salvage that other changes keep interrupting",
             limit: SEALINGS_MAX,
         })
     }

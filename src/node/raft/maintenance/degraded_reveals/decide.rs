@@ -136,7 +136,12 @@ impl DegradedReveals {
                 let lists = lock(&self.lists);
                 degraded::judge_decision(&view, (pending, &lists), &situation, (by, *at), decide, denial)?
             }
-            _ => return Err(NodeError::Fatal(format!("the command {} needs a quorum", action.kind()))),
+            _ => {
+                return Err(NodeError::Fatal(format!(
+                    "the operation {} needs a quorum (a majority of the voting nodes)",
+                    action.kind()
+                )));
+            }
         })
     }
 }

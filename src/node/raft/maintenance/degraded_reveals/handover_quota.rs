@@ -28,9 +28,13 @@ impl HandoverQuota {
     pub fn check(&mut self, sender: NodeId, now: Instant) -> Result<(), Invalid> {
         self.0.retain(|_, (since, _)| now.duration_since(*since) < PERIOD);
         match self.0.get(&sender) {
-            Some((_, used)) if *used >= ENTRIES_MAX => {
-                Err(Invalid::new("entries", format!("at most {ENTRIES_MAX} in an hour from a removed node")))
-            }
+            Some((_, used)) if *used >= ENTRIES_MAX => Err(Invalid::new(
+                "entries",
+                format!(
+                    "A removed node may send at most {ENTRIES_MAX} audit records per hour. Leave it \
+                     running, so that it can send the rest later."
+                ),
+            )),
             _ => Ok(()),
         }
     }

@@ -90,7 +90,10 @@ impl DegradedReveals {
                 })?;
                 Ok(appended.map(|entries| (page.request, entries)))
             }
-            other => Err(NodeError::Fatal(format!("the command {} is not about many keys", other.kind()))),
+            other => Err(NodeError::Fatal(format!(
+                "internal error: the operation {} was treated as a bulk reveal",
+                other.kind()
+            ))),
         }
     }
 }

@@ -135,7 +135,9 @@ impl DegradedReveals {
     /// [`NodeError::Journal`] if the journal cannot take them.
     pub async fn keep_journal(&self, sender: NodeId, request: &KeepJournalRequest) -> Result<(), NodeError> {
         if request.entries.len() > BATCH_MAX {
-            return Err(Invalid::new("entries", format!("at most {BATCH_MAX}")).into());
+            return Err(
+                Invalid::new("entries", format!("at most {BATCH_MAX} audit records in one request")).into()
+            );
         }
         let entries: Vec<JournalEntry> =
             request.entries.iter().map(|entry| format::decode(entry)).collect::<Result<_, _>>()?;
@@ -148,14 +150,18 @@ impl DegradedReveals {
         let Some(cluster) = lookup::cluster(&view)? else {
             return Err(Invalid::new(
                 "entries",
-                "sent to a member of the cluster; this node belongs to none",
+                "This node cannot store audit records for other nodes, because it has not joined a cluster \
+                 yet.",
             )
             .into());
         };
         let deciders: BTreeSet<NodeId> = entries.iter().map(|entry| entry.what.source().node).collect();
         for id in deciders.iter().copied().chain([sender]) {
             if lookup::node(&view, id)?.is_none() {
-                let why = format!("from present or former members; node {id} never was one");
+                let why = format!(
+                    "The audit records are refused, because node {id} was never a member of this cluster. \
+                     Check which cluster the sending node belongs to."
+                );
                 return Err(Invalid::new("entries", why).into());
             }
         }
@@ -166,7 +172,8 @@ impl DegradedReveals {
             for id in deciders.into_iter().filter(|id| *id != sender) {
                 if !lookup::has_departed(&view, id)? {
                     let why = format!(
-                        "of removed nodes only, if a removed node sends them; node {id} was not removed"
+                        "A removed node may not send the audit records of node {id}, which is still a \
+                         member and sends them itself."
                     );
                     return Err(Invalid::new("entries", why).into());
                 }
@@ -390,7 +397,7 @@ impl JournalReconciler {
 }
 
 fn stopping() -> NodeError {
-    NodeError::Fatal("the node is stopping".to_owned())
+    NodeError::Fatal("it is shutting down".to_owned())
 }
 
 #[cfg(test)]

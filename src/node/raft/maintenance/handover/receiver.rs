@@ -27,9 +27,12 @@ impl Consensus {
         let HandOverRequest { sender, keyring, keys, changes, sends_changes } = request;
         let (own, other) = self.verify_kin(node, &sender.unwrap_or_default())?;
         let Some(fork) = own.origin.fork_from(other.origin.cluster).filter(|_| other.origin.has_ended) else {
-            return Err(
-                Invalid::new("sender", "a paused node of a cluster that this one was restored from").into()
-            );
+            return Err(Invalid::new(
+                "sender",
+                "Keys can be handed over only by a paused node of the cluster that this one was \
+                     restored from. For any other node, run `strongroom salvage` on its data directory.",
+            )
+            .into());
         };
         if keys.len() > SALVAGED_PER_ENTRY_MAX || changes.len() > CHANGES_PER_ENTRY_MAX {
             let expected =

@@ -127,7 +127,7 @@ async fn find_heir(consensus: &Consensus, successor: &Successor) -> Result<(Kin,
             return Ok((kin, parted_at));
         }
     }
-    Err(failed("no node of the successor answers".to_owned()))
+    Err(failed("no node of that cluster answers".to_owned()))
 }
 
 /// Turns the disk of this node into `requests`. Returns 1 if it may have more than is readable, and else 0. Blocks.
@@ -141,7 +141,9 @@ fn read_disk(
     let disk = Disk::open(remains, Box::new(move |record| node.keyring_cache().open_another(record)))?;
     let disk = disk.map_err(|_| NodeError::NoCluster)?;
     let keyring = Bytes::from(disk.keyrings.newest().seal_to(&[recipient])?);
-    let send = |request| requests.blocking_send(request).map_err(|_| failed("it was given up".to_owned()));
+    let send = |request| {
+        requests.blocking_send(request).map_err(|_| failed("the transfer was cancelled".to_owned()))
+    };
     let send_changes = |changes: &[LostChange]| {
         LostChange::in_messages(changes).into_iter().try_for_each(|part| {
             send(HandOverRequest {
@@ -193,6 +195,6 @@ async fn send(consensus: &Consensus, heir: &mut Kin, request: HandOverRequest) -
     match timeout(REQUEST_TIMEOUT, heir.client.hand_over(request)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner().left),
         Ok(Err(status)) => Err(failed(strongroom_protocol::proto::status_text(&status))),
-        Err(_) => Err(failed(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()))),
+        Err(_) => Err(failed(format!("no answer within {} seconds", REQUEST_TIMEOUT.as_secs()))),
     }
 }

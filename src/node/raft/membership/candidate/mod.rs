@@ -45,9 +45,10 @@ pub(super) struct NodeRegister {
     pub(super) departed: Vec<DepartedNode>,
 }
 
-const NEW_ID_HINT: &str = "give it an id never used before and an empty data directory, and keep the old one for `strongroom salvage`";
-const EMPTY_DIRECTORY_HINT: &str =
-    "give it an empty data directory, and keep the old one for `strongroom salvage`";
+const NEW_ID_HINT: &str = "give the new node an unused node_id and an empty data directory. Keep the old \
+    directory, because `strongroom salvage` can recover keys from it";
+const EMPTY_DIRECTORY_HINT: &str = "give the new node an empty data directory. Keep the old directory, \
+    because `strongroom salvage` can recover keys from it";
 
 /// Checks the description that a node gave of itself.
 ///
@@ -62,8 +63,8 @@ pub(super) fn check_candidate(
     let id = status.id;
     if id == 0 {
         return refused(
-            "the node does not report its id".to_owned(),
-            "check that it runs a compatible release",
+            "the new node does not report its ID".to_owned(),
+            "install the same release on the new node as on the other nodes",
         );
     }
     if !described.cluster.is_empty() && described.cluster != register.cluster.to_string() {
@@ -74,47 +75,56 @@ pub(super) fn check_candidate(
     }
     let Ok(storage) = described.storage.parse::<Uuid>() else {
         return refused(
-            format!("node {id} does not report its data directory"),
-            "check that it runs a compatible release",
+            format!("node {id} does not report the ID of its data directory"),
+            "install the same release on the new node as on the other nodes",
         );
     };
     if register.departed.iter().any(|departed| departed.id == id) {
-        return refused(format!("node {id} left the cluster: ids are never used twice"), NEW_ID_HINT);
+        return refused(
+            format!("node {id} was removed from the cluster, and node IDs are never used twice"),
+            NEW_ID_HINT,
+        );
     }
     let record = register.nodes.iter().find(|node| node.id == id);
     if record.is_some_and(|record| record.storage != storage) {
         return refused(
-            format!("node id {id} was used before, on another data directory; ids are never used twice"),
+            format!(
+                "node ID {id} was used before with another data directory, and node IDs are never used twice"
+            ),
             NEW_ID_HINT,
         );
     }
     if let Some(other) = register.nodes.iter().find(|node| node.id != id && node.storage == storage) {
         return refused(
-            format!("node {id} has the data directory of node {}", other.id),
+            format!("node {id} uses the data directory of node {}, or a copy of it", other.id),
             EMPTY_DIRECTORY_HINT,
         );
     }
     // Only an admitted node can have received its log from this cluster.
     if record.is_none() && status.last_log > 0 {
         return refused(
-            format!("node {id} holds a log of its own"),
-            "finish its `init` if it is to form its own cluster; otherwise give it an empty data directory, and keep the old one",
+            format!("node {id} cannot join, because its data directory already contains data from elsewhere"),
+            "to add the node to this cluster, give it an empty data directory and keep the old one. To \
+             create a separate cluster on it, run `strongroom init` there again",
         );
     }
     let supported = supported_by(&status);
     if supported < register.level {
         return refused(
             format!(
-                "node {id} supports commands up to feature level {supported}, the cluster is at {}",
+                "node {id} is too old to join: it supports feature level {supported}, and the cluster is at \
+                 level {}",
                 register.level
             ),
-            "upgrade it to the release that the members run",
+            "upgrade the new node to the release that the other nodes run",
         );
     }
     if !is_recipient(&described.recipient) {
         return refused(
-            format!("node {id} does not report a key to seal the keyring to"),
-            "check that it runs a compatible release",
+            format!(
+                "node {id} does not report a valid public key, which the cluster needs to share its keyring"
+            ),
+            "install the same release on the new node as on the other nodes",
         );
     }
     let member = Member {
@@ -144,8 +154,10 @@ impl Membership {
             return Ok(described);
         }
         Err(Refused::conflict(
-            format!("the node at {address} reported id {id}, then {second_id}"),
-            "check which node listens there",
+            format!(
+                "the address {address} led to two different nodes: first node {id}, then node {second_id}"
+            ),
+            "check advertise.peer on the new node, and that its name resolves to that host only",
         ))
     }
 
@@ -172,7 +184,7 @@ fn describe_error(address: &str, status: &Status) -> Refused {
     if status.code() == Code::Unimplemented {
         return Refused::conflict(
             format!("{address} is the API port of a node, not its peer port"),
-            "give the node's peer port: `listen.peer` in its configuration, 7421 unless it says otherwise",
+            "use the peer port, which is listen.peer in the node's configuration (7421 by default)",
         );
     }
     Refused::unavailable(
@@ -180,7 +192,7 @@ fn describe_error(address: &str, status: &Status) -> Refused {
             "the node at {address} cannot be reached: {}",
             strongroom_protocol::proto::status_text(status)
         ),
-        "start it, and check the address and port it advertises to its peers",
+        "start the node, and check its setting advertise.peer and the firewall",
     )
 }
 

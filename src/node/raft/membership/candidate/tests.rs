@@ -81,7 +81,7 @@ fn a_node_that_was_admitted_may_join_again_with_its_log_and_at_another_address()
 
 #[test]
 fn an_id_that_was_ever_used_is_not_used_again() {
-    refused(&waiting(4), "ids are never used twice");
+    refused(&waiting(4), "node IDs are never used twice");
     let wiped = DescribeResponse { storage: storage(99).to_string(), ..waiting(2) };
     refused(&wiped, "never used twice");
 }
@@ -90,7 +90,7 @@ fn an_id_that_was_ever_used_is_not_used_again() {
 fn a_copied_disk_is_refused_under_another_id() {
     refused(
         &DescribeResponse { storage: storage(2).to_string(), ..waiting(5) },
-        "has the data directory of node 2",
+        "uses the data directory of node 2",
     );
 }
 
@@ -98,10 +98,10 @@ fn a_copied_disk_is_refused_under_another_id() {
 fn a_node_of_another_cluster_or_with_a_log_of_its_own_is_refused() {
     let foreign = DescribeResponse { cluster: Uuid::from_u128(0xc2).to_string(), ..waiting(5) };
     refused(&foreign, "belongs to another cluster");
-    refused(&with_status(waiting(5), |status| status.last_log = 1), "a log of its own");
+    refused(&with_status(waiting(5), |status| status.last_log = 1), "already contains data from elsewhere");
     // A copy of a member's disk, under an id that was never admitted.
     let stray = DescribeResponse { cluster: CLUSTER.to_string(), ..waiting(5) };
-    refused(&with_status(stray, |status| status.last_log = 9), "a log of its own");
+    refused(&with_status(stray, |status| status.last_log = 9), "already contains data from elsewhere");
 }
 
 #[test]
@@ -112,10 +112,10 @@ fn a_release_that_does_not_support_the_feature_level_is_refused() {
 
 #[test]
 fn a_node_with_an_incomplete_description_is_refused() {
-    refused(&with_status(waiting(5), |status| status.id = 0), "its id");
+    refused(&with_status(waiting(5), |status| status.id = 0), "its ID");
     refused(&DescribeResponse { storage: "none".to_owned(), ..waiting(5) }, "data directory");
-    refused(&DescribeResponse { recipient: "age1nonsense".to_owned(), ..waiting(5) }, "seal the keyring to");
-    refused(&DescribeResponse::default(), "its id");
+    refused(&DescribeResponse { recipient: "age1nonsense".to_owned(), ..waiting(5) }, "a valid public key");
+    refused(&DescribeResponse::default(), "its ID");
 }
 
 #[test]

@@ -20,7 +20,7 @@ pub const VOTERS_MAX: usize = 5;
 pub const LAG_MAX_ENTRIES: u64 = 256;
 
 /// Explains [`MemberHealth::draining`] in error texts.
-const DRAINING: &str = "stopping, in quarantine, frozen for a backup, or its clock is wrong";
+const DRAINING: &str = "shutting down, quarantined or frozen for a backup, or its clock is wrong";
 
 /// The members of the cluster and its leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -186,11 +186,11 @@ pub fn plan(
     let mut warnings = Vec::new();
     if before.voters != after.voters {
         check_count(before.voters.len(), after.voters.len(), any_voter_count)?;
-        check_quorum(cluster, &before.voters, "now", removed)?;
-        check_quorum(cluster, &after.voters, "then", removed)?;
+        check_quorum(cluster, &before.voters, "before the change", removed)?;
+        check_quorum(cluster, &after.voters, "after the change", removed)?;
         if after.voters.len().is_multiple_of(2) {
             warnings.push(format!(
-                "{} voters tolerate no more failures than {}: an odd number is better",
+                "{} voting nodes tolerate no more failures than {}, so an odd number is better",
                 after.voters.len(),
                 after.voters.len() - 1
             ));
@@ -208,16 +208,16 @@ pub fn plan(
 fn why_done(change: ResolvedChange) -> String {
     match change {
         ResolvedChange::Add { node, learner: true } | ResolvedChange::Demote(node) => {
-            format!("node {node} is a learner already")
+            format!("node {node} is already a learner")
         }
         ResolvedChange::Add { node, .. } | ResolvedChange::Promote(node) => {
-            format!("node {node} is a voter already")
+            format!("node {node} is already a voting node")
         }
-        ResolvedChange::Remove(node) => format!("node {node} left already"),
+        ResolvedChange::Remove(node) => format!("node {node} was already removed"),
         ResolvedChange::Replace { old, new, .. } => {
-            format!("node {old} left already, node {new} is a member")
+            format!("node {old} was already removed, and node {new} is a member")
         }
-        ResolvedChange::Transfer(to) => format!("node {} leads already", to.unwrap_or_default()),
+        ResolvedChange::Transfer(to) => format!("node {} is already the leader", to.unwrap_or_default()),
     }
 }
 
@@ -239,8 +239,8 @@ fn add(cluster: &ClusterState, node: NodeId, learner: bool) -> Result<Option<Mem
     if members.voters.contains(&node) {
         return if learner {
             Err(Refused::conflict(
-                format!("node {node} is a voter"),
-                format!("make it a learner with `member demote {node}`"),
+                format!("node {node} is already a voting node, so it cannot be added as a learner"),
+                format!("to make it a learner, run `strongroom member demote {node}`"),
             ))
         } else {
             Ok(None)
@@ -271,7 +271,10 @@ fn promote(cluster: &ClusterState, node: NodeId) -> Result<Option<MemberIds>, Re
         return Ok(None);
     }
     if cluster.departed.contains(&node) {
-        return Err(Refused::conflict(format!("node {node} is being removed"), "add another node"));
+        return Err(Refused::conflict(
+            format!("node {node} is being removed from the cluster"),
+            "add a new node with `strongroom member invite` or `strongroom member add`",
+        ));
     }
     check_caught_up(cluster, node)?;
     members.learners.remove(&node);
@@ -307,7 +310,7 @@ fn replace(
     if old == new {
         return Err(Refused::conflict(
             format!("node {old} cannot replace itself"),
-            "name another node, with an id never used before and an empty data directory",
+            "specify a different node, with an unused node_id and an empty data directory",
         ));
     }
     if !members.contains(old) {
@@ -315,19 +318,22 @@ fn replace(
             Ok(None)
         } else if cluster.departed.contains(&old) && members.learners.contains(&new) {
             Err(Refused::conflict(
-                format!("node {old} left already, and node {new} is a learner"),
-                format!("make it a voter with `member promote {new}` if it is to vote"),
+                format!(
+                    "node {old} was already removed, and node {new} is a learner (a node that does not vote)"
+                ),
+                format!("to make it a voting node, run `strongroom member promote {new}`"),
             ))
         } else if cluster.departed.contains(&old) {
             Err(Refused::conflict(
-                format!("node {old} left already"),
-                "add the new node with `member invite` or `member add`",
+                format!("node {old} was already removed, so it cannot be replaced"),
+                "add the new node with `strongroom member invite` or `strongroom member add`",
             ))
         } else if cluster.registered.contains(&old) {
             Err(Refused::conflict(
-                format!("node {old} was admitted but is no member"),
+                format!("node {old} cannot be replaced, because it never finished joining the cluster"),
                 format!(
-                    "remove it with `member remove {old}`, then add the new one with `member invite` or `member add`"
+                    "run `strongroom member remove {old}`, then add the new node with `strongroom member \
+                     invite` or `strongroom member add`"
                 ),
             ))
         } else {
@@ -336,15 +342,21 @@ fn replace(
     }
     if members.voters.contains(&new) {
         return Err(Refused::conflict(
-            format!("node {new} is a voter already, so it cannot replace another one"),
-            format!("name a new node or a learner, or only remove node {old} with `member remove {old}`"),
+            format!("node {new} is already a voting node, so it cannot replace another node"),
+            format!(
+                "specify a new node or a learner. To only remove node {old}, run `strongroom member remove \
+                 {old}`"
+            ),
         ));
     }
     if !joins && !members.learners.contains(&new) {
         return Err(not_a_member(cluster, new));
     }
     if cluster.departed.contains(&new) {
-        return Err(Refused::conflict(format!("node {new} is being removed"), "name another node"));
+        return Err(Refused::conflict(
+            format!("node {new} is being removed from the cluster"),
+            "specify another node as the replacement",
+        ));
     }
     if members.voters.remove(&old) {
         members.learners.remove(&new);
@@ -376,18 +388,23 @@ fn check_can_lead(cluster: &ClusterState, node: NodeId) -> Result<(), Refused> {
     check_member(cluster, node)?;
     if !cluster.members.voters.contains(&node) {
         return Err(Refused::conflict(
-            format!("node {node} is a learner, and a learner cannot lead"),
-            format!("make it a voter first with `member promote {node}`, or name a voter"),
+            format!(
+                "node {node} is a learner (a node that does not vote), and a learner cannot lead the cluster"
+            ),
+            format!("run `strongroom member promote {node}` first, or specify a voting node"),
         ));
     }
     check_caught_up(cluster, node)?;
     if cluster.departed.contains(&node) {
-        return Err(Refused::conflict(format!("node {node} is being removed"), "name another voter"));
+        return Err(Refused::conflict(
+            format!("node {node} is being removed from the cluster"),
+            "specify another voting node",
+        ));
     }
     if health(cluster, node).draining {
         return Err(Refused::conflict(
-            format!("node {node} cannot take the leadership: it is {DRAINING}"),
-            "name another voter; `strongroom status` shows what is wrong with this one",
+            format!("node {node} cannot become the leader: it is {DRAINING}"),
+            "specify another voting node. `strongroom status` shows what is wrong with this one",
         ));
     }
     Ok(())
@@ -399,8 +416,11 @@ fn check_member(cluster: &ClusterState, node: NodeId) -> Result<(), Refused> {
 
 fn not_a_member(cluster: &ClusterState, node: NodeId) -> Refused {
     Refused::not_found(
-        format!("node {node} is no member: the voters are {}", ids(&cluster.members.voters)),
-        "see `strongroom member list`",
+        format!(
+            "node {node} is not a member of the cluster. The voting nodes are {}",
+            ids(&cluster.members.voters)
+        ),
+        "run `strongroom member list` to see the IDs of all nodes",
     )
 }
 
@@ -413,9 +433,10 @@ fn check_caught_up(cluster: &ClusterState, node: NodeId) -> Result<(), Refused> 
     let lags = |entries: u64, action: &str| {
         Refused::conflict(
             format!(
-                "node {node} lags: it has {entries} entries still to {action}, and may have at most {LAG_MAX_ENTRIES}"
+                "node {node} lags behind the cluster: it has {entries} log entries still to {action}, and \
+                 at most {LAG_MAX_ENTRIES} are allowed"
             ),
-            "wait until `strongroom status` shows that it has caught up; if it does not, look at its log",
+            "wait until `strongroom status` shows that the node has caught up. If it does not, check its log",
         )
     };
     if lag > LAG_MAX_ENTRIES {
@@ -423,11 +444,14 @@ fn check_caught_up(cluster: &ClusterState, node: NodeId) -> Result<(), Refused> 
     }
     // Checked before `unapplied`, which only the node itself can report.
     if !reachable {
-        return Err(Refused::conflict(format!("node {node} cannot be reached"), "start it, then try again"));
+        return Err(Refused::conflict(
+            format!("node {node} cannot be reached"),
+            "start the node or restore its network connection, then try again",
+        ));
     }
     if in_doubt {
         return Err(Refused::conflict(
-            format!("node {node} does not vote until it has caught up"),
+            format!("node {node} has lost recent data and does not vote until it has caught up"),
             "wait until `strongroom status` no longer warns about it",
         ));
     }
@@ -449,10 +473,10 @@ fn successor(cluster: &ClusterState, eligible: impl Fn(NodeId) -> bool) -> Optio
 fn no_successor(cluster: &ClusterState) -> Refused {
     Refused::conflict(
         format!(
-            "no other voter can take the leadership over{}",
+            "no other voting node can become the leader{}",
             problems(cluster, &cluster.members.voters, MemberHealth::may_lead)
         ),
-        "bring another voter back, or add one, first",
+        "first bring another voting node back online, or add one",
     )
 }
 
@@ -465,28 +489,28 @@ fn check_level(cluster: &ClusterState, removed: NodeId) -> Result<(), Refused> {
     let mut remaining =
         cluster.health.iter().filter(|(node, _)| cluster.members.contains(**node) && **node != removed);
     let obstacle = remaining.find_map(|(node, health)| match health {
-        MemberHealth { reachable: false, .. } => Some(format!("node {node} cannot be asked")),
+        MemberHealth { reachable: false, .. } => Some(format!("node {node} cannot be reached")),
         MemberHealth { supports, .. } if *supports < FeatureLevel::DEPARTURES => {
-            Some(format!("node {node} supports level {supports} only"))
+            Some(format!("node {node} supports only level {supports}"))
         }
         _ => None,
     });
     let Some(obstacle) = obstacle else { return Ok(()) };
     Err(Refused::conflict(
         format!(
-            "removing a node needs feature level {}, the cluster is at {}: {obstacle}",
+            "removing a node needs feature level {}, but the cluster is at level {}: {obstacle}",
             FeatureLevel::DEPARTURES,
             cluster.level
         ),
-        "upgrade and start every remaining member, then try again",
+        "upgrade and start all remaining nodes, then try again",
     ))
 }
 
 fn check_count(before: usize, after: usize, any_voter_count: bool) -> Result<(), Refused> {
     if after == 0 {
         return Err(Refused::conflict(
-            "the last voter cannot be removed: the data of the cluster would be lost",
-            "add another voter first, or replace this one",
+            "the last voting node cannot be removed or demoted, because the cluster's data would be lost",
+            "add another voting node first, or replace this one with `strongroom member invite --replace`",
         ));
     }
     if any_voter_count {
@@ -495,14 +519,22 @@ fn check_count(before: usize, after: usize, any_voter_count: bool) -> Result<(),
     // A change towards the allowed range is always allowed, otherwise a cluster could never get there.
     if after < VOTERS_MIN && after < before {
         return Err(Refused::conflict(
-            format!("{after} voters would be left, and fewer than {VOTERS_MIN} tolerate no failure"),
-            "exchange a node with `member invite --replace` or `member replace`; to have so few voters, add --any-voter-count",
+            format!(
+                "the number of voting nodes would drop to {after}, and with fewer than {VOTERS_MIN} the \
+                 cluster cannot tolerate the failure of a node"
+            ),
+            "to replace a node, use `strongroom member invite --replace` or `strongroom member replace`. To \
+             continue anyway, add --any-voter-count",
         ));
     }
     if after > VOTERS_MAX && after > before {
         return Err(Refused::conflict(
-            format!("there would be {after} voters, and more than {VOTERS_MAX} only make writes slower"),
-            "add it as a read replica, with --learner; to have so many voters, add --any-voter-count",
+            format!(
+                "the cluster would have {after} voting nodes, and more than {VOTERS_MAX} only make writes \
+                 slower"
+            ),
+            "use the node as a learner (--learner), which has all data but does not vote. To continue \
+             anyway, add --any-voter-count",
         ));
     }
     Ok(())
@@ -535,14 +567,15 @@ fn check_quorum(
     let problems = problems(cluster, &remaining, MemberHealth::can_confirm);
     Err(Refused::conflict(
         format!(
-            "the cluster would lose its quorum: of the voters {when} ({}), {quorum} must agree to every write, and only {confirming} can{problems}",
+            "the cluster would lose its quorum: {quorum} of the voting nodes {when} ({}) must confirm every \
+             write, and only {confirming} can{problems}",
             ids(voters),
         ),
         if problems.is_empty() {
-            "the voter that leaves does not count: add another one first"
+            "the node that is being removed does not count, so add another voting node first"
         } else {
-            "bring back the missing voters first; exchange a voter that will not come back with \
-             `member invite --replace` or `member replace`"
+            "bring the missing nodes back online first. If a node is permanently lost, replace it with \
+             `strongroom member invite --replace` or `strongroom member replace`"
         },
     ))
 }
@@ -559,13 +592,13 @@ fn problems(cluster: &ClusterState, nodes: &BTreeSet<NodeId>, healthy: fn(Member
             } else if !health.reachable {
                 Some(format!("node {node} cannot be reached"))
             } else if health.in_doubt {
-                Some(format!("node {node} does not vote until it has caught up"))
+                Some(format!("node {node} has lost recent data and does not vote until it has caught up"))
             } else if !health.can_confirm() {
-                Some(format!("node {node} lags by {} entries", health.lag))
+                Some(format!("node {node} lags by {} log entries", health.lag))
             } else if health.draining {
                 Some(format!("node {node} is {DRAINING}"))
             } else {
-                Some(format!("node {node} has {} entries still to apply", health.unapplied))
+                Some(format!("node {node} has {} log entries still to apply", health.unapplied))
             }
         })
         .collect();

@@ -105,7 +105,7 @@ fn fewer_than_three_and_more_than_five_voters_need_a_flag() {
 fn the_last_voter_cannot_be_removed() {
     for change in [ResolvedChange::Remove(1), ResolvedChange::Demote(1)] {
         let refused = plan(&cluster(&[1], &[2]), change, true).expect_err("the last voter");
-        assert!(refused.reason.contains("last voter"), "{}", refused.reason);
+        assert!(refused.reason.contains("last voting node"), "{}", refused.reason);
     }
 }
 
@@ -139,9 +139,12 @@ fn a_learner_that_lags_or_is_unreachable_is_not_promoted() {
     let four = cluster(&[1, 2, 3], &[4]);
     assert_eq!(voters_after(&four, ResolvedChange::Promote(4), false), [1, 2, 3, 4]);
     let lagging = refused(&with(four.clone(), 4, LAGGING), ResolvedChange::Promote(4), "node 4 lags");
-    assert!(lagging.reason.contains("257 entries") && lagging.reason.contains("at most 256"), "{lagging}");
+    assert!(
+        lagging.reason.contains("257 log entries") && lagging.reason.contains("at most 256"),
+        "{lagging}"
+    );
     refused(&with(four.clone(), 4, UNREACHABLE), ResolvedChange::Promote(4), "cannot be reached");
-    refused(&with(four, 4, APPLYING), ResolvedChange::Promote(4), "257 entries still to apply");
+    refused(&with(four, 4, APPLYING), ResolvedChange::Promote(4), "257 log entries still to apply");
 }
 
 #[test]
@@ -175,7 +178,11 @@ fn an_unknown_node_is_not_found() {
         ResolvedChange::Replace { old: 3, new: 9, joins: false },
         ResolvedChange::Transfer(Some(9)),
     ] {
-        assert_eq!(refused(&three, change, "node 9 is no member").obstacle, Obstacle::NotFound, "{change:?}");
+        assert_eq!(
+            refused(&three, change, "node 9 is not a member").obstacle,
+            Obstacle::NotFound,
+            "{change:?}"
+        );
     }
 }
 
@@ -185,7 +192,7 @@ fn a_node_that_was_admitted_but_never_joined_can_be_removed() {
     state.registered.insert(4);
     let plan = plan(&state, ResolvedChange::Remove(4), false).expect("possible");
     assert!(!plan.is_done && plan.before == plan.after, "its removal is still to be recorded");
-    refused(&state, replace(4, 5), "is no member");
+    refused(&state, replace(4, 5), "never finished joining");
 }
 
 #[test]
@@ -197,14 +204,14 @@ fn a_replacement_is_new_or_a_learner_and_never_the_same_node() {
     assert_eq!(swapped.after.voters, BTreeSet::from([1, 2, 4]));
     assert!(swapped.after.learners.is_empty());
     refused(&state, replace(3, 3), "cannot replace itself");
-    refused(&state, replace(3, 2), "voter already");
+    refused(&state, replace(3, 2), "already a voting node");
     let learner = plan(&state, replace(4, 5), false).expect("a learner is replaced by a learner");
     assert_eq!(learner.after.learners, BTreeSet::from([5]));
     assert_eq!(learner.after.voters, learner.before.voters);
     let mut state = cluster(&[1, 2], &[]);
     state.registered.insert(3);
     state.departed.insert(3);
-    refused(&state, replace(3, 4), "left already");
+    refused(&state, replace(3, 4), "was already removed");
 }
 
 #[test]
@@ -234,12 +241,17 @@ fn a_voter_that_is_still_applying_counts_for_the_quorum_but_cannot_lead() {
     let three = cluster(&[1, 2, 3], &[]);
     let applying = with(with(three.clone(), 2, APPLYING), 3, APPLYING);
     assert_eq!(voters_after(&applying, add(4), false), [1, 2, 3, 4], "it confirms what it receives");
-    refused(&applying, ResolvedChange::Transfer(Some(3)), "node 3 lags: it has 257 entries still to apply");
+    refused(
+        &applying,
+        ResolvedChange::Transfer(Some(3)),
+        "node 3 lags behind the cluster: it has 257 log entries still to apply",
+    );
     // What a node that is down has applied is unknown, so the error must not mention it.
     let down = with(three.clone(), 3, MemberHealth { reachable: false, ..APPLYING });
     refused(&down, ResolvedChange::Transfer(Some(3)), "node 3 cannot be reached");
-    let nobody = refused(&applying, ResolvedChange::Transfer(None), "node 2 has 257 entries still to apply");
-    assert!(nobody.reason.starts_with("no other voter can"), "{nobody}");
+    let nobody =
+        refused(&applying, ResolvedChange::Transfer(None), "node 2 has 257 log entries still to apply");
+    assert!(nobody.reason.starts_with("no other voting node can"), "{nobody}");
     let plan = plan(&with(three, 2, APPLYING), ResolvedChange::Transfer(None), false).expect("possible");
     assert_eq!(plan.after.leader, Some(3));
 }
@@ -259,7 +271,7 @@ fn the_leadership_goes_only_to_a_healthy_voter() {
         ResolvedChange::Transfer(Some(3)),
         "stopping",
     );
-    refused(&cluster(&[1], &[]), ResolvedChange::Transfer(None), "no other voter");
+    refused(&cluster(&[1], &[]), ResolvedChange::Transfer(None), "no other voting node");
 }
 
 #[test]
@@ -267,7 +279,7 @@ fn remaining_members_must_support_the_removal_and_the_removed_node_need_not() {
     let old = |state, node| with(state, node, MemberHealth { supports: FeatureLevel(1), ..HEALTHY });
     let first = ClusterState { level: FeatureLevel(1), ..cluster(&[1, 2, 3, 4], &[]) };
     assert_eq!(voters_after(&first, ResolvedChange::Remove(4), false), [1, 2, 3], "the level can be raised");
-    refused(&old(first.clone(), 2), ResolvedChange::Remove(4), "node 2 supports level 1 only");
+    refused(&old(first.clone(), 2), ResolvedChange::Remove(4), "node 2 supports only level 1");
     assert_eq!(
         voters_after(&with(first.clone(), 4, UNREACHABLE), ResolvedChange::Remove(4), false),
         [1, 2, 3]
@@ -402,7 +414,11 @@ proptest! {
 #[test]
 fn a_recovering_voter_does_not_count_for_the_quorum_and_cannot_lead() {
     let four = with(cluster(&[1, 2, 3, 4], &[]), 2, MemberHealth { in_doubt: true, ..HEALTHY });
-    refused(&four, ResolvedChange::Remove(4), "node 2 does not vote until it has caught up");
+    refused(
+        &four,
+        ResolvedChange::Remove(4),
+        "node 2 has lost recent data and does not vote until it has caught up",
+    );
     refused(&four, ResolvedChange::Transfer(Some(2)), "node 2");
 }
 

@@ -265,47 +265,69 @@ impl fmt::Display for Objection {
         match self {
             Self::Ahead { node, last, own } => write!(
                 f,
-                "node {node} has more of the log (its last entry is {} of term {}, that of this node {} of term {}): \
-                 recover there, or accept the loss with --allow-losing-entries-of {node}",
+                "node {node} has newer data than this node (its last log entry is {} of term {}, and this \
+                 node's is {} of term {}). Run `strongroom restore` on node {node}, or accept the loss of \
+                 those changes with --allow-losing-entries-of {node}",
                 last.index, last.term, own.index, own.term
             ),
             Self::Damaged { node, readable } => write!(
                 f,
-                "the log of this node is damaged after entry {readable}: recover on another survivor; if there is \
-                 none, copy the data directory, accept the loss with --allow-losing-entries-of {node}, and then run \
-                 `strongroom salvage` on the copy"
+                "the log of this node is damaged after entry {readable}. Run `strongroom restore` on \
+                 another surviving node. If there is none, copy the data directory, accept the loss with \
+                 --allow-losing-entries-of {node}, and then run `strongroom salvage` on the copy"
             ),
             Self::NoState => f.write_str(
-                "no whole state is left on this node: recover on another survivor, or restore a backup; keep this \
-                 disk, because `strongroom salvage` and `strongroom key show` still read keys from it",
+                "this node has no intact copy of the database. Run `strongroom restore` on another \
+                 surviving node, or restore a backup. Keep this disk, because `strongroom salvage` and \
+                 `strongroom key show` can still read keys from it",
             ),
             Self::Learner { voter: Some(voter) } => {
-                write!(f, "this node is a learner, and node {voter}, a voter, survives: recover there")
+                write!(
+                    f,
+                    "this node is a learner (a node that does not vote), and the voting node {voter} has \
+                     survived. Run `strongroom restore` on node {voter}"
+                )
             }
             Self::Learner { voter: None } => f.write_str(
-                "this node is a learner: it may lack more than a voter would; if no voter's disk is left, use \
-                 --from-learner",
+                "this node is a learner (a node that does not vote), so it may lack recent changes. Restore \
+                 from the disk of a voting node. If none is left, add --from-learner",
             ),
             Self::Live { node, leader: Some(leader), .. } => {
-                write!(f, "node {node} is in contact with leader {leader}: the cluster is alive")
+                write!(
+                    f,
+                    "the cluster is still working, so it needs no restore: node {node} is in contact with \
+                     the leader, node {leader}"
+                )
             }
             Self::Live { node, leader: None, quorum_age_ms } => write!(
                 f,
-                "node {node} was in contact with a quorum {quorum_age_ms} ms ago: if it is gone for good, try again in a \
-                 few seconds"
+                "the cluster may still be working: node {node} was in contact with a majority of the voting \
+                 nodes {quorum_age_ms} ms ago. If they are permanently lost, try again in a few seconds"
             ),
-            Self::NoMember => f.write_str("this node is a member of no cluster: there is nothing to recover"),
+            Self::NoMember => f.write_str(
+                "this node is not a member of any cluster, so it has no data to restore. Specify a backup \
+                 or the data directory of another node",
+            ),
             Self::Quorum(present) => {
                 let ids: Vec<_> = present.iter().map(ToString::to_string).collect();
-                write!(f, "voters {} are there, which is a quorum: start them, nothing is lost", ids.join(", "))
+                write!(
+                    f,
+                    "no restore is needed: the surviving voting nodes ({}) are a majority. Start them, and \
+                     the cluster resumes without losing data",
+                    ids.join(", ")
+                )
             }
             Self::Recovered { node, cluster } => write!(
                 f,
-                "node {node} belongs to cluster {cluster} now: a new history was begun there; start this node, so that \
-                 it hands over what it has, and then join that cluster"
+                "the cluster was already restored on node {node}, as cluster {cluster}. Start this node so \
+                 that it hands over its keys, and then join this host to that cluster"
             ),
-            Self::Unfit(why) => write!(f, "this node is not fit to go on from ({why}): recover on another one"),
-            Self::Running => f.write_str("this node is running: stop it first"),
+            Self::Unfit(why) => write!(
+                f,
+                "the cluster cannot be restored from this node ({why}). Run `strongroom restore` on another \
+                 node, or restore a backup"
+            ),
+            Self::Running => f.write_str("this node is still running. Stop it, then run the command again"),
         }
     }
 }
