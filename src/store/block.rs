@@ -58,11 +58,11 @@ impl Block {
         let (size, compressed) = block::uncompressed_size(packed).map_err(damaged)?;
         // Checked before memory is allocated: a few damaged bytes must not cost as much as the largest block.
         if size > UNPACKED_MAX_BYTES.min(compressed.len().saturating_mul(EXPANSION_MAX)) {
-            return Err(damaged(format_args!("it says that it has {size} bytes")));
+            return Err(damaged(format_args!("it claims an impossible size of {size} bytes")));
         }
         let rows = block::decompress(compressed, size).map_err(damaged)?;
         if rows.len() != size {
-            return Err(damaged("it ends too early"));
+            return Err(damaged("it is truncated"));
         }
         let (mut starts, mut rest) = (Vec::with_capacity(USUAL_ROWS), &rows[..]);
         while let start = length(&rows) - length(rest)
@@ -152,21 +152,21 @@ impl Block {
 
 fn take_row<'a>(rest: &mut &'a [u8]) -> Result<BlockRow<'a>, StoreError> {
     let Some((lengths, row)) = rest.split_first_chunk::<LENGTHS_BYTES>() else {
-        return Err(damaged("it ends within a length"));
+        return Err(damaged("it is truncated in the header of a row"));
     };
     let lengths = u64::from_be_bytes(*lengths);
     let (key, value) = (lengths >> u32::BITS, lengths as u32);
     let whole = row.split_at_checked(key as usize);
     let row = whole.and_then(|(key, behind)| Some((key, behind.split_at_checked(value as usize)?)));
     let Some((key, (value, behind))) = row else {
-        return Err(damaged("it ends within a row"));
+        return Err(damaged("it is truncated in the middle of a row"));
     };
     *rest = behind;
     Ok((key, value))
 }
 
 fn damaged(why: impl std::fmt::Display) -> StoreError {
-    StoreError::Damaged(format!("a block: {why}"))
+    StoreError::Damaged(format!("a block of rows cannot be read: {why}"))
 }
 
 /// Packs blocks. It keeps the buffers between them: allocating them for each block costs a good part of the
@@ -234,7 +234,7 @@ mod tests {
         let size = (packed.len() - 4) * EXPANSION_MAX;
         packed[..4].copy_from_slice(&(size as u32 + 1).to_le_bytes());
         let why = Block::unpack(&packed).map(drop).unwrap_err().to_string();
-        assert!(why.contains("it says that it has"), "{why}");
+        assert!(why.contains("it claims an impossible size"), "{why}");
     }
 
     proptest! {

@@ -32,7 +32,9 @@ impl CensusFile {
         let (path, unfinished) = (&self.0, self.unfinished());
         let save = || {
             if free_bytes(path.parent().unwrap_or(path))? < SpoolLimits::default().free_min_bytes {
-                return Err(StoreError::SpoolFull("the disk is nearly full".to_owned()));
+                return Err(StoreError::SpoolFull(
+                    "the disk is nearly full. Free some disk space".to_owned(),
+                ));
             }
             write(&unfinished, cluster, census)?;
             fs::rename(&unfinished, path).map_err(StoreError::io("replacing", path))
@@ -52,7 +54,9 @@ impl CensusFile {
         drop(fs::remove_file(self.unfinished()));
         let mut records = Records { file: BufReader::new(File::open(&self.0)?), hash: Context::new(&SHA256) };
         if records.next()? != Some(writer(cluster)) {
-            return Err(io::Error::other("another release or cluster wrote it"));
+            return Err(io::Error::other(
+                "the saved report index is from another release or cluster, so it will be rebuilt",
+            ));
         }
         let mut census: KeptCensus = records.next()?.ok_or(io::ErrorKind::UnexpectedEof)?;
         while let Some(segment) = records.next()? {
@@ -61,7 +65,9 @@ impl CensusFile {
         let mut hash = [0; 32];
         records.file.read_exact(&mut hash)?;
         if records.hash.finish().as_ref() != hash {
-            return Err(io::Error::other("its checksum is wrong"));
+            return Err(io::Error::other(
+                "the saved report index has a wrong checksum, so it will be rebuilt",
+            ));
         }
         Ok(census)
     }

@@ -110,7 +110,7 @@ impl DatabaseDir {
         let database = Database::open(&path, self.cache_bytes)?;
         database.read_apart(Database::redo)?;
         let Some(applied) = database.applied()? else {
-            return Err(StoreError::Damaged("the base does not say where it stands".to_owned()));
+            return Err(StoreError::Damaged("its metadata is missing".to_owned()));
         };
         if !trusted {
             read_through(&database, &applied)?;
@@ -286,7 +286,7 @@ fn read_through(database: &Database, applied: &Applied) -> Result<(), StoreError
     if applied.describes(&counted) {
         return Ok(());
     }
-    Err(StoreError::Damaged("the rows of the base do not match its digest".to_owned()))
+    Err(StoreError::Damaged("its contents do not match its checksum".to_owned()))
 }
 
 /// See [`DatabaseDir::distrust`].

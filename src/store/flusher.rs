@@ -71,7 +71,7 @@ impl Drop for FlusherPanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             database_dir::distrust(&self.witness);
-            self.shared.fail("the base writer panicked".to_owned());
+            self.shared.fail("the database writer crashed".to_owned());
         }
     }
 }
@@ -206,7 +206,7 @@ impl Flusher {
         if upto.describes(&self.database.recount()?) {
             return Ok(upto);
         }
-        Err(StoreError::Damaged("the rows of the base do not match the digest".to_owned()))
+        Err(StoreError::Damaged("its contents do not match its checksum".to_owned()))
     }
 
     /// Reads the next part of the database. A mismatch does not stop the node; the `raft` module quarantines
@@ -214,7 +214,7 @@ impl Flusher {
     fn scrub_on(&mut self) {
         let why = match self.scrub.step(&self.database) {
             Ok(ScrubStep::More | ScrubStep::Matches) => return,
-            Ok(ScrubStep::Mismatch) => "the rows of the base do not match its digest".to_owned(),
+            Ok(ScrubStep::Mismatch) => "the contents of the database do not match its checksum".to_owned(),
             Err(error) if error.is_damage() => error.to_string(),
             Err(error) => {
                 tracing::warn!(%error, "the scrub could not read the base; it starts again later");

@@ -146,50 +146,69 @@ use strongroom_domain::state::StateError;
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum StoreError {
-    /// sled failed. If need be, the database is rebuilt when the node opens again. Messages call the database
-    /// "base", after its folder.
-    #[error("base: {0}")]
+    /// sled failed. If need be, the database is rebuilt when the node opens again.
+    #[error(
+        "the database of this node reported an error: {0}. Check the disk and its free space, then restart \
+         the node"
+    )]
     Base(#[from] sled::Error),
     /// Writes are so heavy that a report would delay them.
-    #[error("writes are too heavy at the moment for a report; try again, or use another node")]
+    #[error(
+        "this node is too busy with writes to run a report at the moment. Try again later, or use another \
+         node"
+    )]
     Crowded,
     /// A reader kept an old view for too long.
-    #[error("a reader holds on to an old state; the base cannot be written")]
+    #[error("the database cannot be written while a long-running read is in progress. Try again in a moment")]
     Busy,
-    #[error("the caller has gone away")]
+    #[error(
+        "the request was cancelled because the client disconnected. Run it again if you still need the \
+         result"
+    )]
     Abandoned,
-    #[error("the state is closed")]
+    #[error(
+        "the database is closed, because the node is shutting down. Use another node, or try again after \
+         the restart"
+    )]
     Closed,
     /// The database does not hold what was written to it. It is rebuilt when the node opens again.
-    #[error("base: {0}")]
+    #[error(
+        "the database of this node is damaged: {0}. Check the disk. The database is rebuilt when the node \
+         is restarted"
+    )]
     Damaged(String),
     /// This release may not open the data directory.
     #[error("data directory {}: {reason}", path.display())]
     Directory { path: PathBuf, reason: String },
     /// This release cannot apply a committed entry.
-    #[error("entry {index}: {reason}")]
+    #[error("entry {index} of the Raft log cannot be applied: {reason}")]
     Entry { index: u64, reason: String },
     /// The file system failed.
-    #[error("{action} {}: {source}", path.display())]
+    #[error("error while {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// Too little disk is free for work that can wait.
-    #[error("it needs {} MiB of free disk space, and {} MiB are free", needed.div_ceil(1 << 20), free >> 20)]
+    #[error("there is not enough disk space: {} MiB are needed, and {} MiB are free. Free some space or enlarge \
+         the disk", needed.div_ceil(1 << 20), free >> 20)]
     DiskFull { needed: u64, free: u64 },
     /// A report has used up its share of the disk.
-    #[error("the temporary files of a report: {0}")]
+    #[error("this node cannot write the temporary files of a report: {0}")]
     SpoolFull(String),
-    #[error("data directory {} is in use by another process", .0.display())]
+    #[error("the data directory {} is in use by another process, probably a running node. Stop that node first \
+         (`systemctl stop strongroom` for the service)", .0.display())]
     Locked(PathBuf),
     /// The Raft log cannot be opened or written.
-    #[error("raft log: {0}")]
+    #[error(
+        "the Raft log in the node's data directory cannot be read or written: {0}. Check the disk and its \
+         free space. If the log is damaged, keep the data directory and replace the node"
+    )]
     Log(#[source] io::Error),
     /// A snapshot file is damaged, or not the announced one.
-    #[error("snapshot {}: {reason}", path.display())]
+    #[error("the database snapshot {} cannot be used: {reason}. If this error repeats, check the disk", path.display())]
     Snapshot { path: PathBuf, reason: String },
     /// A newer release wrote something on the disk. It is left as it is.
     #[error(
-        "{} {what} of format {found}, and this release opens up to format {supported}: it was written by a newer \
-         release, which has to be installed again; nothing was changed",
+        "{} {what} of format {found}, but this release reads only up to format {supported}. Install the \
+         newer release that wrote the data again. Nothing was changed",
         path.display()
     )]
     Newer { path: PathBuf, what: &'static str, found: u32, supported: u32 },
@@ -197,20 +216,24 @@ pub enum StoreError {
     #[error(transparent)]
     State(#[from] StateError),
     /// An earlier failure ended applying.
-    #[error("stopped after an earlier failure: {0}")]
+    #[error(
+        "a storage operation failed on this node: {0}. Check the node's log and disk, and restart the node \
+         if the error persists"
+    )]
     Stopped(String),
     /// A build before the first release wrote the data directory. It is left as it is.
     #[error(
-        "data directory {} is of format {found}, and this release opens format {oldest} and newer: it was written by a \
-         build before the first release, whose data cannot be read; set the node up anew with an empty data directory, \
-         as a replacement of this one, and it is filled from the others; nothing was changed",
+        "the data directory {} is of format {found}, from a build before the first release, and this \
+         release reads only format {oldest} and newer. Replace this node with a new one that has an empty \
+         data directory and copies the data from the other nodes. Nothing was changed",
         path.display()
     )]
     Unreleased { path: PathBuf, found: u32, oldest: u32 },
     /// Neither database nor snapshot reaches up to the beginning of the log.
     #[error(
-        "the state cannot be rebuilt: the log was purged up to index {}, the newest snapshot stands at {}; \
-         keep this data directory for `strongroom salvage`, and replace the node",
+        "the database of this node cannot be rebuilt, because part of its data is missing (last entry \
+         removed from the log: {}, last entry in the newest snapshot: {}). Replace the node, and keep this \
+         data directory so that `strongroom salvage` can recover keys from it",
         index_text(purged),
         index_text(snapshot)
     )]
@@ -267,13 +290,13 @@ impl StoreError {
     /// Rewords an error that occurred while a fresh database was filled from the snapshot at `path`: the
     /// database in use is not affected.
     fn of_a_fresh_database(self, path: &Path) -> Self {
-        match self {
-            Self::Base(sled::Error::Io(error)) => Self::io("loading", path)(error),
-            Self::Base(_) | Self::Damaged(_) => {
-                Self::Snapshot { path: path.to_owned(), reason: format!("it cannot be loaded: {self}") }
-            }
-            other => other,
-        }
+        let why = match self {
+            Self::Base(sled::Error::Io(error)) => return Self::io("loading", path)(error),
+            Self::Base(error) => error.to_string(),
+            Self::Damaged(why) => why,
+            other => return other,
+        };
+        Self::Snapshot { path: path.to_owned(), reason: format!("loading it into a database failed: {why}") }
     }
 }
 

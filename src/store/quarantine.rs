@@ -48,14 +48,22 @@ pub struct Quarantine {
 impl fmt::Display for Quarantine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.cause {
-            Cause::Apply => f.write_str("an entry could not be applied to its state"),
-            Cause::Differs => f.write_str("its state differs from that of the others"),
-            Cause::Scrub => f.write_str("scrub: its rows do not match their digest"),
-            Cause::Unreadable => f.write_str("a note of an earlier quarantine cannot be read"),
+            Cause::Apply => f.write_str("a change could not be applied to its database"),
+            Cause::Differs => f.write_str("its data differs from that of the other nodes"),
+            Cause::Scrub => f.write_str("its database failed an integrity check"),
+            Cause::Unreadable => f.write_str("its record of an earlier quarantine cannot be read"),
         }?;
         match self.stage {
-            Stage::Waiting => write!(f, " (at index {}; to be replaced by a peer's)", self.index),
-            Stage::Replaced => write!(f, " (replaced by a peer's at index {}; being compared)", self.index),
+            Stage::Waiting => write!(
+                f,
+                " (found at log entry {}; waiting for a correct copy from another node)",
+                self.index
+            ),
+            Stage::Replaced => write!(
+                f,
+                " (a copy from another node was installed at log entry {}, and is being verified)",
+                self.index
+            ),
         }
     }
 }

@@ -53,7 +53,11 @@ impl Staging {
             entries(path, |name| !is_ours(name)).or_else(|error| unless_gone(error).map(|()| Vec::new()));
         let others = others.map_err(StoreError::io("listing", path))?;
         let Some(other) = others.iter().find(|other| !kept.contains(&other.as_path())) else { return Ok(()) };
-        let reason = format!("is not empty (it holds {})", other.file_name().unwrap_or_default().display());
+        let reason = format!(
+            "it is not empty (it contains {}). Move its contents elsewhere, or restore into an empty \
+             directory",
+            other.file_name().unwrap_or_default().display()
+        );
         Err(StoreError::Directory { path: path.to_owned(), reason })
     }
 
@@ -109,7 +113,7 @@ pub fn give_to_owner(path: &Path) -> Result<(), StoreError> {
         let folder = File::open(path)?;
         give_contents(folder.as_fd(), &folder.metadata()?)
     };
-    given().map_err(StoreError::io("handing over", path))
+    given().map_err(StoreError::io("setting the owner of the files in", path))
 }
 
 /// Removes a file or a folder, if it exists, without delaying the syncs of a log on the same disk. Blocks.

@@ -316,7 +316,11 @@ impl StateStore {
             position > last && (position.index == next || (!self.0.every_entry && position.index > next))
         };
         if !applied.position.is_none_or(follows) {
-            let reason = format!("it comes after index {}", applied.index());
+            let reason = format!(
+                "it is out of sequence, because the last applied entry is {}. Restart the node, and report \
+                 a bug if the error persists",
+                applied.index()
+            );
             return Err(StoreError::Entry { index: position.index, reason });
         }
         let mut transaction = Transaction::over(self.view()?.of(Reader::Apply));
@@ -402,15 +406,15 @@ impl StateStore {
             Err(StoreError::Snapshot { path: file.path().to_owned(), reason: reason.to_owned() })
         };
         match from {
-            Some(_) if from > upto => return refused("it is ahead of the state it is to replace"),
+            Some(_) if from > upto => return refused("it is newer than the database that it should replace"),
             Some(position) if from >= purged && log.holds(position).map_err(StoreError::Log)? => {}
-            _ => return refused("the log does not begin there"),
+            _ => return refused("this node's log does not continue from it"),
         }
         self.order(|flusher, _| flusher.replace(file))?.blocking_recv().map_err(|_| StoreError::Closed)??;
         let replayed = self.replay(upto, log);
         if let Err(error) = &replayed {
             // Going on from here would leave a gap in the applied entries.
-            self.0.shared.fail(format!("applying the log over a replaced state: {error}"));
+            self.0.shared.fail(format!("the log could not be applied to the repaired database: {error}"));
         }
         replayed
     }
@@ -425,7 +429,12 @@ impl StateStore {
             }
             let records = log.read_blocking(next, end, REPLAY_MAX_BYTES).map_err(StoreError::Log)?;
             if records.is_empty() {
-                return Err(StoreError::Entry { index: next, reason: "the log does not hold it".to_owned() });
+                return Err(StoreError::Entry {
+                    index: next,
+                    reason:
+                        "the entry is missing. Check the disk, and replace the node if the error persists"
+                            .to_owned(),
+                });
             }
             for (position, record) in records {
                 self.apply_next(position, decode_payload(position, &record)?)?;
@@ -482,7 +491,7 @@ impl StateStore {
         match self.0.shared.failure() {
             Some(reason) => Err(StoreError::Stopped(reason)),
             None if self.0.shared.is_closed() => Ok(()),
-            None => Err(StoreError::Stopped("the base writer is gone".to_owned())),
+            None => Err(StoreError::Stopped("the database writer has stopped".to_owned())),
         }
     }
 
@@ -542,7 +551,7 @@ struct ApplyPanicGuard<'a>(&'a StateStore);
 impl Drop for ApplyPanicGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.distrust("applying an entry panicked".to_owned());
+            self.0.distrust("the node crashed while applying a log entry".to_owned());
         }
     }
 }
@@ -569,8 +578,8 @@ fn decode_command(position: LogPosition, bytes: &[u8]) -> Result<Command, StoreE
     format::decode_command(bytes).map_err(|error| StoreError::Entry {
         index: position.index,
         reason: format!(
-            "this release ({}) cannot apply it, because a newer one wrote it: this release is too old, install the one \
-             that the other nodes run ({error})",
+            "a newer release wrote it, and this release ({}) is too old to read it ({error}). Install the \
+             release that the other nodes run",
             env!("CARGO_PKG_VERSION")
         ),
     })

@@ -108,8 +108,9 @@ impl View {
 /// On damaged files sled may panic instead of returning an error. That must not count as a bug of the reader: a background
 /// duty would stop the node at every start, before the scrub has found the damage and had it repaired.
 fn unless_damaged<T>(read: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
-    catch_unwind(AssertUnwindSafe(read))
-        .unwrap_or_else(|_| Err(StoreError::Damaged("sled panicked while reading the base".to_owned())))
+    catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| {
+        Err(StoreError::Damaged("the storage engine crashed while reading it".to_owned()))
+    })
 }
 
 /// The keys of a table that begin with a prefix and come after some key.
@@ -156,8 +157,9 @@ fn short_key(table: Table, key: &[u8]) -> ShortKey {
 }
 
 pub(super) fn decode<R: Row>(value: &[u8]) -> Result<R, StateError> {
-    format::decode(value)
-        .map_err(|error| StateError(format!("a row of table {:?}: {error}", R::TABLE).into()))
+    format::decode(value).map_err(|error| {
+        StateError(format!("a record in the table {:?} cannot be read: {error}", R::TABLE).into())
+    })
 }
 
 impl From<StoreError> for StateError {

@@ -49,7 +49,7 @@ pub struct LogWatermark {
 
 impl fmt::Display for LogWatermark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "entry {} and a vote of term {}", self.index, self.term)
+        write!(f, "entry {} (election term {})", self.index, self.term)
     }
 }
 
@@ -82,13 +82,14 @@ impl fmt::Display for Shortfall {
         let Self { promised, found, is_forked, .. } = self;
         if *is_forked {
             return f.write_str(
-                "the cluster went on without entries that this node had, which it keeps for salvage",
+                "it has changes that the rest of the cluster has lost, and keeps them so that their keys \
+                 can be recovered",
             );
         }
         if *promised == LogWatermark::default() {
-            return f.write_str("its log was lost, or cut short");
+            return f.write_str("its log of recent changes was lost or truncated");
         }
-        write!(f, "its log goes up to {found}, and it had acknowledged more, up to {promised}")
+        write!(f, "it has lost recent changes: its log ends at {found}, but had reached {promised}")
     }
 }
 

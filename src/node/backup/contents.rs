@@ -47,7 +47,9 @@ impl BackupContents {
         }
         let cluster: ClusterRecord = rows.required(ONLY_ROW)?;
         if (cluster.id, &cluster.name) != (backup.manifest.cluster, &backup.manifest.node.cluster) {
-            return Err(BackupError::Damaged("it holds another cluster than its manifest names".to_owned()));
+            return Err(BackupError::Damaged(
+                "its data belongs to a different cluster than its header says".to_owned(),
+            ));
         }
         Ok(Self {
             keyring: rows.required(ONLY_ROW)?,
@@ -88,7 +90,7 @@ impl BackupContents {
             return Ok(());
         }
         Err(BackupError::Damaged(format!(
-            "{closed} of its keys do not open, among them {}",
+            "{closed} of its keys cannot be decrypted, including {}",
             named.join(", ")
         )))
     }

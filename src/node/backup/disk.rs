@@ -33,7 +33,8 @@ impl DiskState {
         let scratch = scratch.map_err(BackupError::io(&std::env::temp_dir()))?;
         let snapshot = remains.snapshot(scratch.path())?.ok_or_else(|| StoreError::Directory {
             path: data_dir.to_owned(),
-            reason: "has no whole state: restore another disk or a backup, and keep this disk for `strongroom salvage`"
+            reason: "it has no intact copy of the database. Restore from another disk or a backup, and keep \
+                 this disk, because `strongroom salvage` can still recover keys from it"
                 .to_owned(),
         })?;
         let rows = SnapshotRows::open(snapshot.clone())?;
@@ -54,9 +55,15 @@ impl DiskState {
             Signed { statement, signature: Vec::new(), certificates: Vec::new(), proof: Vec::new() };
         let unfit =
             Survivor::of_remains(&remains, node).map_or_else(|error| Some(error.to_string()), |it| it.unfit);
-        let unfit =
-            unfit.map(|why| format!("prefer another disk, because this node was out of service: {why}"));
-        let doubts = remains.unread.iter().map(|what| format!("not read: {what}")).chain(unfit).collect();
+        let unfit = unfit.map(|why| {
+            format!("use another node's disk if you can, because this node was out of service: {why}")
+        });
+        let doubts = remains
+            .unread
+            .iter()
+            .map(|what| format!("part of the disk could not be read: {what}"))
+            .chain(unfit)
+            .collect();
         Ok(Self { contents: BackupContents::verify(Backup { manifest, snapshot })?, doubts, scratch })
     }
 }

@@ -72,14 +72,19 @@ fn compare(restored: &View, node: &Node, sample: &[KeyId], audit: ChainHead) -> 
         keyring.check_kept(&key)?;
         if lookup::key(&node.view()?, *id)?.is_none_or(|live| live.fingerprint != key.fingerprint) {
             return Err(BackupError::Differs(format!(
-                "the cluster lacks key {id}, or has another secret for it"
+                "key {id} is in the backup, but is missing or different in the cluster. Keep this backup, \
+                 and check in the audit trail whether the key was purged"
             )));
         }
     }
     let live = node.view()?;
     let has_expired = audit.sequence < lookup::audit_expiry(&live)?.last.sequence;
     if !has_expired && lookup::audit_head_at(&live, audit.sequence)? != Some(audit) {
-        return Err(BackupError::Differs(format!("audit record {} is not the same", audit.sequence)));
+        return Err(BackupError::Differs(format!(
+            "audit record {} differs, so the audit trail may have been altered or restored. Keep this \
+             backup, and run `strongroom audit verify`",
+            audit.sequence
+        )));
     }
     Ok(())
 }

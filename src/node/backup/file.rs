@@ -99,7 +99,9 @@ impl Backup {
         let io = BackupError::io(path);
         let metadata = path.metadata().map_err(io)?;
         if !metadata.is_file() {
-            return Err(io(io::Error::other("not a regular file")));
+            return Err(io(io::Error::other(
+                "this is not a regular file. Specify the backup file itself, not a folder, pipe or device",
+            )));
         }
         let file = File::open(path).map_err(io)?;
         let mut reader = BufReader::new(&file).take(HEADING_MAX_BYTES);
@@ -112,14 +114,16 @@ impl Backup {
         let start = heading.len() as u64;
         let (found, named) = (metadata.len(), start.saturating_add(manifest.bytes));
         if found != named {
-            return Err(BackupError::Damaged(format!("it has {found} bytes instead of {named}")));
+            return Err(BackupError::Damaged(format!("the file has {found} bytes instead of {named}")));
         }
         let snapshot = SnapshotFile::within(file, path, start).map_err(BackupError::of_snapshot)?;
         let applied = snapshot.applied();
         if (snapshot.sha256(), applied.index(), &applied.digest.to_string())
             != (manifest.sha256, manifest.index, &manifest.digest)
         {
-            return Err(BackupError::Damaged("it holds another state than its manifest names".to_owned()));
+            return Err(BackupError::Damaged(
+                "its data does not match the checksum in its header".to_owned(),
+            ));
         }
         Ok(Self { manifest, snapshot })
     }
@@ -134,11 +138,11 @@ impl Backup {
         let (version, manifest) = rest.split_once('\n').unwrap_or_default();
         let damaged = |why: &str| BackupError::Damaged(why.to_owned());
         match version.parse() {
-            Ok(VERSION) => serde_json::from_str(manifest).map_err(|_| damaged("its manifest cannot be read")),
+            Ok(VERSION) => serde_json::from_str(manifest).map_err(|_| damaged("its header cannot be read")),
             Ok(version) if version > VERSION => Err(BackupError::Newer),
-            _ if version.ends_with('\r') => {
-                Err(damaged("it was copied as text; copy it again in binary mode"))
-            }
+            _ if version.ends_with('\r') => Err(damaged(
+                "it was copied in text mode instead of binary mode, which changed its line endings",
+            )),
             _ => Err(damaged("its first line has no version")),
         }
     }
@@ -167,6 +171,12 @@ async fn wait_for_current_ca(node: &Node, tls: &Tls) -> Result<(), BackupError> 
             tokio::time::sleep(RENEWAL_POLL).await;
         }
     };
-    let late = |_| BackupError::Differs("this node has no certificate of the new CA yet".to_owned());
+    let late = |_| {
+        BackupError::Differs(
+            "the cluster has a new CA, and this node has not renewed its certificate yet. \
+             Try again in a few minutes"
+                .to_owned(),
+        )
+    };
     tokio::time::timeout(RENEWAL_TIMEOUT, renewed).await.map_err(late)
 }

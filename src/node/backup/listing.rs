@@ -19,7 +19,9 @@ pub fn files_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let paths = folder.read_dir()?.take(FOLDER_ENTRIES_MAX + 1).map(|entry| entry.map(|entry| entry.path()));
     let mut paths = paths.collect::<io::Result<Vec<_>>>()?;
     if paths.len() > FOLDER_ENTRIES_MAX {
-        let why = format!("it has more than {FOLDER_ENTRIES_MAX} entries; move the older ones away");
+        let why = format!(
+            "the folder has more than {FOLDER_ENTRIES_MAX} entries. Move the older backups to another folder"
+        );
         return Err(io::Error::new(ErrorKind::QuotaExceeded, why));
     }
     paths.retain(|path| {

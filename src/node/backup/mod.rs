@@ -55,22 +55,34 @@ use crate::seal::SealError;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum BackupError {
-    #[error("the file is not a backup of Strongroom")]
+    #[error(
+        "the file is not a Strongroom backup. Specify a file from `strongroom backup create` or from a \
+         node's backup folder"
+    )]
     NotABackup,
-    #[error("the backup is damaged: {0}")]
+    #[error("the backup is damaged: {0}. Copy the file again from its source, or use another backup")]
     Damaged(String),
     /// The file is a true copy of a state that has a fault.
-    #[error("{why}; all else is saved in {}", path.display())]
+    #[error("the backup found damage in this node's data: {why}. Everything else is saved in {}. Check this \
+         node's disk, and create a backup on another node", path.display())]
     Flawed { why: String, path: PathBuf },
-    #[error("the backup was made by a newer release: install that one")]
+    #[error(
+        "the backup was made by a newer release of Strongroom. Install that release or a later one to read \
+         it"
+    )]
     Newer,
-    #[error("the signature of the backup: {0}")]
+    #[error("the signature of the backup cannot be verified: {0}")]
     Signature(#[from] StatementError),
-    #[error("the backup differs from the running cluster: {0}")]
+    #[error("the backup does not match the running cluster: {0}")]
     Differs(String),
     #[error("this node has no backup in {}", .0.display())]
     Missing(PathBuf),
-    #[error("the last backup and the next one take {needed} bytes, and backup.max_bytes is {max}")]
+    #[error(
+        "the backup was not created: together with the previous one it needs {} MiB, but backup.max_bytes \
+         allows only {} MiB. Raise backup.max_bytes in the node's configuration",
+        needed.div_ceil(1 << 20),
+        max >> 20
+    )]
     TooLarge { needed: u64, max: u64 },
     #[error("{}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
@@ -127,5 +139,5 @@ async fn apart<T: Send + 'static>(
     // A thread that does not start drops its work, and with it the sender.
     drop(std::thread::Builder::new().name("strongroom-backup".to_owned()).spawn(work));
     let result = result.await.ok().and_then(|result| result.map_err(pass_on_panic).ok());
-    result.ok_or_else(|| StoreError::Stopped("the thread for the backup failed".to_owned()))?
+    result.ok_or_else(|| StoreError::Stopped("the backup task crashed or could not be started".to_owned()))?
 }

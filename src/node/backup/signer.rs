@@ -34,13 +34,17 @@ impl BackupContents {
         let own = self.issuer_in(keyring).filter(|authority| authority.version().is_some());
         if own.is_some_and(|authority| !authority.leads_here(&self.backup.manifest.certificates, &[])) {
             return Some(
-                "the backup is forged: it is signed under a CA that its own keyring has withdrawn".to_owned(),
+                "the backup is forged: it is signed under a CA that the cluster had already withdrawn. Use \
+                 another backup"
+                    .to_owned(),
             );
         }
         // A forger can sign with any number of keys, and claim any date. So no signer may be passed over.
         let too_many = format!(
-            "the backup may be forged: too many others lie beside it to ask them all, of more than {WITNESSES_MAX} signers, \
-             as many damaged ones, or more than {FOLDER_ENTRIES_MAX} files; move away those that you know to be older or damaged"
+            "the backup may be forged: it cannot be checked against the other backups in its folder, \
+             because there are too many (more than {WITNESSES_MAX} signers or damaged backups, or more than \
+             {FOLDER_ENTRIES_MAX} files). Move the backups that you know are older or damaged to another \
+             folder"
         );
         let Some(signers) = self.witnesses(folder) else { return Some(too_many) };
         let mut damaged = 0;
@@ -58,8 +62,8 @@ impl BackupContents {
                 // One that cannot be read knows nothing, and must not stop a restore.
                 let Ok(Some(why)) = self.contradiction(&witness, keyring) else { break };
                 return Some(format!(
-                    "the backup may be forged: {} says that {why}; restore that one, or move the other backups away if you \
-                     know that this file is genuine",
+                    "the backup may be forged: the backup {} shows that {why}. Restore that backup instead. \
+                     If you know that this file is genuine, move the other backups to another folder",
                     path.display()
                 ));
             }
@@ -120,10 +124,10 @@ impl BackupContents {
         });
         if is_known || was_member || witness.cluster.id == manifest.cluster {
             if record.is_some_and(|record| record.public_key.is_none() && record.joining.is_none()) {
-                return Ok(Some(format!("its signer, node {node}, was revoked")));
+                return Ok(Some(format!("node {node}, which signed this one, was revoked")));
             }
             if !may_represent_related_cluster(&witness.rows, node)? {
-                return Ok(Some(format!("its signer, node {node}, was removed")));
+                return Ok(Some(format!("node {node}, which signed this one, was removed")));
             }
         }
         if is_known {
@@ -138,7 +142,8 @@ impl BackupContents {
         let links = keyring.and_then(Keyring::authority).map(ClusterAuthority::links).transpose()?;
         let chain = [manifest.certificates.clone(), links.unwrap_or_default()].concat();
         let is_trusted = theirs.leads_here(&chain, &theirs.also_trusted(|_| true));
-        Ok((!is_trusted)
-            .then(|| format!("its signer has an unknown key for node {node}, and a withdrawn CA")))
+        Ok((!is_trusted).then(|| {
+            format!("this one was signed with an unknown key for node {node}, under a withdrawn CA")
+        }))
     }
 }

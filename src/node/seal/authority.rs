@@ -122,8 +122,8 @@ impl Keyring {
     pub fn root_warning(&self) -> Option<String> {
         let why = self.authority().and_then(|_| self.root().err())?;
         Some(format!(
-            "{why}. If the cluster's CA has changed since, devices and profiles will refuse the new nodes, and will need new \
-             enrolment keys and invitations"
+            "{why}. If the cluster's CA has changed since this data was written, agents and CLI profiles \
+             will not trust the restored nodes, and will need new enrolment keys and invitations"
         ))
     }
 
@@ -135,7 +135,10 @@ impl Keyring {
     /// A root that does not open must not stop a restore, so the error is only a reason.
     fn root(&self) -> Result<&RootKey, &str> {
         let (Some(authority), Some(opened_by)) = (self.authority(), &self.opened_by) else {
-            return Err("no offline identity has opened the keyring");
+            return Err(
+                "the cluster's root CA key is not available, because no disaster recovery key (offline \
+                 identity) was given",
+            );
         };
         opened_by
             .root
@@ -147,8 +150,12 @@ impl Keyring {
 
 fn open_root(authority: &ClusterAuthority, identity: &OfflineIdentity) -> Result<RootKey, String> {
     let mut why = match authority.sealed_roots().next() {
-        Some(_) => "this identity opens no root of the cluster, which takes an offline identity".to_owned(),
-        None => "the cluster had no root yet, as in version 0.2.0".to_owned(),
+        Some(_) => {
+            "this private key cannot decrypt the cluster's root CA key, which needs a disaster recovery key \
+             (offline identity)"
+                .to_owned()
+        }
+        None => "the cluster had no root CA key yet, as in version 0.2.0".to_owned(),
     };
     // Only the plugin knows the recipient of its identity.
     let may_open =
@@ -157,9 +164,15 @@ fn open_root(authority: &ClusterAuthority, identity: &OfflineIdentity) -> Result
         let opened = open_file(sealed, identity);
         match opened.map(|key| <[u8; KEY_BYTES]>::try_from(key.as_slice()).ok().map(Zeroizing::new)) {
             Ok(Some(key)) if authority.is_root(&key) => return Ok(key),
-            Ok(_) => "the root of this identity is damaged".clone_into(&mut why),
+            Ok(_) => {
+                "the root CA key that belongs to this disaster recovery key is damaged".clone_into(&mut why)
+            }
             Err(SealError::NotARecipient) => {}
-            Err(error) => why = format!("the root of this identity does not open ({error})"),
+            Err(error) => {
+                why = format!(
+                    "the root CA key that belongs to this disaster recovery key cannot be decrypted ({error})"
+                )
+            }
         }
     }
     Err(why)

@@ -58,8 +58,9 @@ impl FileVaultEnvelope {
     pub fn parse(bytes: &[u8]) -> Result<Self, Invalid> {
         Some(bytes).filter(|bytes| bytes.len() <= ENVELOPE_MAX_BYTES).and_then(Self::read).ok_or_else(|| {
             let expected = format!(
-                "the bytes of FileVaultPRK.dat: a CMS envelope of at most {ENVELOPE_MAX_BYTES} bytes with a \
-                 recovery key, for one RSA recipient, in 3DES, AES-128 or AES-256 with CBC"
+                "the contents of the Mac's file FileVaultPRK.dat: a CMS envelope of at most \
+                 {ENVELOPE_MAX_BYTES} bytes with a recovery key, encrypted for one RSA certificate with \
+                 3DES, AES-128 or AES-256 in CBC mode"
             );
             Invalid::new("body", expected)
         })
@@ -124,7 +125,10 @@ impl EnvelopeKey {
     /// [`TlsError`] if others can read it, or if it holds no usable key.
     pub fn load(path: &Path) -> Result<Self, TlsError> {
         Self::read(&read_private(path)?).ok_or_else(|| {
-            let what = "holds no RSA key of 2,048 to 8,192 bits (PEM, BEGIN PRIVATE KEY)".to_owned();
+            let what =
+                "the file contains no usable private key. It needs an RSA key of 2,048 to 8,192 bits in PEM \
+                 format (BEGIN PRIVATE KEY)"
+                    .to_owned();
             TlsError::Unusable { path: path.to_owned(), what }
         })
     }
@@ -141,12 +145,15 @@ impl EnvelopeKey {
                 |what: &str| Err(TlsError::Unusable { path: path.to_owned(), what: what.to_owned() });
             if key.recipients.is_empty() && keys.iter().any(|other| other.recipients.is_empty()) {
                 return unusable(
-                    "holds no certificate of its key: append it; only one of several keys may lack it",
+                    "the file contains no certificate for its private key. Append the certificate, because \
+                     only one of the FileVault envelope keys may be without one",
                 );
             }
             if keys.iter().any(|other| other.recipients.iter().any(|name| key.recipients.contains(name))) {
                 return unusable(
-                    "holds a certificate that an envelope cannot tell from that of an earlier file",
+                    "the certificate in this file cannot be told apart from the one in an earlier file of \
+                     web.checkin.envelope_key. Remove the duplicate, or use a certificate with its own key \
+                     and serial number",
                 );
             }
             keys.push(key);

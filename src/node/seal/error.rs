@@ -9,53 +9,80 @@ use strongroom_domain::values::ids::KeyId;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum SealError {
-    #[error("the cluster's CA: {0}")]
+    #[error("the cluster's certificate authority (CA) cannot be used: {0}")]
     Authority(#[from] strongroom_protocol::tls::TlsError),
     /// The cryptographic library or the system's random source failed. Nothing was sealed.
-    #[error("the cryptographic library failed")]
+    #[error(
+        "the cryptographic library or the system's random number generator failed. Try again, and report a \
+         bug if the error persists"
+    )]
     Crypto(#[source] aws_lc_rs::error::Unspecified),
-    #[error("sealing the keyring failed")]
+    #[error("the cluster's keyring could not be encrypted")]
     Encrypt(#[source] age::EncryptError),
     /// The program that prints the node's identity did not. It may succeed later.
-    #[error("identity.command: {program}: {reason}")]
+    #[error("identity.command: the program {program} did not provide the node's private key: {reason}")]
     IdentityCommand { program: String, reason: String },
     /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("expected one line of AGE-SECRET-KEY-1… or AGE-PLUGIN-…, but {0}")]
+    #[error(
+        "the private key is not valid: {0}. Give the disaster recovery key (offline identity), which is one \
+         line that begins with AGE-SECRET-KEY-1 or AGE-PLUGIN-"
+    )]
     IdentityMalformed(&'static str),
     /// The sealed keyring was changed or cut short, or is no age file.
-    #[error("the keyring is damaged")]
+    #[error(
+        "the keyring, which holds the data encryption keys, is damaged. Use another node, disk or backup"
+    )]
     KeyringDamaged(#[source] age::DecryptError),
     /// The keyring opened, but its content is not a keyring.
-    #[error("the keyring is malformed: {0}")]
+    #[error(
+        "the keyring, which holds the data encryption keys, is malformed: {0}. Use another node, disk or \
+         backup"
+    )]
     KeyringMalformed(&'static str),
-    #[error("the keyring has format {0}, which this version does not know: upgrade this node")]
+    #[error("the keyring has format {0}, which this release cannot read. Upgrade Strongroom on this host")]
     KeyringUnknownFormat(u8),
-    #[error("a keyring needs at least one recipient")]
+    #[error("the keyring must be encrypted to at least one public key, but none was given")]
     NoRecipients,
-    #[error("{} has mode {mode:04o}, which lets others at this private key: run chmod 600 {}", path.display(), path.display())]
+    #[error(
+        "{} has mode {mode:04o}, so other users can access this private key. Run `chmod 600 {}`",
+        path.display(),
+        path.display()
+    )]
     NodeKeyExposed { path: PathBuf, mode: u32 },
     /// A private key is not well formed.
-    #[error("not a node key: {0}")]
+    #[error("the node's private key is not valid: {0}")]
     NodeKeyMalformed(&'static str),
     /// As [`SealError::NodeKeyMalformed`], for a file.
-    #[error("{}: not a node key: {reason}", path.display())]
+    #[error("{}: the file does not contain a valid node private key: {reason}", path.display())]
     NodeKeyMalformedFile { path: PathBuf, reason: &'static str },
     /// The keyring is not sealed to this identity: the node is not a member, or was removed.
-    #[error("the keyring is not sealed to this identity")]
+    #[error(
+        "this private key cannot decrypt the keyring. Use a disaster recovery key (offline identity) that \
+         the cluster had when the data was written, or the node's own identity file"
+    )]
     NotARecipient,
     /// The age plugin of an offline recipient or identity is missing, or has failed.
-    #[error("{program}: {reason}")]
+    #[error("cannot use {program} for the disaster recovery key: {reason}")]
     Plugin { program: String, reason: String },
     /// The message leaves the text out: it may be an identity that was given by mistake.
-    #[error("not an age public key (age1…): {reason}")]
+    #[error(
+        "the value is not an age public key ({reason}). Copy the whole public key, which begins with age1"
+    )]
     Recipient { recipient: String, reason: &'static str },
     /// A sealed record does not authenticate: it was changed or cut short, or belongs to another key.
-    #[error("the sealed record of key {key_id} was changed or belongs to another key")]
+    #[error(
+        "the stored record of key {key_id} cannot be decrypted, because it is damaged or was tampered with. \
+         Try another node or a backup, and check this disk"
+    )]
     Tampered { key_id: KeyId },
-    #[error("the keyring already holds {max} data keys", max = super::DATA_KEYS_MAX)]
+    #[error("the data encryption key cannot be rotated, because the keyring already holds the maximum of {max} \
+         keys", max = super::DATA_KEYS_MAX)]
     TooManyDataKeys,
-    #[error("sealed with data key {version}, and the keyring at hand holds data keys up to {current}")]
+    #[error(
+        "the record is encrypted with version {version} of the data encryption key, which this keyring does \
+         not have (its newest is {current}). Use another node, disk or backup"
+    )]
     UnknownKeyVersion { version: u32, current: u32 },
 }

@@ -33,7 +33,7 @@ impl NodeKey {
     pub fn from_command(program: &str, arguments: &[String]) -> Result<Self, SealError> {
         let failed = |reason| SealError::IdentityCommand { program: program.to_owned(), reason };
         let printed = run(program, arguments, RUN_TIMEOUT).map_err(failed)?;
-        Self::parse(&printed).map_err(|error| failed(format!("its output is {error}")))
+        Self::parse(&printed).map_err(|error| failed(format!("its output cannot be used: {error}")))
     }
 }
 
@@ -45,7 +45,9 @@ fn run(program: &str, arguments: &[String], limit: Duration) -> Result<Secret, S
     command.process_group(0).env_remove("NOTIFY_SOCKET");
     let mut child = command.spawn().map_err(|error| match error.kind() {
         ErrorKind::NotFound if program.contains(' ') => {
-            r#"no such program; no shell runs it, so write a list: ["program", "argument"]"#.to_owned()
+            "no such program. The command is not run by a shell, so write it as a list: [\"program\", \
+             \"argument\"]"
+                .to_owned()
         }
         _ => format!("it cannot be started: {error}"),
     })?;
@@ -71,7 +73,9 @@ fn watch(child: &mut Child, limit: Duration) -> Result<Secret, String> {
             _ if output.is_cut => format!("it prints more than {OUTPUT_MAX_BYTES} bytes"),
             Some(status) if status.success() => return Ok(Secret::new(output.kept.to_vec())),
             Some(status) => format!("it failed ({status})"),
-            None if Instant::now() >= deadline => format!("it did not end within {} s", limit.as_secs()),
+            None if Instant::now() >= deadline => {
+                format!("it did not finish within {} seconds", limit.as_secs())
+            }
             None => {
                 std::thread::sleep(POLL_EVERY);
                 continue;
@@ -144,20 +148,20 @@ mod tests {
         for (program, said) in [
             (format!("set -x; echo '{text}'; echo no TPM >&2; exit 3"), "no TPM"),
             (format!("echo '{text}'; kill -9 $$"), "signal: 9"),
-            (format!("echo '{text}{text}'"), "more in it than one"),
+            (format!("echo '{text}{text}'"), "more than one line"),
             (format!("yes '{text}'"), "more than 4096 bytes"),
-            ("cat".to_owned(), "no AGE-SECRET-KEY-1… line"),
+            ("cat".to_owned(), "no line that begins with AGE-SECRET-KEY-1"),
         ] {
             let error = NodeKey::from_command("sh", &script(&program)).unwrap_err().to_string();
             assert!(error.contains(said) && !error.contains(&text[text.len() - 20..][..12]), "{error}");
         }
         let error = NodeKey::from_command("echo a | cat", &[]).unwrap_err().to_string();
-        assert!(error.contains("no shell runs it"), "{error}");
+        assert!(error.contains("not run by a shell"), "{error}");
     }
 
     #[test]
     fn a_program_that_hangs_is_given_up() {
         let error = run("sh", &script("sleep 600; true"), Duration::from_millis(50)).unwrap_err();
-        assert!(error.contains("did not end within"), "{error}");
+        assert!(error.contains("did not finish within"), "{error}");
     }
 }

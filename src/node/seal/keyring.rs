@@ -83,7 +83,7 @@ impl Keyring {
     /// write it; [`SealError::Plugin`] if the plugin of the identity fails.
     pub fn open(age_file: &[u8], identity: &impl Opener) -> Result<Self, SealError> {
         if age_file.len() > SEALED_KEYRING_MAX_BYTES {
-            return Err(SealError::KeyringMalformed("it is larger than any keyring"));
+            return Err(SealError::KeyringMalformed("it is too large"));
         }
         let opened_by = Some(Arc::new(identity.to_offline().into()));
         Ok(Self { opened_by, ..Self::decode(&open_file(identity.readable(age_file), identity)?)? })
@@ -191,7 +191,7 @@ pub(super) fn open_file(age_file: &[u8], identity: &impl Opener) -> Result<Zeroi
         decryptor.decrypt(std::iter::once(identity.age_identity())).map_err(|error| match error {
             // The header is read by now, so only a plugin does I/O.
             age::DecryptError::Plugin(_) | age::DecryptError::Io(_) => SealError::Plugin {
-                program: "its plugin".to_owned(),
+                program: "the age plugin".to_owned(),
                 reason: error.to_string().trim().to_owned(),
             },
             error => damaged(error),

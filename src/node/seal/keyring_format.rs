@@ -97,7 +97,7 @@ impl Keyring {
         let authority =
             (format != KEYRING_FORMAT_VERSION).then(|| take_authority(format, &mut rest)).transpose()?;
         if !rest.is_empty() {
-            return Err(SealError::KeyringMalformed("bytes follow the last data key"));
+            return Err(SealError::KeyringMalformed("there is extra data after the last key"));
         }
         Ok(Self { realm, fingerprint_key, data_keys, authority, opened_by: None })
     }
@@ -108,14 +108,14 @@ fn take_authority(format: u8, rest: &mut &[u8]) -> Result<ClusterAuthority, Seal
     let mut extension = None;
     if format == FORMAT_WITH_EXTENSION {
         let length = u32::from_be_bytes(*take(rest)?) as usize;
-        extension = Some(rest.split_off(..length).ok_or(SealError::KeyringMalformed("it is cut short"))?);
+        extension = Some(rest.split_off(..length).ok_or(SealError::KeyringMalformed("it is truncated"))?);
     }
     // With the full capacity the vector never moves, and leaves no unwiped copy.
     let mut keys = Vec::with_capacity(rest.len() / (KEY_BYTES + 2));
     while !rest.is_empty() {
         let (seed, length) = (Zeroizing::new(*take(rest)?), u16::from_be_bytes(*take(rest)?));
         let certificate =
-            rest.split_off(..usize::from(length)).ok_or(SealError::KeyringMalformed("it is cut short"))?;
+            rest.split_off(..usize::from(length)).ok_or(SealError::KeyringMalformed("it is truncated"))?;
         keys.push(AuthorityKey { seed, certificate: certificate.to_vec() });
     }
     let authority = match extension {
@@ -127,7 +127,7 @@ fn take_authority(format: u8, rest: &mut &[u8]) -> Result<ClusterAuthority, Seal
 
 /// Splits the next `N` bytes off `rest`.
 fn take<'a, const N: usize>(rest: &mut &'a [u8]) -> Result<&'a [u8; N], SealError> {
-    let (head, tail) = rest.split_first_chunk().ok_or(SealError::KeyringMalformed("it is cut short"))?;
+    let (head, tail) = rest.split_first_chunk().ok_or(SealError::KeyringMalformed("it is truncated"))?;
     *rest = tail;
     Ok(head)
 }

@@ -76,7 +76,7 @@ impl NodeKey {
         let mut text = Zeroizing::new(Vec::with_capacity(IDENTITY_FILE_MAX_BYTES as usize + 1));
         file.take(IDENTITY_FILE_MAX_BYTES + 1).read_to_end(&mut text).map_err(io)?;
         if text.len() as u64 > IDENTITY_FILE_MAX_BYTES {
-            return Err(malformed("it is larger than any identity file"));
+            return Err(malformed("it is too large to be a key file"));
         }
         parse(&text).map_err(malformed)
     }
@@ -140,11 +140,12 @@ fn parse(text: &[u8]) -> Result<NodeKey, &'static str> {
         .split(['\r', '\n'])
         .map(str::trim)
         .filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let line = lines.next().ok_or("there is no AGE-SECRET-KEY-1… line in it")?;
+    let line = lines.next().ok_or("it has no line that begins with AGE-SECRET-KEY-1")?;
     if lines.next().is_some() {
-        return Err("there is more in it than one AGE-SECRET-KEY-1… line");
+        return Err("it has more than one line that is not a comment. Keep only the line that begins with \
+             AGE-SECRET-KEY-1");
     }
     line.parse()
         .map(|identity| NodeKey { identity, stand_in: None })
-        .map_err(|_| "expected one AGE-SECRET-KEY-1… line")
+        .map_err(|_| "the key has a wrong or missing character, or does not begin with AGE-SECRET-KEY-1")
 }

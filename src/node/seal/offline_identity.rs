@@ -69,13 +69,15 @@ impl OfflineIdentity {
             return Ok(Self { name: identity.to_public().to_string(), identity: Arc::new(identity) });
         }
         let identity: age::plugin::Identity = word.parse().map_err(|_| match word.as_str() {
-            word if word.starts_with("AGE1") => malformed("it is a recipient, which is the public half"),
+            word if word.starts_with("AGE1") => malformed("it is a public key (a recipient)"),
             word if word.starts_with("AGE-") => malformed("a character is wrong or missing"),
-            _ => malformed("it begins with something else"),
+            _ => malformed("it does not look like an age key"),
         })?;
         let name = plugin::program(identity.plugin());
-        let missing =
-            |_| SealError::Plugin { program: name.clone(), reason: "it is not on the PATH".to_owned() };
+        let missing = |_| SealError::Plugin {
+            program: name.clone(),
+            reason: "it is not on the PATH. Install this plugin on this host".to_owned(),
+        };
         let plugin = IdentityPluginV1::new(identity.plugin(), std::slice::from_ref(&identity), person)
             .map_err(missing)?;
         Ok(Self { identity: Arc::new(plugin), name })

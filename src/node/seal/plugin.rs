@@ -54,7 +54,8 @@ pub(super) fn find(recipient: &Recipient) -> Option<PathBuf> {
 /// # Errors
 /// [`SealError::Plugin`] if it is missing, fails, or takes too long.
 pub(super) fn wrap(recipient: &Recipient, file_key: &FileKey) -> Result<Vec<Stanza>, SealError> {
-    let path = find(recipient).ok_or_else(|| io::Error::other("it is not on the PATH"));
+    let path = find(recipient)
+        .ok_or_else(|| io::Error::other("it is not on the PATH. Install this plugin on every node"));
     let mut request = Zeroizing::new(String::with_capacity(recipient.to_string().len() + 128));
     let key = Zeroizing::new(BASE64_NOPAD.encode(file_key.expose_secret()));
     request.extend([
@@ -79,7 +80,9 @@ fn run(path: &Path, request: Zeroizing<String>, limit: Duration) -> io::Result<V
     let talk = move || converse(&request, input, BufReader::new(output.take(OUTPUT_MAX_BYTES)));
     let talk = move || drop(done.send(catch_unwind(AssertUnwindSafe(talk))));
     let result = std::thread::Builder::new().name("age-plugin".to_owned()).spawn(talk).and_then(|_| {
-        let late = |_| io::Error::other(format!("it did not answer within {} ms", limit.as_millis()));
+        let late = |_| {
+            io::Error::other(format!("the plugin did not answer within {:.1} seconds", limit.as_secs_f64()))
+        };
         result.recv_timeout(limit).map_err(late)
     });
     // The whole group, because a plugin for shares runs other plugins. This also closes the pipes of the thread.
@@ -95,7 +98,9 @@ fn converse(request: &str, mut input: impl Write, mut output: impl BufRead) -> i
     loop {
         let Stanza { tag: command, args, body } = read_stanza(&mut output)?;
         let answer = match (command.as_str(), args.as_slice()) {
-            ("done", _) if stanzas.is_empty() => return Err(io::Error::other("it sealed nothing")),
+            ("done", _) if stanzas.is_empty() => {
+                return Err(io::Error::other("the plugin returned no encrypted key"));
+            }
             ("done", _) => return Ok(stanzas),
             // Beside other stanzas, this one makes age refuse the whole file.
             ("recipient-stanza", [_, tag, ..]) if tag == "scrypt" => return Err(malformed()),
@@ -106,7 +111,7 @@ fn converse(request: &str, mut input: impl Write, mut output: impl BufRead) -> i
             ("recipient-stanza", _) => return Err(malformed()),
             ("error", _) => {
                 let message = String::from_utf8_lossy(&body).replace(char::is_control, " ");
-                return Err(io::Error::other(format!("it says: {message:.MESSAGE_MAX_CHARS$}")));
+                return Err(io::Error::other(format!("the plugin reported: {message:.MESSAGE_MAX_CHARS$}")));
             }
             // Nobody sits at a node.
             ("msg" | "confirm" | "request-public" | "request-secret", _) => "fail",
@@ -138,7 +143,9 @@ fn read_stanza(output: &mut impl BufRead) -> io::Result<Stanza> {
 }
 
 fn malformed() -> io::Error {
-    io::Error::other(format!("its answer is cut short, malformed, or longer than {OUTPUT_MAX_BYTES} bytes"))
+    io::Error::other(format!(
+        "the plugin's answer is truncated, malformed, or longer than {OUTPUT_MAX_BYTES} bytes"
+    ))
 }
 
 #[cfg(test)]
@@ -162,8 +169,8 @@ mod tests {
     #[test]
     fn an_answer_that_could_spoil_the_keyring_is_an_error() {
         for (output, said) in [
-            ("", "sealed nothing"),
-            ("-> error internal\nbm8KdG9rZW4\n", "it says: no token"),
+            ("", "returned no encrypted key"),
+            ("-> error internal\nbm8KdG9rZW4\n", "the plugin reported: no token"),
             ("-> recipient-stanza 0 scrypt a 1\nAQID\n", "malformed"),
             ("-> recipient-stanza 0 one  b\nAQID\n", "malformed"),
             ("-> recipient-stanza 0 one ä\nAQID\n", "malformed"),

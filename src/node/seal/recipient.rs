@@ -79,10 +79,12 @@ pub fn offline_recipient(text: &str) -> Result<String, Invalid> {
         return Ok(text);
     }
     let expected = if text.contains("age-secret-key-") || text.contains("age-plugin-") {
-        "the public key (age1…), not the identity, which must stay secret".to_owned()
+        "This is a private key, which must stay secret. Give its public key, which begins with age1."
+            .to_owned()
     } else {
         format!(
-            "an age public key (age1…) without a typing error, of at most {OFFLINE_RECIPIENT_MAX_BYTES} bytes"
+            "This is not a valid age public key. Check it for typing errors: it begins with age1 and has at \
+             most {OFFLINE_RECIPIENT_MAX_BYTES} characters."
         )
     };
     Err(Invalid::new("recipient", expected))
@@ -116,12 +118,15 @@ fn with_plugin(text: &str) -> Option<age::plugin::Recipient> {
 fn parse(text: &str) -> Result<age::x25519::Recipient, SealError> {
     let refused = |reason| SealError::Recipient { recipient: text.to_owned(), reason };
     let recipient: age::x25519::Recipient = text.parse().map_err(refused)?;
-    let point = point(&recipient).ok_or_else(|| refused("not 32 bytes"))?;
+    let point = point(&recipient).ok_or_else(|| refused("it has the wrong length"))?;
     let ours = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(SealError::Crypto)?;
     // The agreement fails for points of small order: the shared secret would be all zeros.
-    agree_ephemeral(ours, UnparsedPublicKey::new(&X25519, point), refused("a point of small order"), |_| {
-        Ok(())
-    })?;
+    agree_ephemeral(
+        ours,
+        UnparsedPublicKey::new(&X25519, point),
+        refused("it is an insecure key, a point of small order"),
+        |_| Ok(()),
+    )?;
     Ok(recipient)
 }
 

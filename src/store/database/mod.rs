@@ -102,7 +102,11 @@ impl Database {
                     std::thread::sleep(LOCK_RETRY);
                 }
                 Ok(Err(error)) => return Err(error.into()),
-                Err(_) => return Err(StoreError::Damaged("sled panicked while opening the base".to_owned())),
+                Err(_) => {
+                    return Err(StoreError::Damaged(
+                        "the storage engine crashed while opening it".to_owned(),
+                    ));
+                }
             }
         }
     }
@@ -112,8 +116,8 @@ impl Database {
         let Some(bytes) = self.db.get(APPLIED_KEY)? else { return Ok(None) };
         let applied: Applied = format::decode(&bytes).map_err(|error| match error {
             // Not damage: the release that wrote it can read it.
-            FormatError::Newer { found } => StoreError::newer(&self.path, "holds rows", found),
-            error => StoreError::Damaged(format!("what the base says of itself: {error}")),
+            FormatError::Newer { found } => StoreError::newer(&self.path, "contains a database", found),
+            error => StoreError::Damaged(format!("its metadata cannot be read: {error}")),
         })?;
         self.row_bytes.store(applied.bytes, Ordering::Relaxed);
         Ok(Some(applied))
@@ -134,7 +138,7 @@ impl Database {
         read: impl FnOnce(&Self) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let database = self.clone();
-        let panicked = |_| StoreError::Damaged("sled panicked while reading the base".to_owned());
+        let panicked = |_| StoreError::Damaged("the storage engine crashed while reading it".to_owned());
         std::thread::spawn(move || read(&database)).join().map_err(panicked)?
     }
 

@@ -73,7 +73,12 @@ impl Database {
     /// [`StoreError::Damaged`] if its file is missing or damaged.
     pub fn redo(&self) -> Result<(), StoreError> {
         let Some(mark) = self.db.get(MARK_KEY)? else { return self.remove_flush() };
-        let damaged = || StoreError::Damaged("a write was interrupted, and its file is lost".to_owned());
+        let damaged = || {
+            StoreError::Damaged(
+                "a write was interrupted, and the file that is needed to complete it is missing or damaged"
+                    .to_owned(),
+            )
+        };
         let mark: FlushMark = format::decode(&mark).map_err(|_| damaged())?;
         let path = self.path.join(FLUSH_FILE);
         let file = fs::read(&path).or_else(|error| unless_gone(error).map(|()| Vec::new()));

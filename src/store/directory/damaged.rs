@@ -21,8 +21,11 @@ impl DataDir {
     /// [`StoreError::Locked`] if a node has it open; [`StoreError::Directory`] if it holds no data;
     /// [`StoreError::Io`].
     pub fn open_to_read(path: &Path) -> Result<Self, StoreError> {
-        let no_data =
-            || StoreError::Directory { path: path.to_owned(), reason: "holds no data of a node".to_owned() };
+        let no_data = || StoreError::Directory {
+            path: path.to_owned(),
+            reason: "it contains no data of a Strongroom node. Check the path, and that the disk is mounted"
+                .to_owned(),
+        };
         // Without a lock file no node uses the directory.
         let lock = match File::open(path.join(LOCK_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),

@@ -140,10 +140,10 @@ impl DataDir {
     pub fn inspect(path: &Path) -> Result<Option<Inspection>, StoreError> {
         match fs::metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(StoreError::io("looking at", path)(error)),
+            Err(error) => return Err(StoreError::io("accessing", path)(error)),
             Ok(metadata) if !metadata.is_dir() => {
                 let error = io::Error::from(io::ErrorKind::NotADirectory);
-                return Err(StoreError::io("looking at", path)(error));
+                return Err(StoreError::io("accessing", path)(error));
             }
             Ok(_) => {}
         }
@@ -273,7 +273,10 @@ impl DataDir {
         let content = serde_json::from_slice(&bytes);
         content.map(Some).map_err(|error| StoreError::Directory {
             path: path.to_owned(),
-            reason: format!("cannot be understood: {error}"),
+            reason: format!(
+                "this file is damaged ({error}). Check the disk. If the node does not start, keep its data \
+                 directory and replace the node"
+            ),
         })
     }
 }
@@ -312,8 +315,8 @@ impl Owner {
             return Ok(());
         }
         let reason = format!(
-            "belongs to node {} of cluster {}, but this is node {} of cluster {}: is the wrong disk mounted, or \
-             node_id or cluster wrong?",
+            "it belongs to node {} of cluster {}, but the configuration is for node {} of cluster {}. Check \
+             that the right disk is mounted, and check the settings data_dir, node_id and cluster",
             self.node, self.cluster, wanted.node, wanted.cluster
         );
         Err(StoreError::Directory { path: path.to_owned(), reason })
@@ -332,33 +335,36 @@ fn read_small<T: DeserializeOwned>(path: &Path, what: &str) -> Result<Option<T>,
     file.take(IDENTITY_MAX_BYTES).read_to_string(&mut text).map_err(StoreError::io("reading", path))?;
     serde_json::from_str(&text).map(Some).map_err(|error| StoreError::Directory {
         path: path.to_owned(),
-        reason: format!("not {what}: {error}"),
+        reason: format!(
+            "this file is damaged: it should contain {what} ({error}). Keep the data directory for \
+             `strongroom salvage`, and replace the node"
+        ),
     })
 }
 
 fn read_owner(path: &Path) -> Result<Option<Owner>, StoreError> {
-    read_small(&path.join(OWNER_FILE), "the name of an owner")
+    read_small(&path.join(OWNER_FILE), "the node's ID and cluster name")
 }
 
 /// The identity of the directory at `path`, if this release may open it; `None` if it is new. Changes
 /// nothing.
 fn read_identity(path: &Path) -> Result<Option<StorageIdentity>, StoreError> {
     let file_path = path.join(IDENTITY_FILE);
-    let Some(identity) = read_small::<StorageIdentity>(&file_path, "a storage identity")? else {
+    let Some(identity) = read_small::<StorageIdentity>(&file_path, "the ID of the data directory")? else {
         return refuse_foreign(path).map(|()| None);
     };
     let newer =
         |what, found, supported| Err(StoreError::Newer { path: file_path.clone(), what, found, supported });
     let records = u32::from(format::VERSION);
     if identity.format > DIRECTORY_FORMAT {
-        return newer("is of a data directory", identity.format, DIRECTORY_FORMAT);
+        return newer("belongs to a data directory", identity.format, DIRECTORY_FORMAT);
     }
     if identity.format < DIRECTORY_FORMAT_OLDEST {
         let (found, oldest) = (identity.format, DIRECTORY_FORMAT_OLDEST);
         return Err(StoreError::Unreleased { path: path.to_owned(), found, oldest });
     }
     if identity.records > records {
-        return newer("says that the data directory holds records", identity.records, records);
+        return newer("says that the data directory contains records", identity.records, records);
     }
     Ok(Some(identity))
 }
@@ -368,7 +374,9 @@ fn read_identity(path: &Path) -> Result<Option<StorageIdentity>, StoreError> {
 fn refuse_foreign(path: &Path) -> Result<(), StoreError> {
     if path.join(super::staging::STAGE).exists() || super::aside::is_unfinished(path) {
         let reason =
-            "holds an unfinished restore: run `strongroom restore` again, with the same source".to_owned();
+            "it contains an unfinished restore. To finish it, run `strongroom restore` again with the same \
+             source"
+                .to_owned();
         return Err(StoreError::Directory { path: path.to_owned(), reason });
     }
     let entries = fs::read_dir(path).map_err(StoreError::io("listing", path))?;
@@ -376,7 +384,12 @@ fn refuse_foreign(path: &Path) -> Result<(), StoreError> {
         let name = entry.map_err(StoreError::io("listing", path))?.file_name();
         let ours = [LOCK_FILE, &format!("{IDENTITY_FILE}.tmp"), "lost+found"];
         if !ours.iter().any(|known| name == **known) {
-            let reason = format!("has no {IDENTITY_FILE} but is not empty (it holds {})", name.display());
+            let reason = format!(
+                "it is not empty (it contains {}), but lacks the file {IDENTITY_FILE} that marks a node's \
+                 data. For a new node, set data_dir to an empty directory. If a node has run here, keep the \
+                 directory for `strongroom salvage`, and replace the node",
+                name.display()
+            );
             return Err(StoreError::Directory { path: path.to_owned(), reason });
         }
     }
@@ -402,7 +415,7 @@ impl Space {
     /// The space of the file system that holds `path`.
     pub fn of(path: &Path) -> Result<Self, StoreError> {
         let stat = rustix::fs::statvfs(path)
-            .map_err(|error| StoreError::io("asking for free space of", path)(error.into()))?;
+            .map_err(|error| StoreError::io("checking the free space of", path)(error.into()))?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
         Ok(Self { free: bytes(stat.f_bavail), size: bytes(stat.f_blocks) })
     }
@@ -525,7 +538,7 @@ mod tests {
             assert_ne!(newer, text);
             fs::write(&identity, newer).unwrap();
             let error = DataDir::open_or_create(root.path()).unwrap_err().to_string();
-            let formats = [format!("of format {}", ours + 1), format!("up to format {ours}")];
+            let formats = [format!("of format {}", ours + 1), format!("only up to format {ours}")];
             assert!(error.contains(what) && formats.iter().all(|part| error.contains(part)), "{error}");
         }
 

@@ -29,20 +29,21 @@ const USUAL_BYTES: usize = 256;
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum FormatError {
     /// The bytes do not describe a value of the type.
-    #[error("malformed: {0}")]
+    #[error("the data is malformed: {0}")]
     Malformed(String),
     #[error(
-        "written in format version {found}; this release reads up to version {VERSION}: upgrade it first"
+        "the data has format version {found}, but this release reads only up to version {VERSION}. Upgrade \
+         Strongroom on this host"
     )]
     Newer { found: u8 },
-    #[error("larger than the limit of {VALUE_MAX_BYTES} bytes")]
+    #[error("the data is larger than the limit of {VALUE_MAX_BYTES} bytes")]
     Oversize,
-    #[error("{0} bytes too many")]
+    #[error("the data has {0} unexpected bytes at its end")]
     Trailing(usize),
-    #[error("cut short")]
+    #[error("the data is truncated")]
     Truncated,
     /// There never was such a version.
-    #[error("unknown format version {found}")]
+    #[error("the data has the unknown format version {found}")]
     Unknown { found: u8 },
 }
 
@@ -103,7 +104,10 @@ pub(super) fn read_length(reader: &mut impl Read, max: usize) -> io::Result<usiz
     reader.read_exact(&mut length)?;
     let length = u32::from_le_bytes(length) as usize;
     if length > max {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a length of {length}")));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("the file is damaged: a record claims an impossible length of {length} bytes"),
+        ));
     }
     Ok(length)
 }

@@ -74,13 +74,23 @@ const TOLD_FILE: &str = "told";
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum JournalError {
     /// The files do not hold what was written to them. They are left as they are.
-    #[error("the journal of reveals is damaged and accepts no entries: {0}")]
+    #[error(
+        "this node cannot reveal keys without a quorum, because its local audit journal is damaged: {0}. \
+         Use another node, and check this node's disk"
+    )]
     Damaged(String),
     /// The journal has reached one of its bounds.
-    #[error("the journal of reveals is full: {limit} {what} wait for the audit trail, which needs a quorum")]
+    #[error(
+        "this node's local audit journal, which records reveals while the cluster has no quorum, is full \
+         (the limit is {limit} {what}). Use another node, or bring a majority of the voting nodes back \
+         online"
+    )]
     Full { what: &'static str, limit: usize },
     /// The disk refuses the write. The journal is unchanged.
-    #[error("the journal of reveals cannot be written: {0}")]
+    #[error(
+        "this node cannot reveal keys without a quorum, because its local audit journal cannot be written: \
+         {0}. Use another node, and check this node's disk"
+    )]
     Store(#[from] StoreError),
 }
 
@@ -496,17 +506,17 @@ fn load<T: DeserializeOwned>(
     };
     let name = path.display();
     let Some((body, sum)) = bytes.split_last_chunk::<SUM_BYTES>() else {
-        return damaged(format!("{name} is cut short"));
+        return damaged(format!("{name} is truncated"));
     };
     if digest(&SHA256, body).as_ref() != sum {
-        return damaged(format!("{name} does not hold what was written to it: its hash does not match"));
+        return damaged(format!("{name} does not match its checksum"));
     }
     let content = match format::decode_within::<T, DECODED_MAX_BYTES>(body) {
         Ok(content) => content,
         Err(format::FormatError::Newer { found }) => {
-            return Err(StoreError::newer(path, "is a journal of reveals", found));
+            return Err(StoreError::newer(path, "is an audit journal", found));
         }
-        Err(error) => return damaged(format!("{name} cannot be understood: {error}")),
+        Err(error) => return damaged(format!("{name} cannot be read: {error}")),
     };
     match check(&content) {
         Ok(()) => Ok((content, bytes.len(), None)),
@@ -527,7 +537,7 @@ fn check_chain(own: &OwnEntries) -> Result<(), String> {
     }
     match previous {
         Some((place, hash)) if (place.sequence, hash) != (own.head.sequence, own.head.hash) => {
-            Err(format!("it ends with entry {place}, and {} were written", own.head.sequence))
+            Err(format!("it ends with entry {place}, although {} entries were written", own.head.sequence))
         }
         _ => Ok(()),
     }

@@ -76,10 +76,10 @@ impl PeerEntries {
         let part = |max: usize, others: usize| max.saturating_sub(others) / 2;
         let (entries, bytes) = (part(TOLD_ENTRIES_MAX, others.0), part(FILE_MAX_BYTES, others.1));
         if theirs.0 > entries {
-            return Err(JournalError::Full { what: "entries told by one node", limit: entries });
+            return Err(JournalError::Full { what: "entries from one other node", limit: entries });
         }
         if theirs.1 > bytes {
-            return Err(JournalError::Full { what: "bytes told by one node", limit: bytes });
+            return Err(JournalError::Full { what: "bytes from one other node", limit: bytes });
         }
         Ok(())
     }

@@ -224,7 +224,7 @@ fn who_tells_without_end_leaves_space_for_others_and_each_comes_to_its_turn() {
     (1..=half).for_each(|number| state.told.push(4, of_another(number)));
     journal.set(state);
     let more = journal.keep(4, vec![of_another(half + 1)]).unwrap_err();
-    assert!(matches!(more, JournalError::Full { what: "entries told by one node", .. }), "{more}");
+    assert!(matches!(more, JournalError::Full { what: "entries from one other node", .. }), "{more}");
     assert_eq!(journal.keep(4, vec![of_another(1)]).unwrap(), 0, "it is here");
     assert_eq!(journal.keep(5, vec![of_another(half + 1), of_another(half + 2)]).unwrap(), 2);
     assert_eq!(Journal::open(root.path()).unwrap().told(), journal.told());
@@ -246,7 +246,7 @@ fn who_tells_without_end_leaves_space_for_others_and_each_comes_to_its_turn() {
         other => other,
     };
     let full = journal.keep(4, (1..=most as u64).map(long).collect()).unwrap_err();
-    assert!(matches!(full, JournalError::Full { what: "bytes told by one node", .. }), "{full}");
+    assert!(matches!(full, JournalError::Full { what: "bytes from one other node", .. }), "{full}");
     assert_eq!(journal.told().len(), 2, "nothing of it is kept");
     assert_eq!(journal.keep(4, (1..most as u64).map(long).collect()).unwrap(), most - 1);
 }

@@ -29,7 +29,7 @@ impl Log {
         match RaftLogRecord::<Wal>::decode(BufReader::new(file)) {
             Ok(WALRecord::Checkpoint(before)) => Ok(before.last() < Some(&LogId(position))),
             Ok(WALRecord::Action(_)) => {
-                Err(io::Error::other("a chunk of the log begins without a checkpoint"))
+                Err(io::Error::other("a file of the log is damaged: it does not begin with a checkpoint"))
             }
             // The chunk is so new that nothing is written yet.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),

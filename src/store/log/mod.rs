@@ -132,7 +132,7 @@ impl Log {
     fn open_settled(dir: &Path, options: &LogOptions) -> Result<Self, StoreError> {
         let path = dir.to_str().ok_or_else(|| StoreError::Directory {
             path: dir.to_owned(),
-            reason: "the path of the log must be UTF-8".to_owned(),
+            reason: "the path is not valid UTF-8. Set data_dir to a path without such characters".to_owned(),
         })?;
         let mut config = Config::new(path);
         config.log_cache_capacity = Some(options.cache_max_bytes);

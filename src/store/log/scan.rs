@@ -76,7 +76,7 @@ impl ScannedLog {
         for (number, chunk) in (1..).zip(&chunks[..count]) {
             let start = chunk.file_name().and_then(|name| Config::parse_chunk_file_name(name.to_str()?).ok());
             if end.is_some_and(|end| Some(end) != start) {
-                log.lose(format!("{}: the part of the log before it is missing", chunk.display()));
+                log.lose(format!("{}: the log file before this one is missing", chunk.display()));
             }
             let mut content = Vec::new();
             let holes = read_past_errors(chunk, |piece| {

@@ -68,7 +68,8 @@ fn refuse_emptied(newest_first: &[PathBuf]) -> Result<(), StoreError> {
     for chunk in newest_first {
         let length = fs::metadata(chunk).map_err(StoreError::io("reading", chunk))?.len();
         if length == 0 && is_begun {
-            let why = format!("{} is empty, and the chunks behind it are not", chunk.display());
+            let why =
+                format!("the log is damaged: {} is empty, but later log files are not", chunk.display());
             return Err(StoreError::Log(io::Error::new(io::ErrorKind::InvalidData, why)));
         }
         is_begun |= length > 0;

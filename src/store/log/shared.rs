@@ -116,7 +116,7 @@ impl SharedLog {
         // raft-log goes on after a chunk that it could not begin, and its memory may hold half of the failed
         // write. A later write could then be acknowledged without the entries before it.
         if self.failed.load(Ordering::Relaxed) {
-            return Err(self.first_error.or(io::Error::other("the log stopped after an earlier error")));
+            return Err(self.first_error.or(io::Error::other("writing stopped after an earlier error")));
         }
         let before = wal.on_disk_size();
         let result = write(&mut wal).map_err(|error| self.first_error.or(error));
@@ -171,5 +171,5 @@ fn chunk_space(wal: &RaftLog<Wal>, chunk_max_bytes: u64) -> u64 {
 }
 
 fn broken() -> io::Error {
-    io::Error::other("the log is unusable after a panic")
+    io::Error::other("the log writer crashed, so the node must be restarted")
 }

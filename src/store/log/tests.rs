@@ -325,7 +325,7 @@ async fn what_follows_an_error_names_the_first() {
     append(&log, vec![entry(1, 1)]).await.unwrap();
     let first = append(&log, vec![entry(1, 3)]).await.unwrap_err();
     let second = append(&log, vec![entry(1, 2)]).await.unwrap_err();
-    assert_eq!(second.to_string(), format!("the log stopped after an earlier error: {first}"));
+    assert_eq!(second.to_string(), format!("writing stopped after an earlier error: {first}"));
     assert_eq!(second.kind(), first.kind());
 }
 

@@ -56,7 +56,7 @@ impl FirstError {
 
     fn get(&self) -> Option<io::Error> {
         let (kind, why) = self.0.get()?;
-        Some(io::Error::new(*kind, format!("the log stopped after an earlier error: {why}")))
+        Some(io::Error::new(*kind, format!("writing stopped after an earlier error: {why}")))
     }
 
     fn note(&self, error: &io::Error) {
@@ -92,8 +92,11 @@ impl raft_log::Callback for OnFlush {
 impl Drop for OnFlush {
     fn drop(&mut self) {
         if let Some(tell) = self.tell.take() {
-            let unknown =
-                || io::Error::other("the log stopped after an earlier error, before this was flushed");
+            let unknown = || {
+                io::Error::other(
+                    "writing stopped after an earlier error, before this change reached the disk",
+                )
+            };
             tell(Err(self.first_error.get().unwrap_or_else(unknown)));
         }
     }
@@ -142,7 +145,7 @@ impl Decode for StoredVote {
         let committed = match committed[0] {
             0 => false,
             1 => true,
-            other => return Err(invalid(format!("a vote's committed flag is {other}"))),
+            other => return Err(invalid(format!("the record of a vote is damaged (its flag is {other})"))),
         };
         Ok(Self { term, committed, node: read_u64(&mut reader)? })
     }
@@ -158,7 +161,7 @@ impl Encode for EntryBytes {
         let length = u32::try_from(self.0.len())
             .ok()
             .filter(|_| self.0.len() <= VALUE_MAX_BYTES)
-            .ok_or_else(|| invalid(format!("an entry of {} bytes", self.0.len())))?;
+            .ok_or_else(|| invalid(format!("an entry of {} bytes is too large for the log", self.0.len())))?;
         writer.write_all(&length.to_be_bytes())?;
         writer.write_all(&(!length).to_be_bytes())?;
         writer.write_all(&self.0)?;
@@ -175,7 +178,9 @@ impl Decode for EntryBytes {
         let length = length as usize;
         if length > VALUE_MAX_BYTES {
             // The checksum comes after the record: a damaged length must not make us allocate.
-            return Err(invalid(format!("an entry of {length} bytes")));
+            return Err(invalid(format!(
+                "an entry is damaged: it claims an impossible length of {length} bytes"
+            )));
         }
         let mut bytes = vec![0; length];
         reader.read_exact(&mut bytes)?;

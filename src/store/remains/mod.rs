@@ -131,10 +131,13 @@ impl Remains {
         let is_short = remains.log.last.is_none() || remains.log.last < remains.position;
         if remains.lacks_entries {
             let next = remains.position.map_or(0, |position| position.index + 1);
-            remains.unread.push(format!("entries of the log from {next} on are missing, or may be"));
+            remains.unread.push(format!("log entries from number {next} onwards are or may be missing"));
             remains.unapplied.dispute();
         } else if remains.log.last.is_none() && remains.position.is_some() {
-            remains.unread.push(format!("{} has no entries", directory.log().display()));
+            remains.unread.push(format!(
+                "the log in {} is empty, so the most recent changes may be missing",
+                directory.log().display()
+            ));
         }
         remains.may_hide_keys |= remains.lacks_entries || (is_short && remains.states.has_damage);
         remains.fragments = remains.states.search(!remains.lacks_entries && !is_short, &mut remains.unread);
@@ -186,7 +189,7 @@ impl Remains {
             if let Err(why) = self.apply_entry(entry)
                 && !std::mem::replace(&mut self.lacks_entries, true)
             {
-                self.unread.push(format!("entry {} cannot be applied: {why}", entry.position.index));
+                self.unread.push(format!("log entry {} cannot be applied: {why}", entry.position.index));
             }
             if self.lacks_entries {
                 commands_in(&entry.record)

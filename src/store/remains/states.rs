@@ -78,7 +78,10 @@ impl States {
                 StoreError::Snapshot { reason, .. } | StoreError::Damaged(reason) => reason,
                 error => error.to_string(),
             };
-            unread.push(format!("{} is not whole, and was searched for keys: {why}", path.display()));
+            unread.push(format!(
+                "{} is damaged, and was searched for keys that are still readable: {why}",
+                path.display()
+            ));
         };
         if let Some(view) = running {
             let applied = Applied { position: view.position(), ..Applied::default() };
@@ -149,9 +152,11 @@ impl States {
         for file in files.iter().skip(1) {
             match WholeState::of_snapshot(Some(file)) {
                 Ok(state) if birth(&state) == birth(&newest) => others.push(state),
-                Ok(_) => {
-                    unread.push(format!("{} is of another cluster: name it by itself", file.path().display()))
-                }
+                Ok(_) => unread.push(format!(
+                    "{} was skipped because it belongs to another cluster. To read it, specify that \
+                         file instead of the folder",
+                    file.path().display()
+                )),
                 Err(error) => unread.push(error.to_string()),
             }
         }
@@ -198,7 +203,7 @@ impl WholeState {
             database.redo()?;
             let counted = database.recount()?;
             let applied = database.applied()?.filter(|applied| applied.describes(&counted));
-            applied.ok_or_else(|| StoreError::Damaged("its rows do not match its digest".to_owned()))
+            applied.ok_or_else(|| StoreError::Damaged("its contents do not match its checksum".to_owned()))
         })?;
         Self::new(database, applied, folder)
     }
@@ -221,14 +226,14 @@ impl WholeState {
 fn temporary_folder() -> Result<TempDir, StoreError> {
     let made =
         tempfile::Builder::new().prefix("strongroom-").permissions(Permissions::from_mode(0o700)).tempdir();
-    made.map_err(StoreError::io("making a folder in", &std::env::temp_dir()))
+    made.map_err(StoreError::io("creating a temporary folder in", &std::env::temp_dir()))
 }
 
 /// Copies the files in a folder.
 fn copy(from: &Path, to: &Path) -> Result<(), StoreError> {
     for path in entries(from, |_| true).map_err(StoreError::io("listing", from))? {
         let target = to.join(path.file_name().unwrap_or_default());
-        let failed = StoreError::io("copying it to", &target);
+        let failed = StoreError::io("copying the database to", &target);
         if path.is_dir() {
             fs::create_dir(&target).map_err(failed)?;
             copy(&path, &target)?;

@@ -104,7 +104,7 @@ impl SnapshotFile {
     pub fn within(file: File, path: &Path, start: u64) -> Result<Self, StoreError> {
         let io = StoreError::io("reading", path);
         let too_short = |error: io::Error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => damaged(path, "it is too short"),
+            io::ErrorKind::UnexpectedEof => damaged(path, "it is truncated"),
             _ => io(error),
         };
         let bytes = file.metadata().map_err(io)?.len().saturating_sub(start);
@@ -112,7 +112,7 @@ impl SnapshotFile {
         file.read_exact_at(&mut first, start).map_err(too_short)?;
         let (magic, length) = first.split_at(8);
         if magic != MAGIC {
-            return Err(damaged(path, "it is not a snapshot"));
+            return Err(damaged(path, "it does not contain a database snapshot"));
         }
         let length = u32::from_le_bytes(length.try_into().expect("the last four of twelve bytes")) as usize;
         if length > HEADER_MAX_BYTES {
@@ -122,11 +122,11 @@ impl SnapshotFile {
         file.read_exact_at(&mut header, start + 12).map_err(too_short)?;
         let applied: Applied = format::decode(&header).map_err(|error| match error {
             // Not damage: the release that wrote it can read it.
-            FormatError::Newer { found } => StoreError::newer(path, "is a snapshot", found),
-            error => damaged(path, &format!("its header is {error}")),
+            FormatError::Newer { found } => StoreError::newer(path, "is a database snapshot", found),
+            error => damaged(path, &format!("its header cannot be read: {error}")),
         })?;
         if Some(bytes) != total_bytes(length, &applied) {
-            return Err(damaged(path, "its length is not what its header says"));
+            return Err(damaged(path, "its size does not match its header"));
         }
         let mut sha256 = [0; 32];
         file.read_exact_at(&mut sha256, start + bytes - HASH_BYTES).map_err(io)?;
@@ -163,14 +163,14 @@ impl SnapshotFile {
             let key = format::read_bytes(&mut reader, key_length).map_err(cut)?;
             let value = format::read_bytes(&mut reader, value_length).map_err(cut)?;
             if counted.bytes + (key_length + value_length) as u64 > self.applied.bytes {
-                return Err(damaged(&self.path, "its rows are longer than its header says"));
+                return Err(damaged(&self.path, "it contains more data than its header says"));
             }
             counted.change(&key, None, Some(&value));
             each(key, value)?;
         }
         self.compare_hash(reader)?;
         if !self.applied.describes(&counted) {
-            return Err(damaged(&self.path, "its rows do not have the digest its header says"));
+            return Err(damaged(&self.path, "its records do not match the checksum in its header"));
         }
         Ok(())
     }
@@ -198,7 +198,7 @@ impl SnapshotFile {
         if read.finish() == self.sha256 {
             Ok(())
         } else {
-            Err(damaged(&self.path, "its hash does not match"))
+            Err(damaged(&self.path, "its checksum does not match"))
         }
     }
 }

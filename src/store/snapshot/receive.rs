@@ -37,7 +37,9 @@ impl Snapshots {
         let needed = bytes.saturating_mul(1 + DATABASE_SHARE).saturating_add(SPARE_BYTES);
         let free = self.free_bytes()?;
         if needed > free {
-            let reason = format!("its {bytes} bytes need {needed} on the disk, which has {free}");
+            let (needed, free) = (needed.div_ceil(1 << 20), free >> 20);
+            let reason =
+                format!("installing it needs {needed} MiB of disk space, and only {free} MiB are free");
             return Err(damaged(&path.0, &reason));
         }
         let file = create_file(&path.0).map_err(StoreError::io("creating", &path.0))?;
@@ -65,7 +67,7 @@ impl SnapshotReceiver {
     pub async fn write(&mut self, chunk: &[u8]) -> Result<(), StoreError> {
         let end = self.received + chunk.len() as u64;
         if end > self.announced_bytes {
-            return Err(damaged(&self.path.0, "it is longer than was announced"));
+            return Err(damaged(&self.path.0, "the sending node sent more data than it announced"));
         }
         self.hash.update(chunk);
         self.received = end;
@@ -85,10 +87,13 @@ impl SnapshotReceiver {
     /// [`StoreError::Snapshot`] if it is not the announced file, or not a snapshot; [`StoreError::Io`].
     pub async fn finish(mut self) -> Result<SnapshotFile, StoreError> {
         if self.received != self.announced_bytes {
-            return Err(damaged(&self.path.0, "it ended before its announced length"));
+            return Err(damaged(&self.path.0, "the transfer ended before the file was complete"));
         }
         if !self.hash.is(&self.announced_sha256) {
-            return Err(damaged(&self.path.0, "its hash is not the one announced"));
+            return Err(damaged(
+                &self.path.0,
+                "its checksum does not match, so it was damaged in transfer or on the sending node",
+            ));
         }
         let io = StoreError::io("writing", &self.path.0);
         self.file.flush().await.map_err(io)?;
@@ -96,7 +101,10 @@ impl SnapshotReceiver {
         self.file.sync_all().await.map_err(io)?;
         let file = SnapshotFile::open_temporary(self.path)?;
         if file.sha256() != self.announced_sha256 {
-            return Err(damaged(file.path(), "the hash in it is not the one announced"));
+            return Err(damaged(
+                file.path(),
+                "the checksum in the file is not the one that the sending node announced",
+            ));
         }
         Ok(file)
     }

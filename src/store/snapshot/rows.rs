@@ -38,7 +38,7 @@ impl SnapshotRows {
         let (mut offset, mut last_key) = (file.rows_offset(), Bytes::new());
         file.read_rows(|key, value| {
             if key <= last_key {
-                return Err(damaged(file.path(), "its rows are not in order"));
+                return Err(damaged(file.path(), "its records are out of order"));
             }
             counts[usize::from(key[0])] += 1;
             let length = 8 + key.len() + value.len();
@@ -68,8 +68,8 @@ impl SnapshotRows {
                 self.file.read_at(block.offset, block.length).map_err(StoreError::io("reading", path))?;
             let mut rest = &block[..];
             while !rest.is_empty() {
-                let (key, value) =
-                    next_row(&mut rest).ok_or_else(|| damaged(path, "it changed while it was read"))?;
+                let (key, value) = next_row(&mut rest)
+                    .ok_or_else(|| damaged(path, "the file was modified while it was being read"))?;
                 if rows.len() == limit || *key >= *range.end {
                     return Ok(rows);
                 }

@@ -94,7 +94,7 @@ impl HashedFile {
 
     pub(crate) fn write_length(&mut self, length: usize) -> Result<(), StoreError> {
         let length = u32::try_from(length)
-            .map_err(|_| StoreError::Damaged(format!("a row has a part of {length} bytes")))?;
+            .map_err(|_| StoreError::Damaged(format!("a record has an impossible size of {length} bytes")))?;
         self.write(&length.to_le_bytes())
     }
 

@@ -86,7 +86,11 @@ impl RowSink for MachineSink {
                 self.keys.write(key, &format::encode(&without_secrets(record)))?;
             }
             Table::KeyHistory => self.histories.write(key, value)?,
-            other => return Err(unreadable(format!("no report needs table {other:?}"))),
+            other => {
+                return Err(unreadable(format!(
+                    "internal error: the report read the unexpected table {other:?}"
+                )));
+            }
         }
         Ok(())
     }
@@ -171,7 +175,7 @@ impl ChangeFilter {
     /// Takes the next change, in the order of machines and times.
     fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError> {
         let Some((machine, at)) = ComplianceChange::parts(key) else {
-            return Err(unreadable("a change under a key that is too short".to_owned()));
+            return Err(unreadable("a record of the compliance history is damaged".to_owned()));
         };
         let Some(as_of) = self.as_of else { return Ok(()) };
         let is_by_then = at <= as_of;
@@ -297,7 +301,8 @@ fn taken(
 }
 
 fn decoded<T: DeserializeOwned>(table: Table, value: &[u8]) -> Result<T, StoreError> {
-    format::decode(value).map_err(|error| unreadable(format!("a row of table {table:?}: {error}")))
+    format::decode(value)
+        .map_err(|error| unreadable(format!("a record in the table {table:?} is damaged: {error}")))
 }
 
 /// A failure of the report, not of the database: the scrub finds those.

@@ -110,8 +110,11 @@ impl Spool {
         let before = self.0.written.fetch_add(bytes, Ordering::Relaxed);
         let (after, limits) = (before + bytes, self.0.limits);
         if after > limits.max_bytes {
-            let most = limits.max_bytes;
-            return Err(StoreError::SpoolFull(format!("more than {most} bytes, the most that one may take")));
+            let most = limits.max_bytes >> 20;
+            return Err(StoreError::SpoolFull(format!(
+                "they exceed the fixed limit of {most} MiB for one report. Report this as a bug, with the \
+                 number of your computers"
+            )));
         }
         if before / CHECK_EVERY_BYTES != after / CHECK_EVERY_BYTES {
             self.check_disk()?;
@@ -126,14 +129,17 @@ impl Spool {
         }
         let (free, least) = (free >> 20, least >> 20);
         Err(StoreError::SpoolFull(format!(
-            "{free} MiB of the disk are free, and {least} MiB must stay free for the log and the state"
+            "only {free} MiB of disk space are free, and {least} MiB must stay free for the database. Free \
+             some disk space, or use another node"
         )))
     }
 
     fn failed(&self, action: &'static str, error: io::Error) -> StoreError {
         // Not a failure of this node's storage: there may be space later, and another node has its own disk.
         if error.kind() == io::ErrorKind::StorageFull {
-            return StoreError::SpoolFull("the disk is full".to_owned());
+            return StoreError::SpoolFull(
+                "the disk is full. Free some disk space, or use another node".to_owned(),
+            );
         }
         StoreError::io(action, &self.0.path)(error)
     }

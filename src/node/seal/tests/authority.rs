@@ -14,12 +14,12 @@ fn only_its_own_offline_identity_opens_a_root() {
         Keyring::open(&keyring.seal_to(&all).unwrap(), identity).unwrap().root_warning()
     };
     let released = with_ca();
-    assert!(warning(&released, &first).unwrap().contains("no root yet"));
+    assert!(warning(&released, &first).unwrap().contains("no root CA key yet"));
     let (rooted, _) = released.with_roots(&all[1..2]).unwrap();
     assert_eq!(rooted.lacking_roots(&all[1..]), [&all[2]]);
     assert_eq!(warning(&rooted.rotated().unwrap(), &first), None);
     for other in [&node, &second] {
-        assert!(warning(&rooted, other).unwrap().contains("opens no root"));
+        assert!(warning(&rooted, other).unwrap().contains("cannot decrypt the cluster's root CA key"));
     }
     assert_eq!(warning(&rooted.with_roots(&all[1..]).unwrap().0, &second), None);
 }
