@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::global::AsNode;
 use super::host::{INSTALLED_CONFIG, node_client};
-use super::output::{minute, table};
+use super::output::{minute, table, who};
 use super::{Failure, Global, Printer};
 
 /// Longest wait for a list that only serves a warning.
@@ -107,8 +107,8 @@ impl AccessCommand {
                 client.revoke_access(&name).await?;
                 if is_last_officer(&profiles, &name) {
                     printer.note(
-                        "warning: no officer has a profile now. Root on a node can invite one with \
-                         `strongroom access invite NAME --role officer --as-node`",
+                        "warning: no officer has a profile now. To invite one, run `strongroom access \
+                         invite NAME --role officer --as-node` as root on a node",
                     );
                 }
                 printer.result(&json!({ "name": name }), || {
@@ -117,7 +117,9 @@ impl AccessCommand {
             }
             Self::Unblock { name, how } => {
                 how.client(global)?.lift_block(&name).await?;
-                printer.result(&json!({ "name": name }), || format!("{name} can ask for keys again"))
+                printer.result(&json!({ "name": name }), || {
+                    format!("{name} is unblocked and can request keys again")
+                })
             }
             Self::Withdraw { id } => changed(global.client()?.withdraw_invitation(&id.to_string()).await?),
         }
@@ -137,7 +139,8 @@ impl InviteArgs {
         let (invitation, token) = client.invite(InviteRequest { hours: self.hours, ..request }).await?;
         if global.acts_as_node() {
             printer.note(
-                "There is no working profile here, so this node makes the invitation, as with --as-node.",
+                "This host has no working profile, so the invitation is created as the node, as with \
+                 --as-node.",
             );
         }
         if let Some(warning) = warning_of_profiles(&client, invitation.replaces).await {
@@ -148,12 +151,18 @@ impl InviteArgs {
         let mut document = json!(invitation);
         document["token"] = text.into();
         printer.result(&document, || {
-            let (who, until) = (invitee(&invitation), minute(invitation.expires_at_ms));
+            let (invited, until) = (invitee(&invitation), minute(invitation.expires_at_ms));
             let approval = match invitation.state.as_str() {
                 "valid" => String::new(),
-                _ => format!("\n\nAnother officer must agree first: strongroom access approve {}", invitation.id),
+                _ => format!(
+                    "\n\nAnother officer must approve it first: strongroom access approve {}",
+                    invitation.id
+                ),
             };
-            format!("This command admits {who}, until {until}. Guard it like a password.\n\n  strongroom {command} {text}{approval}")
+            format!(
+                "This command admits {invited}, until {until}. Protect it like a password.\n\n  strongroom \
+                 {command} {text}{approval}"
+            )
         })
     }
 }
@@ -191,8 +200,8 @@ fn outlasting(profiles: &[Profile], node: NodeId) -> Option<String> {
     let names = invited_by(profiles, node);
     (!names.is_empty()).then(|| {
         format!(
-            "the profiles that node {node} has invited stay valid: {}. If `setup` has left one on that host, run \
-             `strongroom access revoke NAME` once everybody has a profile under another name",
+            "the profiles that node {node} invited stay valid: {}. If `setup` left one of them on that \
+             host, invite its users under other names, then run `strongroom access revoke NAME`",
             names.join(", ")
         )
     })
@@ -202,7 +211,7 @@ fn invitee(invitation: &Invitation) -> String {
     let Invitation { name, roles, groups, nodes, learner, replaces, .. } = invitation;
     match (nodes, replaces, if *learner { "learner" } else { "voter" }) {
         (0, ..) => format!("{name} as {}", rights(roles, groups)),
-        (_, Some(old), _) => format!("one node in the place of node {old}"),
+        (_, Some(old), _) => format!("one node that replaces node {old}"),
         (1, _, seat) => format!("one {seat}"),
         (nodes, _, seat) => format!("{nodes} {seat}s"),
     }
@@ -217,22 +226,22 @@ fn rights(roles: &[String], groups: &[String]) -> String {
 
 fn list_text(AccessList { profiles, invitations }: &AccessList) -> String {
     // Without the scheme and the cluster.
-    let by = |identity: &str| identity.splitn(4, '/').last().unwrap_or_default().to_owned();
+
     let rows = profiles.iter().map(|one| {
-        vec![one.name.clone(), rights(&one.roles, &one.groups), minute(one.since_ms), by(&one.invited_by)]
+        vec![one.name.clone(), rights(&one.roles, &one.groups), minute(one.since_ms), who(&one.invited_by)]
     });
     let profiles = match profiles.as_slice() {
         [] => "nobody has logged in with a token".to_owned(),
         _ => table(&["NAME", "ROLES", "SINCE", "INVITED BY"], &[], rows.collect()),
     };
     let rows = invitations.iter().map(|one| {
-        vec![one.id.clone(), invitee(one), one.state.clone(), minute(one.expires_at_ms), by(&one.created_by)]
+        vec![one.id.clone(), invitee(one), one.state.clone(), minute(one.expires_at_ms), who(&one.created_by)]
     });
     match invitations.as_slice() {
         [] => profiles,
         _ => format!(
             "{profiles}\n\n{}",
-            table(&["INVITATION", "FOR", "STATE", "EXPIRES", "MADE BY"], &[], rows.collect())
+            table(&["INVITATION", "FOR", "STATE", "EXPIRES", "CREATED BY"], &[], rows.collect())
         ),
     }
 }

@@ -40,7 +40,7 @@ impl AuthorityCommand {
             let authority = node_client(config, global)?.adopt_authority().await?.authority;
             let (fingerprint, certificate) =
                 (fingerprint(&authority), String::from_utf8_lossy(&pem(&[authority])).into_owned());
-            printer.note(&format!("The cluster has a CA of its own, with the fingerprint {fingerprint}."));
+            printer.note(&format!("The cluster has a built-in CA with the fingerprint {fingerprint}."));
             return printer
                 .result(&json!({ "fingerprint": fingerprint, "certificate": certificate }), || {
                     certificate.trim_end().to_owned()
@@ -52,7 +52,10 @@ impl AuthorityCommand {
         if let Self::Rotate { roots } = self {
             if roots {
                 client.rotate_roots().await?;
-                printer.note("Clients will trust no restore of an earlier backup. Make a new one, and copy it off the host.");
+                printer.note(
+                    "Clients will not trust a cluster that is restored from an earlier backup. Create a new \
+                     backup now, and copy it off the host.",
+                );
             } else {
                 client.rotate_keyring().await?;
             }
@@ -74,7 +77,10 @@ fn text(status: &AuthorityStatus) -> String {
     let have = status.devices.saturating_sub(status.devices_lacking.len() as u64);
     let lines = facts(&[
         ("CA", status.fingerprint.clone()),
-        ("first CA", format!("{}\nbackups show this one: keep it in the safe", status.first_fingerprint)),
+        (
+            "first CA",
+            format!("{}\nbackups show this fingerprint: keep it in a safe place", status.first_fingerprint),
+        ),
         ("devices with the CA", format!("{have} of {}", status.devices)),
         ("devices without it", named(&status.devices_lacking)),
         ("people without it", named(&status.people_lacking)),
@@ -83,6 +89,7 @@ fn text(status: &AuthorityStatus) -> String {
         return lines;
     }
     format!(
-        "{lines}\n\nThey get it when they next call, and trust their former CA until then. `strongroom cert status` shows them."
+        "{lines}\n\nThey get the new CA when they next connect, and trust the old one until then. \
+         `strongroom cert status` lists them."
     )
 }

@@ -44,15 +44,27 @@ fn verdict(custody: &proto::CustodyResponse) -> Result<(), Failure> {
     let others = custody.nodes.len() - proven - unreachable;
     match (proven, others) {
         (1.., 0) => Ok(()),
-        (0, 0) => Err(Failure::new(Exit::Unavailable, "no node could be asked")),
-        (0, _) if absent == others => {
-            Err(Failure::new(Exit::NotFound, format!("no node that answered holds key {}", custody.key_id)))
-        }
-        (0, _) if custody.compared && mismatch == others => {
-            Err(Failure::new(Exit::Conflict, "the secret that was given is not the one that is kept"))
-        }
-        _ => Err(Failure::failed(format!("{others} of the nodes did not prove custody"))
-            .with_hint("`strongroom status` shows whether they lag or differ")),
+        (0, 0) => Err(Failure::new(
+            Exit::Unavailable,
+            "no node could be reached to verify the key. Check the nodes with `strongroom status`, then try \
+             again",
+        )),
+        (0, _) if absent == others => Err(Failure::new(
+            Exit::NotFound,
+            format!(
+                "key {} was not found on any node that answered. Check the key ID with `strongroom find`",
+                custody.key_id
+            ),
+        )),
+        (0, _) if custody.compared && mismatch == others => Err(Failure::new(
+            Exit::Conflict,
+            "the key in --secret-file does not match the escrowed key. Check the key ID and the content of \
+             the file",
+        )),
+        _ => Err(Failure::failed(format!(
+            "{others} of the nodes could not confirm that they have this recovery key"
+        ))
+        .with_hint("run `strongroom status` to see whether those nodes are behind or have diverged")),
     }
 }
 
@@ -64,7 +76,7 @@ fn text_of(custody: &proto::CustodyResponse) -> String {
             vec![node.node.to_string(), node.applied.to_string(), node.outcome.clone(), node.detail.clone()]
         })
         .collect();
-    let compared = if custody.compared { ", compared with the secret that was given" } else { "" };
+    let compared = if custody.compared { ", compared with --secret-file" } else { "" };
     format!(
         "key {}{compared}\n\n{}",
         custody.key_id,

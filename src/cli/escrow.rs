@@ -54,12 +54,14 @@ impl EscrowCommand {
         printer.record(&receipt, || receipt::text(&receipt))?;
         if let Some(file) = receipt_out {
             receipt::write(file, &receipt).map_err(|error| {
-                let message =
-                    format!("receipt_out: the key is kept, but its receipt could not be written: {error}");
+                let message = format!(
+                    "the key was escrowed, but its receipt could not be written to the --receipt-out file: \
+                     {error}. Run the command again with another path"
+                );
                 Failure::failed(message)
             })?;
         }
-        waiting::finish(Ok(()), client.waiting_users(), "the key is stored")
+        waiting::finish(Ok(()), client.waiting_users(), "the key is escrowed")
     }
 
     /// Reads and checks the input.
@@ -79,11 +81,15 @@ impl EscrowCommand {
             }
         };
         if kind == SecretKind::BitlockerPassword && key_id.is_none() {
-            warn("without --key-id, the id on a locked screen will not find this key");
+            warn("without --key-id, this key cannot be found by the ID on the BitLocker recovery screen");
         }
         let user = user.and_then(|user| {
             let noted = UserName::typed(&user, Some(LOCAL_DOMAIN));
-            noted.map_err(|invalid| warn(&format!("kept without its user; wanted was {invalid}"))).ok()
+            noted
+                .map_err(|invalid| {
+                    warn(&format!("the key is escrowed without a user. --user: {}", invalid.problem()))
+                })
+                .ok()
         });
         Ok(Deposit { machine, volume, kind, key_id, secret, package, user, pending })
     }

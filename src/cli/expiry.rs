@@ -7,6 +7,7 @@ use strongroom_protocol::clock::{calendar, unix_now};
 use strongroom_protocol::tls::{CertificateExpiry, CertificateKind, EXPIRY_WARNING_SHARE, Tls};
 
 use super::Printer;
+use super::output::minute_of;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The warning begins this long before the end, or at the last third of the certificate's time if that is
@@ -35,9 +36,10 @@ fn warning(own: &CertificateExpiry, now: u64) -> Option<String> {
         1 => "in 1 day".to_owned(),
         days => format!("in {days} days"),
     };
-    let until = calendar(own.not_after);
+    let until = minute_of(&calendar(own.not_after));
     Some(format!(
-        "warning: your certificate ends {when}, at {until}: have it renewed (`strongroom cert renew`)"
+        "warning: your certificate expires {when}, at {until}. Ask your administrator to renew it with \
+         `strongroom cert renew`"
     ))
 }
 
@@ -60,7 +62,7 @@ mod tests {
             warning(&own, own.not_after - left)
         };
         assert_eq!(told(90, 14 * day), None);
-        assert!(told(90, 14 * day - 1).unwrap().contains("in 13 days, at 1970-04-02T00:00:00Z"));
+        assert!(told(90, 14 * day - 1).unwrap().contains("in 13 days, at 1970-04-02 00:00 UTC"));
         assert!(told(90, day).unwrap().contains("in 1 day,"));
         assert!(told(90, 60).unwrap().contains("within a day"));
         assert_eq!(told(1, day / 2), None, "one that is short-lived is not always about to end");

@@ -11,7 +11,7 @@ use strongroom_domain::values::secrets::SecretKind;
 use strongroom_protocol::proto::latest as proto;
 
 use super::args::ReadArgs;
-use super::output::{WIDTH, facts, freshness, minute, table};
+use super::output::{WIDTH, facts, freshness, minute, table, term};
 use super::user::UserArgument;
 use super::{Failure, Global, Printer};
 
@@ -19,11 +19,11 @@ use super::{Failure, Global, Printer};
 const LIMIT_MAX: i64 = 1_000;
 
 /// Added if no key id begins with the given digits: the caller may have another part of the id.
-const NO_SUCH_ID: &str = "no key id begins so: its first 8 digits count, which a locked screen shows";
+const NO_SUCH_ID: &str = "no key ID starts with this: check the first 8 characters on the recovery screen";
 
 /// Added to the answer of a node without a leader.
-pub(super) const INCOMPLETE: &str =
-    "without a quorum this answer may be incomplete:\na node that is down or cut off may have more keys";
+pub(super) const INCOMPLETE: &str = "the cluster has no quorum, so this result may be incomplete:\n\
+    a node that is offline may have more keys";
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("filter").required(true).multiple(true).args(["key_id", "machine", "user", "text"]))]
@@ -92,12 +92,12 @@ fn word(text: &str) -> Result<String, Invalid> {
 fn text_of_search(found: &proto::SearchResponse) -> String {
     let notes = [
         (found.incomplete, INCOMPLETE),
-        (found.indexing, "this node is still building its index: only key ids and whole names are sure"),
-        (found.truncated, "there may be more: type more, or raise --limit"),
+        (found.indexing, "this node is still indexing: only key IDs and full names are found reliably"),
+        (found.truncated, "there may be more results: narrow the search or raise --limit"),
     ];
     let mut parts = Vec::new();
     if !found.suggestions.is_empty() {
-        parts.push("no matches; did you mean one of these key ids?".to_owned());
+        parts.push("no matches; did you mean one of these key IDs?".to_owned());
     } else if found.machines.is_empty() {
         parts.push("no matches".to_owned());
     }
@@ -117,9 +117,9 @@ fn machine_facts(found: &proto::FoundMachine) -> String {
     let no_key = match NoKey::ALL.into_iter().find(|reason| reason.as_str() == found.no_key) {
         Some(NoKey::NoReport) => "it has never reported",
         Some(NoKey::NotEncrypted) => "it is not encrypted",
-        Some(NoKey::NotStored) => "it is encrypted, but no key is stored",
+        Some(NoKey::NotStored) => "it is encrypted, but no key is escrowed",
         Some(NoKey::Unknown) => "its report does not say whether it is encrypted",
-        Some(NoKey::NotForUser) => "this user may have none of its keys",
+        Some(NoKey::NotForUser) => "this user is not allowed to get any of its keys",
         None => found.no_key.as_str(),
     };
     let is_shown = [&found.machine, &found.name, &found.serial].contains(&&found.found_as);
@@ -130,7 +130,7 @@ fn machine_facts(found: &proto::FoundMachine) -> String {
         ("model", format!("{} {}", found.make, found.model).trim().to_owned()),
         ("system", found.os.clone()),
         ("state", states.into_iter().flatten().collect::<Vec<_>>().join(", ")),
-        ("found as", if is_shown { String::new() } else { found.found_as.clone() }),
+        ("matched by", if is_shown { String::new() } else { found.found_as.clone() }),
         ("no key", no_key.to_owned()),
         ("current key missing", found.volumes_without_key.join(", ")),
     ];
@@ -149,7 +149,7 @@ pub(super) fn text_of(found: &proto::FindResponse) -> String {
         text.push_str(&format!("\n\nwarning: {machine} is reported lost or stolen"));
     }
     for (machine, since) in owing(&found.keys) {
-        text.push_str(&format!("\n\n{machine} owes a rotation since {}", minute(since)));
+        text.push_str(&format!("\n\nkey rotation has been due on {machine} since {}", minute(since)));
     }
     if found.incomplete {
         text.push_str(&format!("\n\n{INCOMPLETE}"));
@@ -173,7 +173,7 @@ fn cells(key: &proto::Key) -> Vec<String> {
     vec![
         format!("{}\n  {}{remark}", key.key_id, key.kind),
         format!("{}\n  {}", key.machine, drive(&key.volume)),
-        format!("{}\n  {}", key.state, minute(since)),
+        format!("{}\n  {}", term(&key.state), minute(since)),
     ]
 }
 
@@ -209,9 +209,9 @@ fn succession(key: &proto::Key) -> Option<String> {
     if key.retired_at_ms.is_none() {
         let is_made_up = || key.key_id.parse().is_ok_and(KeyId::is_derived);
         return match key.on_disk {
-            Some(false) => Some("not on the disk, says its device".to_owned()),
+            Some(false) => Some("the device reports it is not on disk".to_owned()),
             _ if key.kind == SecretKind::BitlockerPassword.as_str() && is_made_up() => {
-                Some("id made up here: no screen shows it".to_owned())
+                Some("generated ID: not shown on screen".to_owned())
             }
             _ => None,
         };
@@ -277,7 +277,7 @@ mod tests {
         }
         assert!(text.contains("retired") && text.contains("old: replaced by b0b1c2d3…"), "{text}");
         assert!(text.contains("old: newer ones were escrowed"), "{text}");
-        assert_eq!(text.matches("PC-000000000001 owes a rotation since 2023-11-14 22:13 UTC").count(), 1);
+        assert_eq!(text.matches("due on PC-000000000001 since 2023-11-14 22:13 UTC").count(), 1);
     }
 
     #[test]

@@ -154,8 +154,9 @@ impl Global {
     }
 
     fn note_fallback(&self, failure: &Failure) {
-        Printer::new(self.output)
-            .note(&format!("warning: the profile has failed, so this node is asked: {failure}"));
+        Printer::new(self.output).note(&format!(
+            "warning: the request failed with your profile, so it is repeated as this node: {failure}"
+        ));
     }
 
     /// A client of the cluster with the credentials of the profile.
@@ -213,8 +214,14 @@ impl Global {
         }
         // First report what is missing on the command line, then problems of the profile.
         if endpoints.is_empty() {
-            return Err(Failure::new(Exit::Invalid, "endpoints: no node to ask was given").with_hint(
-                "run `strongroom login TOKEN`, give --endpoints HOST:PORT,… or set STRONGROOM_ENDPOINTS",
+            return Err(Failure::new(
+                Exit::Invalid,
+                "the address of the Strongroom cluster is not known, because you have not logged in and \
+                 --endpoints is not set",
+            )
+            .with_hint(
+                "run `strongroom login TOKEN` with the token from your invitation, or name a node with \
+                 --endpoints HOST:PORT or STRONGROOM_ENDPOINTS",
             ));
         }
         let tls = self.identity()?;
@@ -231,8 +238,14 @@ impl Global {
     pub(super) fn profile(&self) -> Result<PathBuf, Failure> {
         self.profile.clone().or_else(|| system::default_profile().filter(|dir| dir.exists())).ok_or_else(
             || {
-                Failure::new(Exit::Invalid, "profile: none was given")
-                    .with_hint("run `strongroom login TOKEN`, give --profile DIR or set STRONGROOM_PROFILE")
+                Failure::new(
+                    Exit::Invalid,
+                    "you are not logged in: no profile (a directory with your credentials) was found",
+                )
+                .with_hint(
+                    "run `strongroom login TOKEN` with the token from your invitation, or name an existing \
+                     profile with --profile DIR or STRONGROOM_PROFILE",
+                )
             },
         )
     }
@@ -244,13 +257,24 @@ impl Global {
             return Ok(host::node_credentials(config)?.trust());
         }
         let of_profile = || self.profile().map(|profile| profile.join(CA_CERTIFICATE_FILE));
-        let ca = ca
-            .map_or_else(of_profile, Ok)
-            .map_err(|failure| failure.with_hint("give --ca FILE, or --profile DIR with a ca.crt in it"))?;
+        let ca = ca.map_or_else(of_profile, Ok).map_err(|failure| {
+            failure.with_hint(
+                "verification needs the cluster's CA certificate. Pass it with --ca FILE, or use --profile \
+                 DIR with a directory that contains ca.crt",
+            )
+        })?;
         TrustAnchors::from_pem_file(&ca)
             .and_then(|trust| trust.with_pem_file(&ca.with_file_name(FORMER_CA_FILE)))
             .map(Arc::new)
-            .map_err(|error| Failure::new(Exit::Invalid, format!("ca: {}", chain(&error))))
+            .map_err(|error| {
+                Failure::new(
+                    Exit::Invalid,
+                    format!(
+                        "cannot load the CA certificate from --ca or from your profile: {}",
+                        chain(&error)
+                    ),
+                )
+            })
     }
 
     pub(super) fn identity(&self) -> Result<Tls, Failure> {
@@ -259,9 +283,11 @@ impl Global {
         }
         let profile = self.profile()?;
         let tls = Tls::load(TlsPaths::profile(&profile)).map_err(|error| {
-            Failure::new(Exit::Invalid, format!("profile: {error}")).with_hint(
-                "a profile holds ca.crt, client.crt and client.key; `strongroom login` or `strongroom cert issue` makes them",
-            )
+            Failure::new(Exit::Invalid, format!("cannot load the credentials in your profile: {error}"))
+                .with_hint(
+                    "the profile directory must contain ca.crt, client.crt and client.key. Check --profile, \
+                     or create the files with `strongroom login` or `strongroom cert issue`",
+                )
         })?;
         expiry::warn_once(&tls, Printer::new(self.output));
         Ok(tls)

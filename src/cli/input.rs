@@ -45,14 +45,18 @@ pub fn package(path: &Path) -> Result<Secret, Failure> {
 
 /// Reads a secret from `source`, which errors call `name`.
 pub(super) fn read(field: &str, name: &str, source: io::Result<impl Read>) -> Result<Secret, Failure> {
-    let invalid = |what: String| Failure::new(Exit::Invalid, format!("{field}: {what}"));
+    let invalid =
+        |what: String| Failure::new(Exit::Invalid, format!("cannot read the {field} from {name}: {what}"));
     // Allocated at full size: a growing buffer would leave copies behind that are never wiped.
     let mut bytes = Zeroizing::new(Vec::with_capacity(INPUT_MAX_BYTES + 1));
     source
         .and_then(|source| source.take(INPUT_MAX_BYTES as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|error| invalid(format!("cannot read {name}: {error}")))?;
+        .map_err(|error| invalid(error.to_string()))?;
     if bytes.len() > INPUT_MAX_BYTES {
-        return Err(invalid(format!("{name} has more than {INPUT_MAX_BYTES} bytes")));
+        return Err(invalid(format!(
+            "it is larger than {} KiB. Check that it contains nothing else",
+            INPUT_MAX_BYTES / 1_024
+        )));
     }
     Ok(Secret::new(std::mem::take(&mut *bytes)))
 }
@@ -73,7 +77,7 @@ mod tests {
         assert_eq!(from_file(&longest).unwrap().expose(), longest);
         let failure = from_file(&[longest, vec![b'x']].concat()).unwrap_err();
         assert_eq!(failure.exit, Exit::Invalid);
-        assert!(failure.message.starts_with("secret: "), "{failure}");
+        assert!(failure.message.starts_with("cannot read the secret from "), "{failure}");
     }
 
     #[test]

@@ -29,15 +29,19 @@ impl KeyringCommand {
                 let key_version = global.client()?.rotate_data_key().await?;
                 printer.result(&json!({ "key_version": key_version }), || {
                     format!(
-                        "data key {key_version} seals everything from now on\nwhat is kept is sealed under it in the \
-                         background: `strongroom keyring status` says how far that is"
+                        "data key {key_version} now encrypts all new recovery keys\nexisting ones are \
+                         re-encrypted in the background: see `strongroom keyring status`"
                     )
                 })
             }
             Self::Status => {
                 let status = global.client()?.status().await?;
                 let keyring = status.keyring.ok_or_else(|| {
-                    let message = format!("node {} belongs to no cluster", status.answered_by);
+                    let message = format!(
+                        "node {} does not belong to a cluster yet, so it has no keyring. Add it to a \
+                         cluster, or name another node with --endpoints",
+                        status.answered_by
+                    );
                     Failure::new(Exit::NotFound, message)
                 })?;
                 printer.result(&keyring, || text_of(&keyring))

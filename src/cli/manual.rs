@@ -29,7 +29,9 @@ pub(super) fn completions(shell: Shell) -> Vec<u8> {
 
 /// Prints a roff page of all commands with their flags.
 pub(super) fn print() -> Result<(), Failure> {
-    let page = page().map_err(|error| Failure::failed(format!("writing the manual page: {error}")))?;
+    let page = page().map_err(|error| {
+        Failure::failed(format!("cannot generate the manual page: {error}. This is a bug; please report it"))
+    })?;
     line(String::from_utf8_lossy(&page).trim_end())
 }
 

@@ -208,10 +208,11 @@ fn path_of(matches: &clap::ArgMatches) -> String {
 }
 
 fn dispatch(cli: Cli, path: &str, printer: Printer) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::failed(format!("starting threads: {error}")))?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(|error| {
+        Failure::failed(format!(
+            "cannot start worker threads: {error}. Check this computer's free memory and process limits"
+        ))
+    })?;
     let Cli { global, command } = cli;
     // Boxed to shorten the build: see `strongroom_util::task`.
     let wait = |work: LocalBoxFuture<'_, Result<(), Failure>>| {

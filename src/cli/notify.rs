@@ -25,7 +25,8 @@ impl NotifyCommand {
         match self {
             Self::Forget { name } => printer.result(&client.forget_receiver(&name).await?, || {
                 format!(
-                    "receiver {name} is forgotten; if a node still has it, it gets what happens from now on"
+                    "the queued messages of notification channel {name} were discarded; if it is still \
+                     configured, it gets new events"
                 )
             }),
             Self::Test => report(&client.test_receivers().await?, printer),
@@ -36,8 +37,10 @@ impl NotifyCommand {
 fn report(tests: &ReceiverTests, printer: Printer) -> Result<(), Failure> {
     let ReceiverTests { node, receivers } = tests;
     if receivers.is_empty() {
-        let none = Failure::new(Exit::NotFound, format!("node {node} has no receivers"));
-        return Err(none.with_hint("add a section [notify.NAME] to the settings of every node"));
+        let none = Failure::new(Exit::NotFound, format!("node {node} has no notification channels to test"));
+        return Err(none.with_hint(
+            "add a [notify.NAME] section to the configuration file of every node, and restart the nodes",
+        ));
     }
     let row = |ReceiverTest { name, fault }: &ReceiverTest| {
         vec![name.clone(), if fault.is_empty() { "delivered".to_owned() } else { format!("failed: {fault}") }]
@@ -45,11 +48,15 @@ fn report(tests: &ReceiverTests, printer: Printer) -> Result<(), Failure> {
     printer.result(tests, || {
         format!(
             "sent by node {node}\n\n{}",
-            table(&["RECEIVER", "RESULT"], &[], receivers.iter().map(row).collect())
+            table(&["CHANNEL", "RESULT"], &[], receivers.iter().map(row).collect())
         )
     })?;
     match receivers.iter().filter(|test| !test.fault.is_empty()).count() {
         0 => Ok(()),
-        failed => Err(Failure::failed(format!("{failed} of {} receivers got no message", receivers.len()))),
+        failed => Err(Failure::failed(format!(
+            "the test message was not delivered to {failed} of {} notification channels. Check the \
+             [notify.NAME] settings of the channels that failed",
+            receivers.len()
+        ))),
     }
 }

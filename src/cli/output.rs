@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
-use strongroom_domain::values::ids::Timestamp;
+use strongroom_domain::values::ids::{Identity, Role, Timestamp};
 use strongroom_domain::values::secrets::check_is_none;
 use strongroom_protocol::proto;
 
@@ -63,7 +63,11 @@ impl Printer {
         match self.format {
             OutputFormat::Json => {
                 let encoded = json();
-                line(&encoded.map_err(|error| Failure::failed(format!("encoding the result: {error}")))?)
+                line(&encoded.map_err(|error| {
+                    Failure::failed(format!(
+                        "cannot format the result as JSON: {error}. Try again without --output json"
+                    ))
+                })?)
             }
             OutputFormat::Table => line(&text()),
         }
@@ -112,7 +116,10 @@ pub(super) fn has_reader(written: io::Result<()>) -> Result<bool, Failure> {
     match written {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(Failure::failed(format!("writing to standard output: {error}"))),
+        Err(error) => Err(Failure::failed(format!(
+            "cannot write to standard output: {error}. If it is redirected to a file, check the free disk \
+             space"
+        ))),
     }
 }
 
@@ -171,7 +178,9 @@ pub fn wrapped(label: &str, text: &str) -> String {
 
 /// How fresh an answer is, on one line.
 pub fn freshness(freshness: Option<&proto::Freshness>) -> String {
-    let Some(freshness) = freshness else { return "nothing is known of its freshness".to_owned() };
+    let Some(freshness) = freshness else {
+        return "the node did not say how current this answer is".to_owned();
+    };
     let proto::Freshness { node, consistency, applied, leader_known, quorum_age_ms, .. } = freshness;
     let quorum = match quorum_age_ms {
         Some(ms) => format!("quorum seen {} ago", age(*ms)),
@@ -189,6 +198,28 @@ pub(super) fn minute(milliseconds: u64) -> String {
 /// As [`minute`], for a time in RFC 3339.
 pub(super) fn minute_of(time: &str) -> String {
     format!("{:.16} UTC", time.replace('T', " "))
+}
+
+/// An identity for people: `alice (officer)` or `node 2`. Any other text stays as it is.
+pub(super) fn who(identity: &str) -> String {
+    match identity.parse::<Identity>() {
+        Ok(Identity { role: Role::Node, name, .. }) => format!("node {name}"),
+        Ok(Identity { role, name, .. }) => format!("{name} ({role})"),
+        Err(_) => identity.to_owned(),
+    }
+}
+
+/// The usual term for a state whose released name, which JSON keeps, is hard to understand.
+pub(super) fn term(state: &str) -> &str {
+    match state {
+        "alone" => "trusted",
+        "disputed" => "conflicting",
+        "lapsed" => "expired",
+        "proved" => "verified",
+        "released" => "offboarded",
+        "unproved" => "unverified",
+        other => other,
+    }
 }
 
 /// A length of time, rounded down to one unit.
@@ -252,6 +283,13 @@ mod tests {
         let rows = vec![vec!["1".to_owned(), long.clone()], vec!["22".to_owned(), "b".to_owned()]];
         let text = table(&["N", "WHAT"], &[0], rows);
         assert_eq!(text, format!(" N  WHAT\n 1  {long}\n22  b"));
+    }
+
+    #[test]
+    fn an_identity_is_shown_as_name_and_role() {
+        assert_eq!(who("spiffe://acme/officer/alice"), "alice (officer)");
+        assert_eq!(who("spiffe://acme/node/2"), "node 2");
+        assert_eq!(who("import"), "import");
     }
 
     #[test]

@@ -62,11 +62,12 @@ impl PersonCommand {
                 check_leaver(&client, &name).await?;
                 let left = client.release_person(&name, keep_machines).await?;
                 let machines = if keep_machines {
-                    "keeps its computers"
+                    "its computers stay assigned to it"
                 } else if !left.assignments.is_empty() {
-                    "keeps only the computers of a later account with another SID"
+                    "only the computers of a newer account with another SID stay assigned to it"
                 } else {
-                    "has no computers: `strongroom machine user add` assigns those of its next holder"
+                    "its computers are unassigned. To assign computers to a new user of this name, run \
+                     `strongroom machine user add`"
                 };
                 printer.result(&left, || {
                     format!("the name {} is free for another account, and {machines}", left.name)
@@ -87,12 +88,12 @@ fn text(person: &PersonFacts) -> String {
         Some(at) => facts(&[
             ("account", person.subject.clone()),
             ("acts as", person.acts_as.clone()),
-            ("bound", day(at)),
+            ("linked", day(at)),
         ]),
         None => format!("{} has not signed in at the identity provider", person.name),
     };
     let disabled = person.disabled_at_ms.map_or_else(String::new, |at| {
-        format!("an import on {} called this account disabled or expired: it gets no key\n\n", day(at))
+        format!("the import of {} marked this account as disabled or expired: it gets no keys\n\n", day(at))
     });
     let row = |name: &NameFacts| {
         vec![

@@ -15,7 +15,7 @@ use strongroom_domain::values::text::Utf8;
 use strongroom_protocol::proto;
 
 use super::args::ConsistencyArgs;
-use super::output::{facts, freshness, minute, shown_path};
+use super::output::{facts, freshness, minute, shown_path, who};
 use super::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -86,7 +86,7 @@ impl SetArgs {
         match file.and_then(|file| file.take(4 * max as u64).read_to_string(&mut text)) {
             Ok(_) => Ok(policy_in(&text).unwrap_or(text)),
             Err(error) => {
-                let message = format!("policy: {}: {error}", shown_path(&self.file));
+                let message = format!("cannot read the policy file {}: {error}", shown_path(&self.file));
                 Err(Failure::new(Exit::Invalid, message))
             }
         }
@@ -125,21 +125,21 @@ pub(super) fn print_set(what: &str, version: u64, printer: Printer) -> Result<()
 
 /// The failure for a node's policy that this version cannot read.
 pub(super) fn unknown_policy(error: StateError) -> Failure {
-    Failure::failed(format!("the node answered a policy this version does not know: {error}"))
-        .with_hint("check that client and nodes run versions that go together")
+    Failure::failed(format!("this version of strongroom cannot read the cluster's policy: {error}"))
+        .with_hint("upgrade this program to the version that the nodes run")
 }
 
 fn text_of(shown: &proto::ShowPolicyResponse, policy: &Policy) -> String {
     let set = match shown.set_at_ms {
-        Some(at) => format!("{}\nby {}", minute(at), shown.set_by),
-        None => "never: every cluster begins with this one".to_owned(),
+        Some(at) => format!("{}\nby {}", minute(at), who(&shown.set_by)),
+        None => "never: this is the default policy".to_owned(),
     };
     let mut lines = vec![("version", shown.version.to_string()), ("set", set)];
     lines.extend(settings(policy));
     let narrowed = latest::Policy::stored(&shown.policy).unwrap_or_default().added.desk_groups;
     if !narrowed.is_empty() {
         let each = narrowed.iter().map(|(name, patterns)| format!("{name}: only {patterns:?}"));
-        lines.push(("groups for desks", self::lines(each)));
+        lines.push(("help desk groups", self::lines(each)));
     }
     format!("{}\n\n{}", facts(&lines), freshness(shown.freshness.as_ref()))
 }
@@ -171,7 +171,7 @@ fn settings(policy: &Policy) -> Vec<(&'static str, String)> {
         format!("{} an hour, {} a day", said(hour), said(day))
     };
     let own_words = match reasons.free_text {
-        true => format!("own words, at least {} characters", reasons.min_chars),
+        true => format!("free text, at least {} characters", reasons.min_chars),
         false => "no other reason".to_owned(),
     };
     let reason = match reasons.listed.is_empty() {
@@ -193,23 +193,23 @@ fn settings(policy: &Policy) -> Vec<(&'static str, String)> {
         ("helpdesk-advanced", kinds_of(&kinds.helpdesk_advanced)),
         ("self-service", kinds_of(&kinds.self_service)),
         ("reasons", reason),
-        ("each person", limit(limits.person_per_hour, limits.person_per_day)),
-        ("all together", limit(limits.cluster_per_hour, limits.cluster_per_day)),
+        ("limit per user", limit(limits.person_per_hour, limits.person_per_day)),
+        ("limit in total", limit(limits.cluster_per_hour, limits.cluster_per_day)),
         ("needs approval", if marked.is_empty() { "nothing".to_owned() } else { lines(marked.iter()) }),
         ("approved by", lines(approval.approvers.iter())),
         ("approval expires", format!("after {} min", approval.expires_minutes)),
-        ("users lapse", format!("after {} days", users.lapse_days())),
+        ("access expires", format!("after {} days", users.lapse_days())),
         (
             "audit records",
-            retention.audit_days().map_or("kept for ever".to_owned(), |days| format!("kept for {days} days")),
+            retention.audit_days().map_or("kept forever".to_owned(), |days| format!("kept for {days} days")),
         ),
         ("purge allowed", purge),
     ];
     if !users.never_as_written().is_empty() {
-        settings.push(("never users", lines(users.never_as_written().iter())));
+        settings.push(("ignored users", lines(users.never_as_written().iter())));
     }
     if invitations.need_second_person() {
-        settings.push(("invitations", "need a second person".to_owned()));
+        settings.push(("invitations", "require approval".to_owned()));
     }
     let members: Vec<String> =
         groups.iter().map(|(name, patterns)| format!("{name}: {}", patterns.join(", "))).collect();
@@ -221,8 +221,8 @@ fn settings(policy: &Policy) -> Vec<(&'static str, String)> {
         settings.push(("domains", lines(names)));
     }
     let without = match without_quorum {
-        WithoutQuorum::Allow => "reveal on the last known policy, journalled",
-        WithoutQuorum::Approve => "reveal once approved, journalled",
+        WithoutQuorum::Allow => "reveal under the last known policy, audit later",
+        WithoutQuorum::Approve => "reveal after approval, audit later",
         WithoutQuorum::Deny => "reveal nothing",
     };
     settings.push(("without quorum", without.to_owned()));
@@ -296,7 +296,7 @@ mod tests {
         let text = text_of(&shown, &policy);
         for said in [
             "version            3",
-            "spiffe://demo/officer/olga",
+            "by olga (officer)",
             "helpdesk           nothing",
             "helpdesk-advanced  every kind",
             "                   new mainboard",
@@ -306,7 +306,7 @@ mod tests {
             "SRV-*",
             "board: CEO-*, CFO-*",
             "reveal nothing",
-            "never users        tech-*@corp.example",
+            "ignored users      tech-*@corp.example",
         ] {
             assert!(text.contains(said), "{said}\n{text}");
         }

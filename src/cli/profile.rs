@@ -50,7 +50,11 @@ impl LoginCommand {
         let token = Token::parse(token_text(self.token.as_deref())?.expose())?;
         let dir = global.profile.clone().or_else(system::default_profile);
         let dir = dir.ok_or_else(|| {
-            Failure::new(Exit::Invalid, "profile: there is no home directory").with_hint("give --profile DIR")
+            Failure::new(
+                Exit::Invalid,
+                "cannot choose where to save your profile, because this account has no home directory",
+            )
+            .with_hint("name a directory with --profile DIR")
         })?;
         let given = Some(global.given_endpoints()).filter(|given| !given.is_empty());
         let lines: String =
@@ -94,15 +98,25 @@ async fn log_in_at(
     dir: &Path,
 ) -> Result<Credential, Failure> {
     if token.is_for_nodes() {
-        return Err(
-            Failure::new(Exit::Invalid, "token: it is for nodes").with_hint("use it with `strongroom join`")
-        );
+        return Err(Failure::new(
+            Exit::Invalid,
+            "this token is for adding a node to the cluster, not for logging in",
+        )
+        .with_hint(
+            "run `strongroom join TOKEN` on the new node. To log in, ask an officer for a token from \
+             `strongroom access invite`",
+        ));
     }
     let paths = TlsPaths::profile(dir);
     // A revoked key may have been stolen, so it must not count again.
     if paths.cert.exists() && paths.key.exists() && is_revoked(token, endpoints, &options, dir).await? {
-        std::fs::remove_file(&paths.key)
-            .map_err(|error| Failure::failed(format!("{}: {error}", paths.key.display())))?;
+        std::fs::remove_file(&paths.key).map_err(|error| {
+            Failure::failed(format!(
+                "cannot delete the revoked private key {}: {error}. Check the permissions of the profile \
+                 directory",
+                paths.key.display()
+            ))
+        })?;
     }
     let client = Client::new(endpoints.to_vec(), token.credentials()?, options)?;
     // The key pair stays after a failure, because a second person grants the admission of exactly this one.
@@ -127,9 +141,12 @@ async fn is_revoked(
     let foreign = || {
         Failure::new(
             Exit::Conflict,
-            format!("profile: {} holds a certificate of another cluster or CA", dir.display()),
+            format!(
+                "the profile directory {} already contains a certificate of another cluster or CA",
+                dir.display()
+            ),
         )
-        .with_hint("give another place with --profile DIR")
+        .with_hint("log in to a different directory with --profile DIR")
     };
     let old = match Tls::load(TlsPaths::profile(dir)) {
         Ok(old) if old.is_enrolled() && old.identity().role != Role::Agent => old,
@@ -162,7 +179,8 @@ pub(super) fn not_redeemed(error: ClientError) -> Failure {
     let failure = Failure::from(error);
     if is_refused {
         failure.with_hint(
-            "the token is not of the cluster at that address, or the clock of this computer is wrong",
+            "check that the token was issued by the cluster at that address, and that this computer's clock \
+             is correct",
         )
     } else {
         failure
@@ -172,10 +190,11 @@ pub(super) fn not_redeemed(error: ClientError) -> Failure {
 /// If an admission waits, adds the fingerprint of the key in `request`, which the second person compares.
 pub(super) fn with_fingerprint(failure: Failure, request: &[u8]) -> Failure {
     let (Some(id), Ok(key)) = (failure.approval, RequestedKey::parse(request)) else { return failure };
-    let message = format!("{failure}; the fingerprint of this key is {}", key_fingerprint(&key.hash));
+    let message =
+        format!("{failure}. The fingerprint of this computer's key is {}", key_fingerprint(&key.hash));
     Failure { message, ..failure }.with_hint(format!(
-        "read the fingerprint out to a second person, who runs `strongroom approval grant {id}` if `strongroom \
-         approval list` shows the same one; then run the same command again"
+        "tell an approver the fingerprint. If `strongroom approval list` shows the same one, they run \
+         `strongroom approval grant {id}`. Then run your command again"
     ))
 }
 
@@ -275,8 +294,13 @@ fn write(dir: &Path, name: &str, content: &[u8]) -> Result<(), Failure> {
     if content.is_empty() || std::fs::read(&path).is_ok_and(|stored| stored == content) {
         return Ok(());
     }
-    private_file::write(&path, content, 0o644, true)
-        .map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
+    private_file::write(&path, content, 0o644, true).map_err(|error| {
+        Failure::failed(format!(
+            "cannot write the profile file {}: {error}. Check the directory's permissions and the free disk \
+             space",
+            path.display()
+        ))
+    })
 }
 
 #[cfg(test)]

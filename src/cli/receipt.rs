@@ -43,13 +43,13 @@ impl ReceiptCommand {
             AnyReceipt::Escrow(receipt) => {
                 receipt.verify(&trust)?;
                 let document = json!({ "verified": true, "receipt": receipt });
-                printer.result(&document, || format!("the receipt holds\n\n{}", text(&receipt)))
+                printer.result(&document, || format!("the receipt is valid\n\n{}", text(&receipt)))
             }
             AnyReceipt::Disclosure(receipt) => {
                 receipt.verify(&trust)?;
                 let degraded = receipt.audit_sequence.is_none();
                 let document = json!({ "verified": true, "degraded": degraded, "receipt": receipt });
-                printer.result(&document, || format!("the receipt holds\n\n{}", disclosure_text(&receipt)))
+                printer.result(&document, || format!("the receipt is valid\n\n{}", disclosure_text(&receipt)))
             }
         }
     }
@@ -58,19 +58,24 @@ impl ReceiptCommand {
 impl From<StatementError> for Failure {
     fn from(error: StatementError) -> Self {
         match &error {
-            StatementError::Unverified(TlsError::Signature(_)) => {
-                Self::new(Exit::Failed, "the receipt does not verify: it is not what its node signed")
-                    .with_hint("somebody changed it, or the file is damaged: it proves nothing")
-            }
+            StatementError::Unverified(TlsError::Signature(_)) => Self::new(
+                Exit::Failed,
+                "the receipt is not valid, because its content does not match the node's signature",
+            )
+            .with_hint("the file was altered or is damaged. Do not rely on it; get an unmodified copy"),
             StatementError::Unverified(TlsError::Peer(CertificateFault::UnknownAuthority)) => {
-                Self::new(Exit::Failed, format!("the receipt proves nothing: {}", chain(&error))).with_hint(
-                    "after a change of CA, give the one of the receipt's time with --ca FILE: keep the ca.crt of a CA \
-                     that was replaced as long as its receipts count",
-                )
+                Self::new(Exit::Failed, format!("the receipt cannot be verified: {}", chain(&error)))
+                    .with_hint(
+                        "if the cluster's CA has changed since the receipt was issued, pass the old CA \
+                         certificate with --ca FILE. Keep old CA certificates for as long as you keep their \
+                         receipts",
+                    )
             }
-            _ => Self::new(Exit::Failed, format!("the receipt proves nothing: {}", chain(&error))).with_hint(
-                "check that the certificate authority is the one of the cluster that gave the receipt",
-            ),
+            _ => Self::new(Exit::Failed, format!("the receipt cannot be verified: {}", chain(&error)))
+                .with_hint(
+                    "check that --ca, or your profile, has the CA certificate of the cluster that issued \
+                     the receipt",
+                ),
         }
     }
 }
@@ -93,21 +98,31 @@ impl AnyReceipt {
 }
 
 fn read(path: &Path) -> Result<AnyReceipt, Failure> {
-    let invalid =
-        |what: String| Failure::new(Exit::Invalid, format!("receipt: {}: {what}", shown_path(path)));
+    let invalid = |what: String| {
+        Failure::new(Exit::Invalid, format!("cannot read the receipt {}: {what}", shown_path(path)))
+    };
     let unreadable = |error: io::Error| invalid(error.to_string());
     let mut json = Vec::new();
     let file = fs::File::open(path).map_err(unreadable)?;
     file.take(RECEIPT_MAX_BYTES + 1).read_to_end(&mut json).map_err(unreadable)?;
     if json.len() as u64 > RECEIPT_MAX_BYTES {
-        return Err(invalid(format!("more than {RECEIPT_MAX_BYTES} bytes, which no receipt has")));
+        return Err(invalid(format!(
+            "the file is larger than {} KiB, so it is not a receipt. Use a file that --receipt-out has \
+             written",
+            RECEIPT_MAX_BYTES / 1_024
+        )));
     }
-    AnyReceipt::from_json(&json).map_err(|error| invalid(format!("not a receipt: {}", fault(&error))))
+    AnyReceipt::from_json(&json).map_err(|error| {
+        invalid(format!(
+            "the file is not a receipt ({}). Use a file that --receipt-out has written",
+            fault(&error)
+        ))
+    })
 }
 
 /// Prepares a receipt file at `path` before there is a receipt.
 pub(super) fn prepare(path: &Path) -> Result<WholeFile, Failure> {
-    WholeFile::prepare("receipt_out", path, IfExists::Replace)
+    WholeFile::prepare("--receipt-out", path, IfExists::Replace)
 }
 
 /// Writes a receipt as JSON.
@@ -119,12 +134,12 @@ pub(super) fn write(file: WholeFile, receipt: &impl Serialize) -> io::Result<()>
 
 /// The receipt of an escrow, for people.
 pub(super) fn text(receipt: &Receipt) -> String {
-    let kept = if receipt.already_escrowed { "kept since an earlier escrow" } else { "kept" };
+    let state = if receipt.already_escrowed { "already escrowed" } else { "escrowed" };
     facts(&[
         ("key", receipt.key_id.to_string()),
         ("machine", receipt.machine.to_string()),
         ("volume", receipt.volume.to_string()),
-        ("state", kept.to_owned()),
+        ("state", state.to_owned()),
         ("at", receipt.at.to_string()),
         ("entry", format!("{} of term {}", receipt.index, receipt.term)),
         ("fingerprint", receipt.fingerprint.to_string()),
@@ -139,14 +154,14 @@ fn disclosure_text(receipt: &DisclosureReceipt) -> String {
     let mut noted = match (receipt.audit_sequence, &receipt.journal) {
         (Some(sequence), _) => vec![("audit", format!("record {sequence}")), ("entry", entry)],
         (None, place) => vec![
-            ("audit", "none when it was signed: shown without a quorum".to_owned()),
-            ("noted as", place.as_ref().map(ToString::to_string).unwrap_or_default()),
-            ("knew up to", entry),
+            ("audit", "no record yet when signed: revealed without a quorum".to_owned()),
+            ("journal entry", place.as_ref().map(ToString::to_string).unwrap_or_default()),
+            ("last known entry", entry),
         ],
     };
     let user = receipt.user.as_ref().map_or_else(|| "none named".to_owned(), ToString::to_string);
     let mut all = vec![
-        ("shown", receipt.key_id.to_string()),
+        ("revealed", receipt.key_id.to_string()),
         ("machine", receipt.machine.to_string()),
         ("volume", receipt.volume.to_string()),
         ("to", receipt.to.to_string()),

@@ -72,7 +72,8 @@ impl FromStr for KeyReference {
             return Ok(Self::Whole(id));
         }
         text.parse().map(Self::Prefix).map_err(|_| {
-            let expected = "the key ID from the recovery screen, such as 3F1C0D52. To list the keys of a computer, use --machine";
+            let expected = "Use the key ID from the recovery screen, such as 3F1C0D52. To list the keys of \
+                a computer, use --machine.";
             Invalid::new("key_id", expected)
         })
     }
@@ -145,11 +146,16 @@ impl RevealCommand {
         let found = client.find_with_losses(&request).await?;
         if found.keys.is_empty() {
             let message = match prefix {
-                Some(_) => "no key is known whose id begins so",
-                None => "no key is known of this computer",
+                Some(_) => {
+                    "no recovery key has an ID that starts with these characters. Check the key ID on the \
+                     recovery screen, or search with --machine NAME"
+                }
+                None => {
+                    "no recovery key was found for this computer. Check its name with `strongroom find NAME`"
+                }
             };
             let caveat = if found.incomplete {
-                format!("; {}", find::INCOMPLETE.replace('\n', " "))
+                format!(". Note that {}", find::INCOMPLETE.replace('\n', " "))
             } else {
                 String::new()
             };
@@ -157,14 +163,19 @@ impl RevealCommand {
         }
         printer.result(&found, || find::text_of(&found))?;
         let message = match (prefix, found.keys.len()) {
-            (None, count) => format!("key_id: this computer has {count} keys; nothing was revealed"),
-            (Some(_), 1) => "key_id: this is the beginning of one key's id; nothing was revealed".to_owned(),
+            (None, count) => format!(
+                "nothing was revealed, because --machine only lists the computer's keys ({count} found)"
+            ),
+            (Some(_), 1) => {
+                "nothing was revealed, because the key ID is incomplete. One key matches it".to_owned()
+            }
             (Some(_), count) => {
-                format!("key_id: this is the beginning of the ids of {count} keys; nothing was revealed")
+                format!("nothing was revealed, because the key ID is incomplete. {count} keys match it")
             }
         };
-        Ok(Failure::new(Exit::Invalid, message)
-            .with_hint("compare machine, volume and user, and repeat the command with the whole id"))
+        Ok(Failure::new(Exit::Invalid, message).with_hint(
+            "check the computer, volume and user, then repeat the command with the full key ID from the list",
+        ))
     }
 }
 
@@ -176,7 +187,7 @@ async fn unlocks_lost_machine(client: &Client, key_id: KeyId) -> bool {
 
 /// Prepares the file of a key package. An existing file is never overwritten.
 fn package_file(path: &Path) -> Result<WholeFile, Failure> {
-    WholeFile::prepare("package_out", path, IfExists::Refuse)
+    WholeFile::prepare("--package-out", path, IfExists::Refuse)
 }
 
 /// Writes the key package: the one that is stored with the key, or the secret itself if it is a package in
@@ -187,25 +198,33 @@ fn write_package(file: WholeFile, recovered: &RecoveredKey) -> Result<(), Failur
         data_encoding::BASE64.decode(text.as_bytes()).ok().map(Secret::new)
     });
     let Some(package) = decoded.flatten().as_ref().or(recovered.package.as_ref()).cloned() else {
-        let message =
-            "package_out: the key was revealed, but no key package is kept with it; no file was written";
+        let message = "the key was revealed, but no key package is escrowed with it, so the --package-out \
+            file was not written. If you need a package, look for another key of this volume with \
+            `strongroom find`";
         return Err(Failure::new(Exit::NotFound, message));
     };
     file.write(package.expose()).map_err(|error| {
-        let message =
-            format!("package_out: the key was revealed, but its package could not be written: {error}");
+        let message = format!(
+            "the key was revealed, but its key package could not be written to the --package-out file: \
+             {error}. Run the command again with another path"
+        );
         Failure::failed(message)
     })
 }
 
 fn write_receipt(file: WholeFile, recovered: &RecoveredKey) -> Result<(), Failure> {
     let Some(signed) = &recovered.receipt else {
-        let message = "receipt_out: the key was revealed, but the node gave no receipt of that";
-        return Err(Failure::failed(message).with_hint("it runs an older release"));
+        let message = "the key was revealed, but the node sent no receipt, so the --receipt-out file was \
+            not written";
+        return Err(Failure::failed(message).with_hint(
+            "the node runs an older version that does not sign these receipts. Upgrade the nodes",
+        ));
     };
     receipt::write(file, signed).map_err(|error| {
-        let message =
-            format!("receipt_out: the key was revealed, but the receipt could not be written: {error}");
+        let message = format!(
+            "the key was revealed, but the receipt could not be written to the --receipt-out file: {error}. \
+             Check the path and the free disk space"
+        );
         Failure::failed(message)
     })
 }
@@ -226,8 +245,11 @@ fn show(
 ) -> Result<(), Failure> {
     warnings(&recovered.details, caution).for_each(|warning| warn(&warning));
     let secret = recovered.secret.expose_text().ok_or_else(|| {
-        Failure::failed("the node answered a secret that is not text")
-            .with_hint("the reveal is on record; check that client and nodes run versions that go together")
+        Failure::failed("the recovery key cannot be displayed, because the node sent data that is not text")
+            .with_hint(
+                "the request was recorded in the audit trail. Check that this program and the nodes run the \
+                 same version",
+            )
     })?;
     let secret = Some(secret).filter(|_| !(package_written && is_package(recovered)));
     match format {
@@ -281,11 +303,12 @@ fn warnings(details: &proto::RecoverResponse, caution: &RevealWarning) -> impl I
 fn warning(details: &proto::RecoverResponse) -> Option<String> {
     let freshness = details.freshness.as_ref().filter(|freshness| freshness.consistency == "degraded")?;
     let age = freshness.quorum_age_ms.map_or_else(
-        || format!("node {} has seen no quorum since it started", freshness.node),
-        |ms| format!("node {} last saw a quorum {} s ago", freshness.node, ms / 1_000),
+        || format!("node {} has had no quorum since it started", freshness.node),
+        |ms| format!("node {} last had a quorum {} ago", freshness.node, super::output::age(ms)),
     );
     Some(format!(
-        "warning: shown without a quorum: {age}, and may not know of newer keys; the reveal is in its journal and comes on record later"
+        "warning: this key was revealed without a quorum: {age}, and may not know of newer keys. The reveal \
+         is in the node's journal and will be added to the audit trail later"
     ))
 }
 
@@ -311,8 +334,8 @@ impl<'a> RevealReport<'a> {
 fn details_text(details: &proto::RecoverResponse, caution: &RevealWarning) -> String {
     let state = match details.replaced_by.as_str() {
         "" if details.state == "retired" => "retired: an old key, newer ones were escrowed".to_owned(),
-        _ if details.state == "disputed" => "disputed: it may be wrong".to_owned(),
-        _ if details.state == "withdrawn" => "withdrawn: it was taken out of use as wrong".to_owned(),
+        _ if details.state == "disputed" => "conflicting: this key may be wrong".to_owned(),
+        _ if details.state == "withdrawn" => "withdrawn: this key was marked as wrong".to_owned(),
         "" => details.state.clone(),
         newer => format!("{}: an old key, replaced by\n{newer}", details.state),
     };
@@ -349,15 +372,15 @@ fn age(ms: u64) -> String {
     let units = [(24 * 3_600, "day"), (3_600, "hour"), (60, "minute")];
     let unit = units.iter().find(|(length, _)| seconds >= *length);
     match unit.map(|(length, name)| (seconds / length, name)) {
-        None => "less than a minute before".to_owned(),
-        Some((1, name)) => format!("1 {name} before"),
-        Some((count, name)) => format!("{count} {name}s before"),
+        None => "less than a minute ago".to_owned(),
+        Some((1, name)) => format!("1 {name} ago"),
+        Some((count, name)) => format!("{count} {name}s ago"),
     }
 }
 
 fn audit_text(details: &proto::RecoverResponse) -> String {
     match details.audit_sequence {
-        0 => format!("entry {} of the journal, not on record yet", details.journal_sequence),
+        0 => format!("journal entry {}, not in the audit trail yet", details.journal_sequence),
         sequence => format!("record {sequence}"),
     }
 }
@@ -427,8 +450,8 @@ mod tests {
             journal_sequence: 3,
             ..Default::default()
         };
-        assert_eq!(audit_text(&details), "entry 3 of the journal, not on record yet");
-        assert!(warning(&details).unwrap().contains("node 2 last saw a quorum 61 s ago"));
+        assert_eq!(audit_text(&details), "journal entry 3, not in the audit trail yet");
+        assert!(warning(&details).unwrap().contains("node 2 last had a quorum 61 s ago"));
     }
 
     #[test]
@@ -474,14 +497,14 @@ mod tests {
     fn what_is_shown_beside_a_secret_says_whose_it_is_how_old_and_whether_it_is_the_current_one() {
         let mut details = retired();
         let text = details_text(&details, &RevealWarning::default());
-        assert!(text.contains("2023-11-14 22:13 UTC, 3 days before"), "{text}");
+        assert!(text.contains("2023-11-14 22:13 UTC, 3 days ago"), "{text}");
         assert!(text.contains("replaced by\n          b0b1c2d3-0000-4000-8000-000000000002"), "{text}");
         assert!(text.contains(r"user5") && !text.contains("user2"), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
         details.replaced_by.clear();
         assert!(details_text(&details, &RevealWarning::default()).contains("newer ones were escrowed"));
-        assert_eq!(age(59_999), "less than a minute before");
-        assert_eq!(age(3_600_000), "1 hour before");
+        assert_eq!(age(59_999), "less than a minute ago");
+        assert_eq!(age(3_600_000), "1 hour ago");
     }
 
     #[test]

@@ -47,30 +47,30 @@ impl RotationCommand {
 
 fn confirmed_text(confirmed: &proto::ConfirmKeyResponse) -> String {
     let replaced = match confirmed.replaced.as_slice() {
-        [] => "nothing that was not replaced before".to_owned(),
+        [] => "no further keys".to_owned(),
         ids => ids.join("\n"),
     };
     let owed = match confirmed.owed_since_ms {
-        Some(since) => format!("a rotation since {}", minute(since)),
-        None => "nothing".to_owned(),
+        Some(since) => format!("due since {}", minute(since)),
+        None => "not due".to_owned(),
     };
     facts(&[
         ("key", confirmed.key_id.clone()),
         ("state", confirmed.state.clone()),
         ("replaced", replaced),
-        ("owed", owed),
+        ("rotation", owed),
         ("entry", confirmed.index.to_string()),
     ])
 }
 
 fn owed_text(owed: &proto::RotationResponse) -> String {
     let mut text = match owed.owed_since_ms {
-        Some(since) => format!("a rotation is owed since {}", minute(since)),
-        None => "no rotation is owed".to_owned(),
+        Some(since) => format!("key rotation has been due since {}", minute(since)),
+        None => "no key rotation is due".to_owned(),
     };
     if !owed.keys.is_empty() {
         let rows = owed.keys.iter().map(|key| {
-            let since = key.owes_since_ms.map_or_else(|| "waits to be confirmed".to_owned(), minute);
+            let since = key.owes_since_ms.map_or_else(|| "awaiting confirmation".to_owned(), minute);
             vec![
                 format!("{}\n  {}", key.key_id, key.kind),
                 key.volume.clone(),
@@ -78,7 +78,7 @@ fn owed_text(owed: &proto::RotationResponse) -> String {
             ]
         });
         text.push_str("\n\n");
-        text.push_str(&table(&["KEY ID, KIND", "VOLUME", "STATE, OWED SINCE"], &[], rows.collect()));
+        text.push_str(&table(&["KEY ID, KIND", "VOLUME", "STATE, DUE SINCE"], &[], rows.collect()));
     }
     format!("{text}\n\n{}", freshness(owed.freshness.as_ref()))
 }
@@ -105,9 +105,9 @@ mod tests {
             freshness: None,
         };
         let text = owed_text(&owed);
-        assert!(text.starts_with("a rotation is owed since 2023-11-14 22:13 UTC\n"), "{text}");
-        assert!(text.contains("waits to be confirmed"), "{text}");
+        assert!(text.starts_with("key rotation has been due since 2023-11-14 22:13 UTC\n"), "{text}");
+        assert!(text.contains("awaiting confirmation"), "{text}");
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
-        assert!(owed_text(&proto::RotationResponse::default()).starts_with("no rotation is owed\n"));
+        assert!(owed_text(&proto::RotationResponse::default()).starts_with("no key rotation is due\n"));
     }
 }

@@ -36,7 +36,7 @@ pub(super) async fn run<F: Future<Output = Result<CorrectionStep, ClientError>>>
         vec![known(&change.machine), format!("{:.8}", known(&change.key_id)), change.what.clone()]
     };
     printer.result(&json!({ "dry_run": dry_run, "count": count, "changes": listed }), || {
-        let before = if dry_run { "nothing was changed: this is what would be\n\n" } else { "" };
+        let before = if dry_run { "dry run: nothing was changed. This would be the result:\n\n" } else { "" };
         let more =
             if count > listed.len() { format!("\nand {} more", count - listed.len()) } else { String::new() };
         match listed.as_slice() {
@@ -52,9 +52,12 @@ pub(super) async fn run<F: Future<Output = Result<CorrectionStep, ClientError>>>
 /// The failure of a step after the first. A refusal keeps its own hint, because the same command would be refused again.
 fn unfinished(failure: Failure) -> Failure {
     if failure.exit == Exit::Denied {
-        return Failure { message: format!("{}; it is not finished", failure.message), ..failure };
+        return Failure {
+            message: format!("{}. Only part of the change was made", failure.message),
+            ..failure
+        };
     }
-    failure.with_hint("it is not finished: the same command goes on with it")
+    failure.with_hint("only part of the change was made. Run the same command again to finish it")
 }
 
 #[cfg(test)]
@@ -64,7 +67,7 @@ mod tests {
     #[test]
     fn a_correction_that_is_refused_halfway_says_that_it_is_not_finished() {
         let refused = unfinished(Failure::new(Exit::Denied, "no").with_hint("ask an officer"));
-        assert_eq!(refused.message, "no; it is not finished");
+        assert_eq!(refused.message, "no. Only part of the change was made");
         assert_eq!((refused.exit, refused.hint.as_deref()), (Exit::Denied, Some("ask an officer")));
     }
 }

@@ -65,7 +65,7 @@ pub(super) fn usage_failure(error: &clap::Error, arguments: &[OsString]) -> Fail
         ErrorKind::TooManyValues => format!("{} takes no further value. Remove that value.", short(first)),
         ErrorKind::InvalidUtf8 => "An argument is not valid UTF-8. Check the terminal's encoding.".to_owned(),
         // clap's own text may repeat a value.
-        _ => format!("`{name}` cannot use these arguments."),
+        _ => format!("`{name}` cannot use this combination of arguments."),
     };
     Failure::new(Exit::Invalid, message).with_hint(format!("`{name} --help` shows how to use the command."))
 }
@@ -107,7 +107,10 @@ fn conflict(argument: &str, others: &[String]) -> String {
 fn refused_value(error: &clap::Error, argument: &str) -> String {
     let choices = context(error, ContextKind::ValidValue);
     let remedy = match std::error::Error::source(error) {
-        Some(cause) => format!(" Expected {}.", expected(cause)),
+        Some(cause) => match cause.downcast_ref::<Invalid>().map(Invalid::problem) {
+            Some(problem) => format!(" {}", problem.trim_start_matches("The value is not valid. ")),
+            None => format!(" Expected {}.", expected(cause)),
+        },
         None if choices.is_empty() => String::new(),
         None => format!(" Use {}.", listed(&choices, "or")),
     };
@@ -119,9 +122,6 @@ fn refused_value(error: &clap::Error, argument: &str) -> String {
 
 /// What the parser that failed with `cause` accepts. Our own parsers return exactly that as their error.
 fn expected(cause: &(dyn std::error::Error + 'static)) -> String {
-    if let Some(invalid) = cause.downcast_ref::<Invalid>() {
-        return invalid.expected.clone();
-    }
     if cause.is::<uuid::Error>() {
         return "the whole ID, which has 36 characters".to_owned();
     }

@@ -33,14 +33,21 @@ impl WholeFile {
     /// [`Exit::Conflict`] if there is a file that must not be replaced, [`Exit::Invalid`] if no file can be
     /// written there.
     pub(super) fn prepare(field: &str, path: &Path, if_exists: IfExists) -> Result<Self, Failure> {
-        let failure = |exit, what: String| Failure::new(exit, format!("{field}: {}: {what}", path.display()));
-        let invalid = |error: io::Error| failure(Exit::Invalid, error.to_string());
+        let failure = |exit, what: String| Failure::new(exit, format!("{field}: {} {what}", path.display()));
+        let invalid = |error: io::Error| {
+            failure(Exit::Invalid, format!("cannot be created: {error}"))
+                .with_hint("check that the directory exists and that you can write to it")
+        };
         match fs::symlink_metadata(path) {
             Ok(_) if if_exists == IfExists::Refuse => {
-                let what = "it exists already, and is not written over".to_owned();
-                return Err(failure(Exit::Conflict, what).with_hint("name a new file"));
+                let what = "already exists and will not be overwritten".to_owned();
+                return Err(
+                    failure(Exit::Conflict, what).with_hint("choose a file name that does not exist yet")
+                );
             }
-            Ok(_) if path.is_dir() => return Err(failure(Exit::Invalid, "it is a directory".to_owned())),
+            Ok(_) if path.is_dir() => {
+                return Err(failure(Exit::Invalid, "is a directory. Give the name of a file".to_owned()));
+            }
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(invalid(error)),
@@ -83,7 +90,7 @@ mod tests {
     const CONTENT: [u8; 4] = [0, 159, 146, 150];
 
     fn new(path: &Path) -> Result<WholeFile, Failure> {
-        WholeFile::prepare("package_out", path, IfExists::Refuse)
+        WholeFile::prepare("--package-out", path, IfExists::Refuse)
     }
 
     #[test]
@@ -119,9 +126,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let failure = new(&dir.path().join("missing").join("package")).err().unwrap();
         assert_eq!(failure.exit, Exit::Invalid);
-        assert!(failure.message.starts_with("package_out: "), "{failure}");
+        assert!(failure.message.starts_with("--package-out: "), "{failure}");
         let failure = WholeFile::prepare("receipt_out", dir.path(), IfExists::Replace).err().unwrap();
         assert_eq!(failure.exit, Exit::Invalid);
-        assert!(failure.message.contains("it is a directory"), "{failure}");
+        assert!(failure.message.contains("is a directory"), "{failure}");
     }
 }

@@ -182,7 +182,10 @@ impl Queue {
             // A node of an older release has no other requests.
             Err(ClientError::Failed(answer)) if answer.status.code() == Code::Unimplemented => None,
             Err(error) => {
-                printer.note(&format!("warning: only reveals are listed: {error}"));
+                printer.note(&format!(
+                    "warning: only key requests are listed, because the other approval requests could not \
+                     be read: {error}"
+                ));
                 None
             }
         };
@@ -225,7 +228,9 @@ impl Entry {
         }
         // The id is that of the first page. If the list grows meanwhile, it grants nothing that was not shown.
         let first = client.request(&id, "").await?;
-        let request = first.request.ok_or(ClientError::Malformed { what: "the node answered no request" })?;
+        let request = first.request.ok_or(ClientError::Malformed {
+            what: "the node's response does not contain the approval request",
+        })?;
         let (mut machines, mut after) = (first.machines, first.next);
         while !after.is_empty() {
             let page = client.request(&id, &after).await?;

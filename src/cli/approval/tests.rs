@@ -62,10 +62,10 @@ fn an_approval_shows_all_that_the_decision_needs() {
         &[
             "CEO-1",
             "forgotten PIN",
-            "helpdesk-advanced/desk2",
+            "desk2 (helpdesk-advanced)",
             "2023-11-14 23:13 UTC",
-            "waits",
-            "at this node alone",
+            "waiting",
+            "only on this node",
             "overrules  the limit is reached",
             "warning    this key unlocks a LOST OR STOLEN computer",
             "cause      the computer is reported lost or stolen",
@@ -75,8 +75,8 @@ fn an_approval_shows_all_that_the_decision_needs() {
 
 #[test]
 fn an_empty_queue_claims_only_what_the_node_has_listed() {
-    assert!(text::queue(&queue(Vec::new(), None)).starts_with("no reveal waits"));
-    assert!(text::queue(&queue(Vec::new(), Some(Vec::new()))).starts_with("nothing waits"));
+    assert!(text::queue(&queue(Vec::new(), None)).starts_with("no key request is waiting"));
+    assert!(text::queue(&queue(Vec::new(), Some(Vec::new()))).starts_with("nothing is waiting"));
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_whole_request_shows_the_users_that_change() {
     (machine.added_users, machine.ended_users) = (vec![r"CORP\eve".into()], vec![r"CORP\ada".into()]);
     assert_says(
         &text::whole_request(&import(), &[machine]),
-        &["MACHINE  ADDED USERS  ENDED USERS", r"PC-1     CORP\eve     CORP\ada"],
+        &["MACHINE  ADDED USERS  REMOVED USERS", r"PC-1     CORP\eve     CORP\ada"],
     );
 }
 
@@ -121,10 +121,10 @@ fn a_decision_says_what_was_decided_and_what_follows() {
     let said = |granted, kind: &str| {
         text::decision(Uuid::nil(), granted, Some(&GuardedRequest { kind: kind.into(), ..import() }))
     };
-    assert_says(&said(true, "import-users"), &["is granted: its sender repeats", "change the users"]);
+    assert_says(&said(true, "import-users"), &["is granted: the requester can now", "change the users"]);
     assert_says(&said(true, "admit-person"), &["`login`"]);
     assert_says(&said(false, "purge"), &["is rejected\n"]);
-    assert!(!said(true, "exemption").contains("repeat"));
+    assert!(!said(true, "exemption").contains("again"));
     assert_says(&text::decision(Uuid::nil(), true, None), &["is granted: it can be used once"]);
 }
 
@@ -136,7 +136,7 @@ fn a_decision_without_a_quorum_says_where_it_counts() {
     assert_eq!(decided_json(Uuid::nil(), true, &decided)["journal"], Value::Null);
     (decided.journal, decided.journal_sequence) = ("0b".into(), 3);
     let text = decided_where(&decided);
-    assert!(text.contains("at node 2 alone") && text.contains("entry 3 of its journal"), "{text}");
+    assert!(text.contains("only on node 2") && text.contains("entry 3 of its journal"), "{text}");
     assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
     assert_eq!(decided_json(Uuid::nil(), true, &decided)["journal"]["sequence"], 3);
 }

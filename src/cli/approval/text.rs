@@ -5,7 +5,7 @@ use strongroom_protocol::proto::latest::{Approval, GuardedRequest, RequestedMach
 use uuid::Uuid;
 
 use super::Queue;
-use crate::cli::output::{freshness, minute, table, wrapped};
+use crate::cli::output::{freshness, minute, table, who, wrapped};
 use crate::cli::reveal_caution::LOST_WARNING;
 
 /// Width of the labels of a block, with the space after them.
@@ -16,7 +16,10 @@ pub(super) fn queue(Queue { reveals, others, first_machines }: &Queue) -> String
     let mut blocks = Vec::from_iter(reveals.approvals.iter().map(reveal));
     blocks.extend(requests.map(|(one, first)| request(one, &some_machines(one, first))));
     if blocks.is_empty() {
-        blocks.push(format!("{} waits for approval", if others.is_some() { "nothing" } else { "no reveal" }));
+        blocks.push(format!(
+            "{} is waiting for approval",
+            if others.is_some() { "nothing" } else { "no key request" }
+        ));
     }
     blocks.extend(others.as_ref().and_then(|others| others.control.as_ref()).map(control));
     blocks.push(freshness(reveals.freshness.as_ref()));
@@ -41,7 +44,8 @@ pub(super) fn reveal(approval: &Approval) -> String {
         causes: _,
         why,
     } = approval;
-    let counts = if *degraded { "at this node alone, until a quorum answers" } else { "at every node" };
+    let counts =
+        if *degraded { "only on this node, until the cluster has a quorum again" } else { "on every node" };
     let user = if user.is_empty() { "not named" } else { user };
     block(&[
         ("request", id.clone()),
@@ -50,14 +54,14 @@ pub(super) fn reveal(approval: &Approval) -> String {
         ("machine", machine.clone()),
         ("warning", if *lost { LOST_WARNING.to_owned() } else { String::new() }),
         ("user", user.to_owned()),
-        ("asked by", asked_by.clone()),
+        ("asked by", who(asked_by)),
         ("reason", reason.clone()),
         ("cause", why.clone()),
         ("overrules", overrules.clone()),
         ("asked", minute(*asked_at_ms)),
         ("expires", minute(*expires_at_ms)),
         ("state", state(granted_by)),
-        ("counts", counts.to_owned()),
+        ("applies", counts.to_owned()),
     ])
 }
 
@@ -78,7 +82,7 @@ pub(super) fn whole_request(one: &GuardedRequest, machines: &[RequestedMachine])
         ];
         only(cells, shown)
     };
-    let heads = only(["MACHINE", "ADDED USERS", "ENDED USERS", "OTHER CHANGES"], shown);
+    let heads = only(["MACHINE", "ADDED USERS", "REMOVED USERS", "OTHER CHANGES"], shown);
     let list = table(&heads, &[], machines.iter().map(row).collect());
     format!("{}\n\n{list}", request(one, &one.machines.to_string()))
 }
@@ -88,7 +92,7 @@ fn only<T>(cells: [T; 4], shown: [bool; 4]) -> Vec<T> {
 }
 
 pub(super) fn control(TwoPersonControl { on, since_ms, by }: &TwoPersonControl) -> String {
-    let since = since_ms.map(|at| format!(" since {}, by {by}", minute(at))).unwrap_or_default();
+    let since = since_ms.map(|at| format!(" since {}, by {}", minute(at), who(by))).unwrap_or_default();
     wrapped("", &format!("two-person control is {}{since}", if *on { "on" } else { "off" }))
 }
 
@@ -99,10 +103,10 @@ pub(super) fn decision(id: Uuid, granted: bool, request: Option<&GuardedRequest>
         None => "granted: it can be used once",
         Some("exemption") => "granted: the exemption is in force",
         Some("invitation") => "granted: the token works now",
-        Some("admit-person") => "granted: the person repeats `login`",
-        Some("admit-node") => "granted: repeat `join` or `member add`",
-        Some("reveal-many") => "granted: its sender gets the keys until it expires, or is rejected",
-        Some(_) => "granted: its sender repeats the command",
+        Some("admit-person") => "granted: the user can now run `login` again",
+        Some("admit-node") => "granted: run `join` or `member add` again",
+        Some("reveal-many") => "granted: the requester can get the keys until it expires or is rejected",
+        Some(_) => "granted: the requester can now run the command again",
     };
     let what = request.map(|request| format!("\n{}", wrapped("  ", &request.what))).unwrap_or_default();
     wrapped("", &format!("request {id} is {next}")) + &what
@@ -124,7 +128,8 @@ pub(super) fn granted_reveal(Approval { id, machine, lost, why, .. }: &Approval)
 pub(super) fn decided_where(decided: &DecideApprovalResponse) -> String {
     match (&decided.freshness, decided.journal_sequence) {
         (Some(freshness), 1..) => format!(
-            "\n\nwithout a quorum: it counts at node {} alone, until a quorum answers;\nit is entry {} of its journal, not on record yet",
+            "\n\nThere is no quorum, so this decision applies only on node {} for now.\n\
+             It is entry {} of its journal and is added to the audit trail later.",
             freshness.node, decided.journal_sequence
         ),
         _ => String::new(),
@@ -138,7 +143,7 @@ fn request(request: &GuardedRequest, machines: &str) -> String {
         ("what", request.what.clone()),
         ("details", request.details.join("\n")),
         ("machines", machines.to_owned()),
-        ("asked by", request.asked_by.clone()),
+        ("asked by", who(&request.asked_by)),
         ("asked", minute(request.asked_at_ms)),
         ("expires", request.expires_at_ms.map(minute).unwrap_or_default()),
         ("state", state(&request.granted_by)),
@@ -158,7 +163,7 @@ fn some_machines(request: &GuardedRequest, first: &[String]) -> String {
 }
 
 fn state(granted_by: &str) -> String {
-    if granted_by.is_empty() { "waits".to_owned() } else { format!("granted by {granted_by}") }
+    if granted_by.is_empty() { "waiting".to_owned() } else { format!("granted by {}", who(granted_by)) }
 }
 
 /// Labels and values, with long lines wrapped. An empty value is left out.

@@ -50,8 +50,11 @@ impl Cursor {
             Some(Self::at(ChainHead { sequence: seq, hash }, cluster))
         });
         cursor.map(Some).ok_or_else(|| {
-            Failure::new(Exit::Invalid, format!("--cursor: {}: not a cursor of an export", shown_path(path)))
-                .with_hint("name a file that does not exist yet")
+            Failure::new(
+                Exit::Invalid,
+                format!("--cursor: {} is not a cursor file of `strongroom audit export`", shown_path(path)),
+            )
+            .with_hint("use the cursor file of an earlier export, or name a file that does not exist yet")
         })
     }
 
@@ -60,6 +63,11 @@ impl Cursor {
         let text = serde_json::json!(StoredCursor { seq: self.sequence, hash, cluster: self.cluster });
         WholeFile::prepare("--cursor", path, IfExists::Replace)?
             .write(format!("{text}\n").as_bytes())
-            .map_err(|error| Failure::failed(format!("writing to {}: {error}", shown_path(path))))
+            .map_err(|error| {
+                Failure::failed(format!(
+                    "cannot save the export position to the --cursor file {}: {error}",
+                    shown_path(path)
+                ))
+            })
     }
 }

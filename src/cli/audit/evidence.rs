@@ -14,7 +14,7 @@ use strongroom_util::error::chain;
 
 use super::file::unreadable;
 use crate::cli::args::time;
-use crate::cli::output::facts;
+use crate::cli::output::{facts, minute_of, who};
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Failure, Global, Printer};
 
@@ -38,12 +38,14 @@ pub(in crate::cli) struct EvidenceCommand {
 impl EvidenceCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let (client, trust) = (global.client()?, global.trust(None)?);
-        let file = WholeFile::prepare("out", &self.out, IfExists::Refuse)?;
+        let file = WholeFile::prepare("--out", &self.out, IfExists::Refuse)?;
         let request =
             EvidenceRequest { since_ms: self.since.map(|at| at.0), until_ms: self.until.map(|at| at.0) };
         let document = client.audit_evidence(request).await?;
         let summary = checked(&document, &trust)?;
-        file.write(document.as_bytes()).map_err(|error| Failure::failed(format!("out: {error}")))?;
+        file.write(document.as_bytes()).map_err(|error| {
+            Failure::failed(format!("cannot write the evidence to the --out file: {error}"))
+        })?;
         printer.result(&summary, || text(&summary))
     }
 }
@@ -58,7 +60,7 @@ pub(super) fn is_evidence(path: &Path) -> bool {
 pub(super) fn verify(path: &Path, trust: &TrustAnchors, printer: Printer) -> Result<(), Failure> {
     let bytes = read(path, EVIDENCE_MAX_BYTES as u64)?;
     let summary = checked(str::from_utf8(&bytes).unwrap_or_default(), trust)?;
-    printer.result(&summary, || format!("the signature holds\n\n{}", text(&summary)))
+    printer.result(&summary, || format!("the signature is valid\n\n{}", text(&summary)))
 }
 
 fn read(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
@@ -70,12 +72,13 @@ fn read(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
 /// The summary of a document whose signature holds.
 fn checked(document: &str, trust: &TrustAnchors) -> Result<Value, Failure> {
     let refused = |why: String| {
-        Failure::failed(format!("the evidence proves nothing: {why}")).with_hint(
-            "use the file exactly as it was saved; after a change of CA, name the CA of its time with --ca FILE",
+        Failure::failed(format!("the evidence file cannot be verified: {why}")).with_hint(
+            "use the file exactly as it was saved. If the cluster's CA has changed since then, pass the old \
+             CA certificate with --ca FILE",
         )
     };
-    let file =
-        EvidenceFile::parse(document).map_err(|error| refused(format!("expected {}", error.expected)))?;
+    let file = EvidenceFile::parse(document)
+        .map_err(|error| refused(error.problem().trim_end_matches('.').to_owned()))?;
     file.signed.verify(trust).map_err(|error| refused(chain(&error)))?;
     let report: Value = serde_json::from_str(file.report).map_err(|error| refused(error.to_string()))?;
     let records = &report["records"];
@@ -105,17 +108,22 @@ fn text(summary: &Value) -> String {
     let word = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let list =
         |value: &Value| value.as_array().into_iter().flatten().map(word).collect::<Vec<_>>().join(", ");
+    let time = |value: &Value| value.as_str().map_or_else(|| value.to_string(), minute_of);
     let (period, chain) = (&summary["period"], &summary["chain"]);
     let state = match (chain["broken_at"].as_u64(), list(&chain["different"])) {
         (Some(record), _) => format!("BROKEN at record {record}"),
-        (None, nodes) if !nodes.is_empty() => format!("NOT THE SAME on node {nodes}"),
+        (None, nodes) if !nodes.is_empty() => format!("DIFFERENT on node {nodes}"),
         _ => {
-            format!("unbroken to record {}, the same on node {}", chain["unbroken_to"], list(&chain["same"]))
+            format!(
+                "intact up to record {}, identical on node {}",
+                chain["unbroken_to"],
+                list(&chain["same"])
+            )
         }
     };
     let mut lines = vec![
-        ("period", format!("{} until {}", word(&period["since"]), word(&period["until"]))),
-        ("signed", format!("{} by {}", word(&summary["signed_at"]), word(&summary["signed_by"]))),
+        ("period", format!("{} until {}", time(&period["since"]), time(&period["until"]))),
+        ("signed", format!("{} by {}", time(&summary["signed_at"]), who(&word(&summary["signed_by"])))),
         ("machines", format!("{}, of which {} compliant", summary["machines"], summary["compliant"])),
         ("reveals", word(&summary["reveals"])),
         ("chain", state),
@@ -128,14 +136,14 @@ fn text(summary: &Value) -> String {
         ));
     }
     if summary["quorum"] == false {
-        lines.push(("warning", "the node had no quorum, and may have lacked records".to_owned()));
+        lines.push(("warning", "the node had no quorum, so recent records may be missing".to_owned()));
     }
     if let Some(time) = summary["expired_until"].as_str() {
-        lines.push(("warning", format!("the records up to {time} have expired")));
+        lines.push(("warning", format!("the records up to {} have expired", minute_of(time))));
     }
     let truncated = list(&summary["truncated"]);
     if !truncated.is_empty() {
-        lines.push(("warning", format!("these lists are cut: {truncated}")));
+        lines.push(("warning", format!("these lists are incomplete: {truncated}")));
     }
     facts(&lines)
 }

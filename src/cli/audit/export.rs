@@ -19,7 +19,7 @@ use strongroom_protocol::signed::checkpoint::Checkpoint;
 
 use super::cursor::Cursor;
 use super::file::{ExportedSoFar, exported_so_far, unreadable};
-use super::{RECORDS_TEMPLATE, believed, last_expired};
+use super::{RECORDS_TEMPLATE, believed, last_expired, unreadable_checkpoint};
 use crate::cli::args::ReadArgs;
 use crate::cli::{Exit, Failure, Global, Printer};
 
@@ -161,8 +161,9 @@ impl Export<'_> {
         };
         let trail = client.read_audit(&request).await?;
         let line = &trail.begin().checkpoint;
-        let checkpoint = Checkpoint::parse(line).map_err(|error| Failure::failed(error.to_string()))?;
-        let signed = vec![believed(&checkpoint, &trust, "the node that was asked")?];
+        let checkpoint = Checkpoint::parse(line)
+            .map_err(|error| unreadable_checkpoint("the node that answered", &error))?;
+        let signed = vec![believed(&checkpoint, &trust, "the node that answered")?];
         if checkpoint.seq < after && cluster.is_some_and(|cluster| cluster != checkpoint.cluster) {
             return Err(restored(after));
         }
@@ -240,22 +241,24 @@ impl Stretch {
 /// The failure of an export whose last record is not in the trail of the cluster that has replaced its own.
 fn restored(last: u64) -> Failure {
     let what = format!(
-        "the export cannot continue after record {last}: the cluster was restored or recovered since, and its trail \
-         continues from an earlier record"
+        "the export cannot continue after record {last}, because the cluster was restored or recovered \
+         since the last export and its audit trail now continues from an earlier record"
     );
     Failure::failed(what).with_hint(
-        "keep the earlier export, which has records that the cluster has lost; begin a new one with a new file and a \
-         new cursor",
+        "keep the earlier export, because it has records that the cluster has lost. Start a new export with \
+         a new file and a new cursor",
     )
 }
 
 /// The failure of an export that is to continue after record `last`, which is before the beginning of the trail.
 fn gap(last: u64, expired_to: u64) -> Failure {
-    let what =
-        format!("the export cannot continue after record {last}: records up to {expired_to} have expired");
+    let what = format!(
+        "the export cannot continue after record {last}, because the audit records up to {expired_to} have \
+         expired and were deleted"
+    );
     Failure::new(Exit::Conflict, what).with_hint(
-        "keep the earlier export, and begin a new one with `strongroom audit export --append NEW_FILE`; only other \
-         exports and backups have the records in between",
+        "keep the earlier export, and start a new one with `strongroom audit export --append NEW_FILE`. The \
+         missing records exist only in other exports and in backups",
     )
 }
 
@@ -275,8 +278,9 @@ impl<'a> Target<'a> {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                let what = format!("{}: another export is writing it", path.display());
-                return Err(Failure::new(Exit::Conflict, what).with_hint("wait until that one is done"));
+                let what = format!("another audit export is writing to {}", path.display());
+                return Err(Failure::new(Exit::Conflict, what)
+                    .with_hint("wait until that export has finished, or use another file"));
             }
             Err(TryLockError::Error(error)) => return Err(unreadable(path, &error)),
         }
@@ -294,7 +298,10 @@ impl<'a> Target<'a> {
         }
         let ExportedSoFar { bytes, whole_bytes, .. } = std::mem::take(&mut self.so_far);
         if bytes > whole_bytes {
-            printer.note(&format!("{}: its last line was cut off; it is written again", self.path.display()));
+            printer.note(&format!(
+                "the last line of {} was incomplete and is written again",
+                self.path.display()
+            ));
             self.file.set_len(whole_bytes)?;
         }
         self.file.seek(SeekFrom::End(0))?;
@@ -326,11 +333,16 @@ impl Ended {
     fn into_failure(self, target: &str) -> Failure {
         match self {
             Self::Client(error) => error.into(),
-            Self::Fault(fault) => Failure::failed(format!("the trail does not hold: {fault}")).with_hint(
-                "what was written ends before it; `strongroom audit verify` asks all nodes, and with the file shows \
-                 whether it is the file that is wrong",
+            Self::Fault(fault) => Failure::failed(format!(
+                "the export stopped because the audit trail failed verification: {fault}"
+            ))
+            .with_hint(
+                "the records before that one were exported. Run `strongroom audit verify` to check the \
+                 nodes, and `strongroom audit verify FILE` to check the export file",
             ),
-            Self::Output(error) => Failure::failed(format!("writing to {target}: {error}")),
+            Self::Output(error) => {
+                Failure::failed(format!("cannot write the audit export to {target}: {error}"))
+            }
         }
     }
 }

@@ -94,8 +94,13 @@ pub(super) fn exported_so_far(file: File, path: &Path) -> Result<ExportedSoFar, 
     if let Some(last) = last {
         let record = link(&String::from_utf8_lossy(&last)).ok().filter(|record| record.genuine);
         let record = record.ok_or_else(|| {
-            Failure::failed(format!("{}: its last record is not one of the trail", path.display()))
-                .with_hint("`strongroom audit verify FILE` says where it departs from the trail; export anew")
+            Failure::failed(format!(
+                "cannot append to {}, because its last audit record is damaged or was altered",
+                path.display()
+            ))
+            .with_hint(
+                "run `strongroom audit verify FILE` to find the first bad record, and export to a new file",
+            )
         })?;
         so_far.head = ChainHead { sequence: record.sequence, hash: record.hash };
     } else if so_far.whole_bytes == 0 && so_far.bytes > LINE_MAX_BYTES as u64 {
@@ -105,12 +110,15 @@ pub(super) fn exported_so_far(file: File, path: &Path) -> Result<ExportedSoFar, 
 }
 
 pub(super) fn not_an_export(path: &Path) -> Failure {
-    Failure::new(Exit::Invalid, format!("{}: not an export of the audit trail", shown_path(path)))
-        .with_hint("`strongroom audit export` writes one: JSON lines, each with a type")
+    Failure::new(Exit::Invalid, format!("{} is not an export of the audit trail", shown_path(path)))
+        .with_hint("use a file that `strongroom audit export` has written")
 }
 
 pub(super) fn unreadable(path: &Path, error: &io::Error) -> Failure {
-    Failure::new(Exit::Invalid, format!("{}: {error}", shown_path(path)))
+    Failure::new(
+        Exit::Invalid,
+        format!("cannot open or read {}: {error}. Check the path and its permissions", shown_path(path)),
+    )
 }
 
 #[cfg(test)]

@@ -100,7 +100,10 @@ impl ListCommand {
             list.truncated |= page.truncated;
             for proto::AuditLine { seq, line, .. } in page.records {
                 let record = serde_json::from_str(&line).map_err(|error| {
-                    Failure::failed(format!("the node's record {seq} is not JSON: {error}"))
+                    Failure::failed(format!(
+                        "the node sent audit record {seq} in an unreadable form: {error}. Run `strongroom \
+                         audit verify` to check the audit trail"
+                    ))
                 })?;
                 list.records.push(record);
             }

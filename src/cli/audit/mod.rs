@@ -10,6 +10,7 @@ mod verify;
 use clap::Subcommand;
 use strongroom_domain::audit::ChainHead;
 use strongroom_domain::audit::check::SignedHead;
+use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::proto::AuditBegin;
 use strongroom_protocol::signed::StatementError;
 use strongroom_protocol::signed::checkpoint::Checkpoint;
@@ -56,16 +57,26 @@ fn last_expired(begin: &AuditBegin) -> ChainHead {
 fn believed(checkpoint: &Checkpoint, trust: &TrustAnchors, place: &str) -> Result<SignedHead, Failure> {
     checkpoint.verify_head(trust).map_err(|error| {
         let failure = Failure::failed(format!(
-            "{place}: the checkpoint of record {} proves nothing: {}",
+            "{place}: the signed checkpoint for audit record {} cannot be verified: {}",
             checkpoint.seq,
             chain(&error)
         ));
         let unknown = CertificateFault::UnknownAuthority;
         failure.with_hint(match error {
             StatementError::Unverified(TlsError::Peer(fault)) if fault == unknown => {
-                "after a change of CA, give the ones of the checkpoints' times in one file with --ca FILE"
+                "if the cluster's CA has changed, put the old and new CA certificates in one file and pass \
+                 it with --ca FILE"
             }
-            _ => "somebody changed it, or the file is damaged",
+            _ => {
+                "the checkpoint was altered or is damaged. Keep the file as evidence, and compare it with a \
+                 new export from another node"
+            }
         })
     })
+}
+
+/// The failure for a checkpoint from `node` that cannot be parsed.
+fn unreadable_checkpoint(node: &str, error: &Invalid) -> Failure {
+    Failure::failed(format!("{node} sent an invalid response. {}", error.problem()))
+        .with_hint("check that this program and the nodes run the same version")
 }

@@ -13,7 +13,7 @@ use strongroom_protocol::signed::checkpoint::Checkpoint;
 use strongroom_protocol::tls::TrustAnchors;
 
 use super::file::{expired_before, is_checkpoint, not_an_export, open, unreadable};
-use super::{RECORDS_TEMPLATE, believed, evidence, last_expired};
+use super::{RECORDS_TEMPLATE, believed, evidence, last_expired, unreadable_checkpoint};
 use crate::cli::output::table;
 use crate::cli::{Exit, Failure, Global, Printer};
 
@@ -57,7 +57,11 @@ impl VerifyCommand {
                 || self.after > 0
                 || self.expect_seq > 0
             {
-                return Err(Failure::new(Exit::Invalid, "evidence is verified alone, with no flag but --ca"));
+                return Err(Failure::new(
+                    Exit::Invalid,
+                    "an evidence file must be verified on its own. Remove the other files, and all options \
+                     except --ca",
+                ));
             }
             evidence::verify(&self.files[0], &*global.trust(self.ca)?, printer)
         } else {
@@ -124,8 +128,8 @@ impl VerifyCommand {
         let request = proto::ReadAuditRequest { min_index, ..Default::default() };
         let mut trail = client.read_audit(&request).await?;
         let checkpoint = Checkpoint::parse(&trail.begin().checkpoint)
-            .map_err(|error| Failure::failed(error.to_string()))?;
-        let own = believed(&checkpoint, &trust, "the node that was asked")?;
+            .map_err(|error| unreadable_checkpoint("the node that answered", &error))?;
+        let own = believed(&checkpoint, &trust, "the node that answered")?;
         let signed = trails.iter().filter_map(|trail| trail.signed).chain([own]).collect();
         let expired = last_expired(trail.begin());
         trails.iter_mut().for_each(|trail| trail.forget_if_before(expired));
@@ -156,7 +160,7 @@ impl VerifyCommand {
                     let rows = trails.iter().map(NodeTrail::row).collect();
                     let nodes = table(&["NODE", "RECORDS", "TRAIL"], &[0, 1], rows);
                     format!(
-                        "the trail holds: {} records, read from node {}{}\n\n{nodes}",
+                        "the audit trail is intact: {} records, read from node {}{}\n\n{nodes}",
                         checked.records,
                         own.node,
                         beginning(expired)
@@ -184,10 +188,14 @@ impl NodeTrail {
         }
         let place = format!("node {node}");
         let checkpoint =
-            Checkpoint::parse(&checkpoint).map_err(|error| Failure::failed(format!("{place}: {error}")))?;
+            Checkpoint::parse(&checkpoint).map_err(|error| unreadable_checkpoint(&place, &error))?;
         let signed = believed(&checkpoint, trust, &place)?;
         if signed.node != node {
-            let what = format!("{place}: its checkpoint was signed by node {}", signed.node);
+            let what = format!(
+                "{place} sent an audit checkpoint that was signed by node {}. Check that each node uses its \
+                 own certificate and address",
+                signed.node
+            );
             return Err(Failure::failed(what));
         }
         Ok(Self { node, signed: Some(signed), index: checkpoint.index, detail })
@@ -196,7 +204,7 @@ impl NodeTrail {
     /// A checkpoint of an expired record cannot be compared, so its node must not be said to agree.
     fn forget_if_before(&mut self, expired: ChainHead) {
         if let Some(signed) = self.signed.take_if(|signed| signed.head.sequence < expired.sequence) {
-            self.detail = format!("it lags at record {}, which has expired", signed.head.sequence);
+            self.detail = format!("behind: its last record, {}, has expired", signed.head.sequence);
         }
     }
 
@@ -231,12 +239,17 @@ fn checkpoints(files: &[PathBuf], trust: &TrustAnchors) -> Result<Vec<SignedHead
             }
             let place = format!("{}, line {}", path.display(), lines.number);
             let checkpoint = Checkpoint::parse(&String::from_utf8_lossy(&line.text)).map_err(|error| {
-                Failure::failed(format!("{place}: altered: {error}"))
-                    .with_hint("somebody changed it, or the file is damaged")
+                Failure::failed(format!("{place}: {}", error.problem())).with_hint(
+                    "the checkpoint was altered or is damaged. Keep the file as evidence, and compare it \
+                     with a new export from another node",
+                )
             })?;
             signed.push(believed(&checkpoint, trust, &place)?);
             if signed.len() > CHECKPOINTS_MAX {
-                let what = format!("{place}: more than {CHECKPOINTS_MAX} checkpoints");
+                let what = format!(
+                    "{place}: the files have more than {CHECKPOINTS_MAX} checkpoints, which is too many to \
+                     verify at once"
+                );
                 return Err(Failure::new(Exit::Invalid, what)
                     .with_hint("verify the files in parts: the first ones, then the rest with --after SEQ"));
             }
@@ -297,15 +310,20 @@ async fn against(client: &Client, checked: &Checked) -> Result<Result<(), Fault>
     let node = begin.freshness.as_ref().map_or(0, |freshness| freshness.node);
     let at_end = |sequence, kind, why| Ok(Err(Fault { sequence, kind, why, line: None }));
     if begin.head < last {
-        let why =
-            format!("the trail of the cluster ends before it, at record {}, says node {node}", begin.head);
+        let why = format!(
+            "the export has this record, but the audit trail ends at record {} on node {node}",
+            begin.head
+        );
         return at_end(begin.head + 1, Tampering::Inserted, why);
     }
     let expired = last_expired(&begin);
-    let differs = || at_end(last, Tampering::Altered, format!("it is not the record that node {node} has"));
+    let differs = || {
+        at_end(last, Tampering::Altered, format!("the exported record differs from the one on node {node}"))
+    };
     if last < expired.sequence {
         let why = format!(
-            "the files end before it and cannot be compared: records up to {} have expired, says node {node}",
+            "the export ends before this record and cannot be compared, because the records up to {} have \
+             expired on node {node}",
             expired.sequence
         );
         return at_end(last + 1, Tampering::Truncated, why);
@@ -330,8 +348,10 @@ async fn against(client: &Client, checked: &Checked) -> Result<Result<(), Fault>
         }
     }
     if begin.head > last {
-        let why =
-            format!("the files end before it, the cluster has {} records, says node {node}", begin.head);
+        let why = format!(
+            "the export ends before this record, but the audit trail has {} records on node {node}",
+            begin.head
+        );
         return at_end(last + 1, Tampering::Truncated, why);
     }
     Ok(Ok(()))
@@ -345,12 +365,12 @@ fn summary(checked: &Checked, nodes: &[u64], against: bool) -> String {
     };
     let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
     let signed = match (checked.signed_to, nodes.as_slice()) {
-        (None, _) => ", the chain alone: no signature was checked".to_owned(),
+        (None, _) => ", hash chain only: no signature was checked".to_owned(),
         (_, [node]) => format!(", signed by node {node}"),
         (_, nodes) => format!(", signed by nodes {}", nodes.join(", ")),
     };
-    let against = if against { "; the cluster has the same and no more" } else { "" };
-    format!("the export holds: {records}{signed}{against}")
+    let against = if against { "; the cluster has exactly the same records" } else { "" };
+    format!("the export is intact: {records}{signed}{against}")
 }
 
 /// A line about the beginning of a trail that is not complete.
@@ -358,7 +378,10 @@ fn beginning(expired: ChainHead) -> String {
     match expired.sequence {
         0 => String::new(),
         last => {
-            format!("\nit begins at record {}: the earlier ones have expired, which is on record", last + 1)
+            format!(
+                "\nit begins at record {}: the audit trail confirms that earlier ones have expired",
+                last + 1
+            )
         }
     }
 }
@@ -372,17 +395,20 @@ fn refuse(fault: &Fault, place: Option<String>, printer: Printer) -> Result<(), 
         "why": fault.why,
         "place": place,
     });
-    printer.result(&document, || format!("record {} does not fit: {}", fault.sequence, fault.kind))?;
+    printer.result(&document, || format!("record {} failed verification: {}", fault.sequence, fault.kind))?;
     let place = place.map(|place| format!(" ({place})")).unwrap_or_default();
     let hint = match fault.kind {
         Tampering::Truncated => {
-            "was the export cut off? Go on with it by `strongroom audit export --append FILE`"
+            "if the export was interrupted, continue it with `strongroom audit export --append FILE`"
         }
         Tampering::Deleted if fault.sequence == 1 => {
-            "if it is the later part of an export, name the earlier files first, or say where it begins with --after SEQ"
+            "if this file is a later part of an export, name the earlier files first, or give the last \
+             record before it with --after SEQ"
         }
-        Tampering::Unsigned => "if the checkpoints were never there, --chain-only checks the rest",
-        _ => "keep the file as evidence, and compare with an export from another node",
+        Tampering::Unsigned => {
+            "if the file never had signed checkpoints, use --chain-only to check it without signatures"
+        }
+        _ => "keep the file as evidence, and compare it with an export from another node",
     };
     Err(Failure::failed(format!("{fault}{place}")).with_hint(hint))
 }

@@ -160,9 +160,9 @@ impl CertCommand {
                     paths.iter().map(|path| (flag, path.clone())).collect::<Vec<_>>()
                 };
                 return [
-                    named("add", &args.add),
-                    named("remove", &args.remove),
-                    vec![("bundle", args.bundle.clone())],
+                    named("--add", &args.add),
+                    named("--remove", &args.remove),
+                    vec![("--bundle", args.bundle.clone())],
                 ]
                 .concat();
             }
@@ -173,7 +173,7 @@ impl CertCommand {
             Self::List { dir } => (None, None, Some(dir)),
             Self::Show { file } => (Some(file), None, None),
         };
-        let named = [("file", file), ("out", out), ("dir", dir)];
+        let named = [("file", file), ("--out", out), ("--dir", dir)];
         named.into_iter().filter_map(|(flag, path)| Some((flag, path?.clone()))).collect()
     }
 }
@@ -267,7 +267,8 @@ fn renew_from_another_ca(
     let identity = facts.identity?;
     if identity.cluster != *authority.cluster() {
         let expected = format!(
-            "a certificate of cluster {}, which this CA is for; found {identity}",
+            "The certificate belongs to {identity}, but this CA is for cluster {}. Use --dir with the CA of \
+             that certificate's cluster.",
             authority.cluster()
         );
         return Err(Invalid::new("file", expected).into());
@@ -296,7 +297,8 @@ fn directory_to_renew_in(file: &Path, names: FileNames) -> Result<PathBuf, Inval
         _ => Err(Invalid::new(
             "out",
             format!(
-                "the directory to write {} and {} to, as the file has another name",
+                "The certificate file has a non-standard name, so it cannot be renewed in place. Use --out \
+                 to name a directory for the new {} and {}.",
                 names.certificate, names.key
             ),
         )),
@@ -352,7 +354,11 @@ fn certificate_at(path: PathBuf) -> Result<PathBuf, Invalid> {
         (Some(file), None) => Ok(file),
         _ => Err(Invalid::new(
             "file",
-            format!("a certificate file, or a directory with either {} or {}", names[0], names[1]),
+            format!(
+                "The directory must contain exactly one of {} and {}. Name the certificate file itself \
+                 instead.",
+                names[0], names[1]
+            ),
         )),
     }
 }
@@ -363,7 +369,10 @@ fn own_certificate(file: &Path) -> Result<CertificateFacts, TlsError> {
 }
 
 fn nothing_named() -> Invalid {
-    Invalid::new("certificate", "a serial number, an identity or a certificate file")
+    Invalid::new(
+        "certificate",
+        "No certificate was selected. Give a certificate file, --identity or --serial.",
+    )
 }
 
 #[cfg(test)]

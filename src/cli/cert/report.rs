@@ -120,7 +120,7 @@ impl CertificateLine {
     fn state_cell(&self) -> String {
         match self.days_left {
             None => self.state.to_owned(),
-            Some(0) => format!("{}\nends today", self.state),
+            Some(0) => format!("{}\nexpires today", self.state),
             Some(1) => format!("{}\nfor 1 day", self.state),
             Some(days) => format!("{}\nfor {days} days", self.state),
         }
@@ -144,7 +144,7 @@ impl fmt::Display for CertReport {
                 problems.iter().try_for_each(|problem| write!(f, "\nproblem: {problem}"))
             }
             Self::Bundle { bundle, changed, certificates } => {
-                let done = if *changed { "holds now" } else { "holds" };
+                let done = if *changed { "now contains" } else { "contains" };
                 write!(f, "{} {done}:\n\n{}", bundle.display(), text_of(certificates))
             }
             Self::Written { certificate, dir } => {

@@ -45,7 +45,8 @@ fn directory(path: &Path) -> Result<CertReport, TlsError> {
         return Err(Invalid::new(
             "file",
             format!(
-                "a certificate file, or a directory with {}, {} or {CA_CERTIFICATE_FILE}, which {} is not",
+                "No {}, {} or {CA_CERTIFICATE_FILE} was found in {}. Name a certificate file, or a \
+                 directory with one of these files.",
                 FileNames::CLIENT.certificate,
                 FileNames::NODE.certificate,
                 path.display()

@@ -129,15 +129,18 @@ fn bad_input_is_refused_with_the_field_at_fault() {
         assert!(error.contains(expected), "{line}: {error}");
     }
     for (line, expected) in [
-        ("issue --dir {}/ca --role node --name one --out {}/x", "name: a node id"),
+        (
+            "issue --dir {}/ca --role node --name one --out {}/x",
+            "name: The value is not valid. Expected a node id",
+        ),
         ("issue --dir {}/ca --role agent --name a/b --out {}/x", "name: "),
         ("issue --dir {}/ca --role agent --name x --dns a_b! --out {}/x", "dns: "),
         ("issue --dir {}/none --role agent --name x --out {}/x", "none/ca.crt"),
         ("revoke --dir {}/ca --serial 00", "has issued no certificate with serial number 00"),
         ("renew --dir {}/ca --identity spiffe://acme/agent/x --out {}/x", "has issued no certificate"),
-        ("show {}/ca/ca.key", "holds no certificate"),
-        ("renew --dir {}/ca {}", "file: a certificate file, or a directory with"),
-        ("ca --dir {}/ca --cluster acme", "exists already"),
+        ("show {}/ca/ca.key", "contains no certificate"),
+        ("renew --dir {}/ca {}", "file: The directory must contain exactly one of"),
+        ("ca --dir {}/ca --cluster acme", "already exists"),
     ] {
         let error = run(dir.path(), line).expect_err(line).to_string();
         assert!(error.contains(expected), "{line}: {error}");
@@ -200,8 +203,8 @@ fn a_ca_is_changed_in_steps_that_cannot_be_taken_out_of_order() {
     let exit = refused(renew, "n1/ca.crt --add");
     assert_eq!(exit, crate::cli::Exit::Conflict);
     refused("trust --bundle {}/n1/ca.crt --add {}/other/ca.crt", "cluster other");
-    refused("trust --bundle {}/n1/ca.crt --add {}/n1/node.crt", "is not a CA's");
-    refused("trust --bundle {}/n1/ca.crt --remove {}/ca/ca.crt", "not the last one");
+    refused("trust --bundle {}/n1/ca.crt --add {}/n1/node.crt", "is not a CA certificate");
+    refused("trust --bundle {}/n1/ca.crt --remove {}/ca/ca.crt", "The last CA of a trust bundle");
     refused("trust --bundle {}/none.crt --add {}/ca/ca.crt", "none.crt");
 
     for changed in [true, false] {
@@ -220,10 +223,10 @@ fn a_ca_is_changed_in_steps_that_cannot_be_taken_out_of_order() {
     assert_eq!(report["certificate"]["names"], serde_json::json!(["a.example"]));
     assert!(node.reload().unwrap(), "a running node takes it over");
     let report = run(dir.path(), "trust --bundle {}/n1/ca.crt --remove {}/ca/ca.crt").unwrap();
-    assert!(report.to_string().contains("holds now"), "{report}");
+    assert!(report.to_string().contains("now contains"), "{report}");
     assert!(node.reload().unwrap());
-    refused("renew --dir {}/ca {}/n1/node.crt", "does not hold this CA");
-    refused("renew --dir {}/other {}/n1/node.crt", "of cluster other");
+    refused("renew --dir {}/ca {}/n1/node.crt", "does not contain this CA");
+    refused("renew --dir {}/other {}/n1/node.crt", "is for cluster other");
 }
 
 #[test]

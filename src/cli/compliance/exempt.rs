@@ -8,7 +8,7 @@ use strongroom_protocol::proto;
 use uuid::Uuid;
 
 use crate::cli::args::{ConsistencyArgs, time};
-use crate::cli::output::{facts, freshness, minute};
+use crate::cli::output::{facts, freshness, minute, minute_of, who};
 use crate::cli::{Exit, Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -105,7 +105,9 @@ impl ExemptCommand {
                 let exemption = client.request_exemption(&machine, &reason, until).await?;
                 let until = until.map(|until| until.to_string());
                 let document = json!({ "machine": machine, "exemption": exemption, "until": until });
-                printer.result(&document, || format!("an officer decides: request {exemption} of {machine}"))
+                printer.result(&document, || {
+                    format!("exemption {exemption} was requested for {machine}; an officer must approve it")
+                })
             }
             Self::List { waiting, revoked, machine, after, limit, state } => {
                 let request = proto::ListExemptionsRequest {
@@ -138,9 +140,11 @@ impl ExemptionArgs {
         let found = client.exemptions(&request).await?.exemptions.into_iter().find(is_meant);
         found.ok_or_else(|| {
             let which = named.map(|named| format!(" {named}")).unwrap_or_default();
-            let what = format!("computer {} has no exemption{which} that is {state}", self.machine);
-            Failure::new(Exit::NotFound, what)
-                .with_hint("it was decided, asked for anew, or has ended: see `compliance exempt list`")
+            let what = format!("computer {} has no {state} exemption{which}", self.machine);
+            Failure::new(Exit::NotFound, what).with_hint(
+                "it may have been decided, replaced by a newer request or revoked, or it may have expired. \
+                 Check with `strongroom compliance exempt list`",
+            )
         })
     }
 }
@@ -152,8 +156,12 @@ async fn decide(
     decision: ExemptionDecision,
     printer: Printer,
 ) -> Result<(), Failure> {
-    let id = Uuid::try_parse(&exemption.exemption)
-        .map_err(|error| Failure::failed(format!("the node answered no id: {error}")))?;
+    let id = Uuid::try_parse(&exemption.exemption).map_err(|error| {
+        Failure::failed(format!(
+            "the node sent an invalid exemption ID: {error}. Check that this program and the nodes run the \
+             same version"
+        ))
+    })?;
     client.decide_exemption(machine, id, decision).await?;
     let (word, until) = match decision {
         ExemptionDecision::Grant(until) => ("granted", until.map(|until| until.to_string())),
@@ -170,13 +178,13 @@ async fn decide(
     });
     printer.result(&document, || {
         let end = match (decision, &until) {
-            (ExemptionDecision::Grant(_), Some(until)) => format!(", until {until}"),
+            (ExemptionDecision::Grant(_), Some(until)) => format!(", until {}", minute_of(until)),
             (ExemptionDecision::Grant(_), None) => ", permanently".to_owned(),
             _ => String::new(),
         };
         let about = facts(&[
             ("exemption", exemption.exemption.clone()),
-            ("asked by", exemption.asked_by.clone()),
+            ("asked by", who(&exemption.asked_by)),
             ("reason", exemption.reason.clone()),
         ]);
         format!("the exemption of {machine} is {word}{end}\n\n{about}")
@@ -193,10 +201,10 @@ fn text_of(listed: &proto::ListExemptionsResponse) -> String {
             ("exemption", of.exemption.clone()),
             ("reason", of.reason.clone()),
             ("until", until),
-            ("asked", format!("{} by {}", minute(of.asked_at_ms), of.asked_by)),
+            ("asked", format!("{} by {}", minute(of.asked_at_ms), who(&of.asked_by))),
         ];
         if let Some(at) = of.decided_at_ms {
-            lines.push(("decided", format!("{} by {}", minute(at), of.decided_by)));
+            lines.push(("decided", format!("{} by {}", minute(at), who(&of.decided_by))));
         }
         parts.push(facts(&lines));
     }
@@ -204,7 +212,7 @@ fn text_of(listed: &proto::ListExemptionsResponse) -> String {
         parts.push("no exemptions".to_owned());
     }
     if !listed.next.is_empty() {
-        parts.push(format!("there are more: go on with --after {}", listed.next));
+        parts.push(format!("there are more: continue with --after {}", listed.next));
     }
     parts.push(freshness(listed.freshness.as_ref()));
     parts.join("\n\n")

@@ -75,7 +75,7 @@ fn agent_text(agent: &proto::AgentFacts) -> Vec<String> {
         ("TPM", agent.tpm.clone()),
         ("Secure Boot binding", agent.secure_boot_binding.clone()),
         ("hardware test", agent.hardware_test.clone()),
-        ("changed by its agent", agent.changed_at_ms.map(minute).unwrap_or_default()),
+        ("last agent change", agent.changed_at_ms.map(minute).unwrap_or_default()),
     ];
     readiness.retain(|(_, value)| !value.is_empty());
     let error = |error: &proto::AgentFault| {
@@ -92,10 +92,12 @@ fn agent_text(agent: &proto::AgentFacts) -> Vec<String> {
 fn json_of(known: &proto::GetComplianceResponse) -> Result<Value, Failure> {
     let document: Option<Value> = match known.document.as_str() {
         "" => None,
-        document => Some(
-            serde_json::from_str(document)
-                .map_err(|error| Failure::failed(format!("the node answered no document: {error}")))?,
-        ),
+        document => Some(serde_json::from_str(document).map_err(|error| {
+            Failure::failed(format!(
+                "the node sent an unreadable compliance report: {error}. Check that this program and the \
+                 nodes run the same version"
+            ))
+        })?),
     };
     let at = |ms: Option<u64>| ms.map(|ms| Timestamp(ms).to_string());
     let machine = known.rows.first().map(|row| object(&known.columns, row, Some(true)));

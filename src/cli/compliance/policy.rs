@@ -11,7 +11,7 @@ use strongroom_protocol::proto::json::known;
 use strongroom_protocol::proto::latest as proto;
 
 use crate::cli::args::ConsistencyArgs;
-use crate::cli::output::{facts, freshness, minute};
+use crate::cli::output::{facts, freshness, minute, who};
 use crate::cli::policy::{SetArgs, note_changes, print_set, print_valid, unknown_policy};
 use crate::cli::{Failure, Global, Printer};
 
@@ -87,8 +87,8 @@ fn text_of(shown: &proto::ShowCompliancePolicyResponse, policy: &latest::Complia
         groups,
     } = &policy.released;
     let set = match shown.set_at_ms {
-        Some(at) => format!("{}, by {}", minute(at), shown.set_by),
-        None => "never: every cluster begins with this one".to_owned(),
+        Some(at) => format!("{}, by {}", minute(at), who(&shown.set_by)),
+        None => "never: this is the default policy".to_owned(),
     };
     let drives = VolumeKind::ALL.iter().filter(|kind| required.of(**kind));
     let minimum = |kind: &VolumeKind| {
@@ -99,11 +99,11 @@ fn text_of(shown: &proto::ShowCompliancePolicyResponse, policy: &latest::Complia
         ("version", shown.version.to_string()),
         ("set", set),
         ("must be encrypted", listed(drives, "nothing")),
-        ("weakest cipher", listed(VolumeKind::ALL.iter().map(minimum), "any")),
+        ("minimum cipher", listed(VolumeKind::ALL.iter().map(minimum), "any")),
         ("os drive needs one of", listed(os_protectors.iter(), "any protector")),
         ("key in escrow", if *recovery_key { "needed" } else { "not needed" }.to_owned()),
-        ("device's reasons", listed(device_reasons.iter().map(|code| code.number()), "none counts")),
-        ("time of grace", format!("{grace_days} days")),
+        ("agent reason codes", listed(device_reasons.iter().map(|code| code.number()), "all are ignored")),
+        ("grace period", format!("{grace_days} days")),
         ("stale", format!("after {stale_days} days")),
         ("rotation overdue", format!("after {rotation_days} days")),
         match policy.added.may_change {
@@ -132,9 +132,9 @@ fn group_text(settings: &GroupSettings) -> String {
     let mut lines = vec![
         ("group", group.clone()),
         ("must be encrypted", listed(required, "")),
-        ("weakest cipher", listed(ciphers, "")),
+        ("minimum cipher", listed(ciphers, "")),
         ("os drive needs one of", protectors.unwrap_or_default()),
-        ("time of grace", grace_days.map(|days| format!("{days} days")).unwrap_or_default()),
+        ("grace period", grace_days.map(|days| format!("{days} days")).unwrap_or_default()),
         ("agents may change", settings.may_change().map_or("", MayChange::as_str).to_owned()),
         ("agents enforce it", enforce.map(yes_or_no).unwrap_or_default()),
     ];
@@ -148,16 +148,15 @@ fn requirements_text(shown: &proto::MachineRequirements) -> String {
     let required = drives.clone().filter(|(_, drive)| drive.required).map(|(kind, _)| kind);
     let ciphers =
         drives.map(|(kind, drive)| format!("{kind}: {}", known(&drive.minimum_cipher).unwrap_or("any")));
-    let no_drives =
-        if shown.waits_for_unit { "nothing, until an import has named its OU" } else { "nothing" };
+    let no_drives = if shown.waits_for_unit { "nothing until its OU is imported" } else { "nothing" };
     facts(&[
         ("machine", shown.machine.clone()),
         ("version", shown.policy_version.to_string()),
         ("group", known(&shown.group).unwrap_or("none").to_owned()),
         ("must be encrypted", listed(required, no_drives)),
-        ("weakest cipher", listed(ciphers, "any")),
+        ("minimum cipher", listed(ciphers, "any")),
         ("os drive needs one of", listed(shown.os_protectors.iter(), "any protector")),
-        ("time of grace", format!("{} days", shown.grace_days)),
+        ("grace period", format!("{} days", shown.grace_days)),
         ("its agent may change", known(&shown.may_change).unwrap_or("not set").to_owned()),
         ("its agent enforces it", yes_or_no(shown.enforce)),
         ("exempt", yes_or_no(shown.exempt)),

@@ -60,7 +60,11 @@ impl PutCommand {
         let read = source.take(DOCUMENT_MAX_BYTES as u64 + 1).read_to_string(&mut text);
         read.map_err(|error| unreadable(&self.file, &error))?;
         if text.trim_start().starts_with('[') {
-            return Err(Invalid::new("document", "one report; --many reads a list").into());
+            return Err(Invalid::new(
+                "document",
+                "The file contains a list of reports. Add --many to upload more than one.",
+            )
+            .into());
         }
         let report = ComplianceDocument::from_json(&text)?;
         let client = global.client()?;
@@ -81,7 +85,7 @@ impl PutCommand {
                 ("outcome", in_words(&outcome).to_owned()),
                 ("index", kept.index.to_string()),
             ];
-            lines.extend(outcome.rotation_owed_since_ms.map(|since| ("rotation owed since", minute(since))));
+            lines.extend(outcome.rotation_owed_since_ms.map(|since| ("rotation due since", minute(since))));
             facts(&lines)
         });
         waiting::finish(printed, client.waiting_users(), "the report is stored")
@@ -96,16 +100,19 @@ fn open(file: &Path) -> Result<Box<dyn Read>, Failure> {
 }
 
 fn unreadable(file: &Path, error: &io::Error) -> Failure {
-    Failure::new(Exit::Invalid, format!("document: {}: {error}", shown_path(file)))
+    Failure::new(
+        Exit::Invalid,
+        format!("cannot read the compliance report from {}: {error}", shown_path(file)),
+    )
 }
 
 fn in_words(outcome: &proto::UploadOutcome) -> &'static str {
     match (outcome.outcome.as_str(), outcome.state_changed, outcome.clock_ahead) {
-        ("newest", _, true) => "kept; the device's clock is ahead, and its time was not believed",
-        ("newest", true, false) => "kept: the computer is in another state than before",
-        ("newest", false, false) => "kept: the computer is in the same state as before",
-        ("repeated", ..) => "had been kept before",
-        ("superseded", ..) => "something newer is known of the computer",
+        ("newest", _, true) => "stored; the reported time was ignored because the device's clock is ahead",
+        ("newest", true, false) => "stored: the computer's state has changed",
+        ("newest", false, false) => "stored: the computer's state is unchanged",
+        ("repeated", ..) => "already stored",
+        ("superseded", ..) => "superseded: a newer report of this computer exists",
         _ => "refused",
     }
 }
@@ -178,7 +185,9 @@ impl BulkUpload {
             }
         }
         if is_empty {
-            return Err(Failure::failed("there is no report in the file"));
+            return Err(Failure::failed(
+                "the file contains no compliance report. Check that you named the right file",
+            ));
         }
         self.round().await
     }
@@ -206,7 +215,8 @@ impl BulkUpload {
     fn with_resume_hint(&self, failure: Failure, from_line: u64) -> Failure {
         let UploadCounts { newest, repeated, superseded, refused, .. } = self.counts;
         let so_far = format!(
-            "{newest} were the newest, {repeated} had been kept, {superseded} were superseded and {refused} refused"
+            "{newest} reports were stored, {repeated} were duplicates, {superseded} were superseded and \
+             {refused} were refused"
         );
         // The lines of users that wait must be sent again.
         let settled = if self.counts.waiting_users.is_some() { 0 } else { self.settled };
@@ -226,7 +236,7 @@ impl BulkUpload {
                 self.counts;
             facts(&[
                 ("newest", newest.to_string()),
-                ("in another state", state_changed.to_string()),
+                ("state changed", state_changed.to_string()),
                 ("repeated", repeated.to_string()),
                 ("superseded", superseded.to_string()),
                 ("clock ahead", clock_ahead.to_string()),
@@ -235,7 +245,13 @@ impl BulkUpload {
         })?;
         match self.counts.refused {
             0 => Ok(()),
-            refused => Err(Failure::new(Exit::Invalid, format!("{refused} documents were refused"))),
+            refused => Err(Failure::new(
+                Exit::Invalid,
+                format!(
+                    "{refused} compliance reports were refused. Correct the lines that are listed above, \
+                     and upload the file again"
+                ),
+            )),
         }
     }
 }
@@ -279,9 +295,17 @@ impl<R: Read> Reports<R> {
 /// The report in a text; `None` if the text is blank.
 fn report(text: Vec<u8>) -> Result<Option<ComplianceDocument>, Invalid> {
     if text.len() > DOCUMENT_MAX_BYTES {
-        return Err(Invalid::new("document", format!("at most {DOCUMENT_MAX_BYTES} bytes")));
+        return Err(Invalid::new(
+            "document",
+            format!(
+                "The report is larger than the limit of {} KiB. Check that each line has only one report.",
+                DOCUMENT_MAX_BYTES / 1_024
+            ),
+        ));
     }
-    let text = String::from_utf8(text).map_err(|_| Invalid::new("document", "text in UTF-8"))?;
+    let text = String::from_utf8(text).map_err(|_| {
+        Invalid::new("document", "The report is not valid UTF-8 text. Save the file as UTF-8.")
+    })?;
     match text.trim() {
         "" => Ok(None),
         text => ComplianceDocument::from_json(text).map(Some),
@@ -316,8 +340,11 @@ mod tests {
         let mut lines = FileLines::new(&*file, DOCUMENT_MAX_BYTES);
         let mut next = || lines.next().unwrap().map(|line| report(line.text).map(|report| report.is_some()));
         assert_eq!(next().unwrap(), Ok(false));
-        assert!(next().unwrap().unwrap_err().to_string().starts_with("document: at most"));
-        assert_eq!(next().unwrap().unwrap_err().to_string(), "document: text in UTF-8");
+        assert!(next().unwrap().unwrap_err().to_string().starts_with("document: The report is larger"));
+        assert_eq!(
+            next().unwrap().unwrap_err().to_string(),
+            "document: The report is not valid UTF-8 text. Save the file as UTF-8."
+        );
         assert!(next().is_none());
     }
 }

@@ -14,7 +14,7 @@ use strongroom_protocol::proto::{
 use strongroom_protocol::tls::{DeviceKey, EnrolmentKey};
 use uuid::Uuid;
 
-use super::output::{facts, minute, table};
+use super::output::{facts, minute, table, who};
 use super::whole_file::{IfExists, WholeFile};
 use super::{Failure, Global, Printer};
 
@@ -82,7 +82,7 @@ impl EnrolmentCommand {
                 devices.retain(|device| key.is_none_or(|key| key.to_string() == device.enrolment_key));
                 let rows = devices.iter().map(device_row);
                 printer.result(&json!({ "devices": devices }), || {
-                    table(&["MACHINE", "STATE", "ENROLLED", "BY KEY"], &[], rows.collect())
+                    table(&["MACHINE", "STATE", "ENROLLED", "ENROLMENT KEY"], &[], rows.collect())
                 })
             }
             Self::List => {
@@ -102,12 +102,13 @@ impl EnrolmentCommand {
                 let text = match (key.as_str(), with_devices) {
                     ("", _) => format!("device {machine} is revoked; its keys stay in escrow"),
                     (_, true) => format!("enrolment key {key} and its devices are revoked"),
-                    (_, false) => format!("enrolment key {key} enrols no more devices"),
+                    (_, false) => format!("enrolment key {key} is revoked and cannot enrol more devices"),
                 };
                 client.revoke_enrolment(&RevokeEnrolmentRequest { key, machine, with_devices }).await?;
                 if with_devices {
                     printer.note(
-                        "the users that these devices have named stay: run `strongroom machine device reject` for each stranger",
+                        "the users that these devices reported stay assigned. Run `strongroom machine \
+                         device reject` for each device that you do not trust",
                     );
                 }
                 printer.result(&document, || text)
@@ -119,7 +120,7 @@ impl EnrolmentCommand {
 impl CreateKeyArgs {
     async fn run(self, client: &Client, printer: Printer) -> Result<(), Failure> {
         let Self { out, devices, days, known_machines, machine } = self;
-        let (file, key) = (WholeFile::prepare("out", &out, IfExists::Refuse)?, DeviceKey::generate()?);
+        let (file, key) = (WholeFile::prepare("--out", &out, IfExists::Refuse)?, DeviceKey::generate()?);
         let request = CreateEnrolmentKeyRequest {
             id: key.enrolment_id().to_string(),
             request: key.request()?,
@@ -131,12 +132,19 @@ impl CreateKeyArgs {
         let (created, certificate) = client.create_enrolment_key(&request).await?;
         file.write(&[EnrolmentKey { key, certificate }.text().expose(), b"\n"].concat()).map_err(
             |error| {
-                Failure::failed(format!("out: {error}")).with_hint("make another key; nobody has this one")
+                Failure::failed(format!(
+                    "the enrolment key was created, but cannot be written to the --out file: {error}"
+                ))
+                .with_hint(
+                    "check the path and the free disk space, then create another key. Nobody has a copy of \
+                     this one",
+                )
             },
         )?;
         if !known_machines && request.machine.is_empty() {
             printer.note(
-                "this key refuses imported and reinstalled computers: for a rollout, use --known-machines",
+                "this key cannot enrol imported or reinstalled computers. For a rollout, create one with \
+                 --known-machines",
             );
         }
         printer.result(&created, || {
@@ -172,7 +180,7 @@ fn key_block(key: &EnrolmentKeyFacts) -> String {
         ("for", scope.to_owned()),
         ("enrolled", format!("{} of {}", key.enrolled, key.devices)),
         ("expires", minute(key.expires_at_ms)),
-        ("made by", key.created_by.clone()),
+        ("created by", who(&key.created_by)),
     ])
 }
 

@@ -44,7 +44,8 @@ pub(super) async fn list(client: &Client, global: &Global, printer: Printer) -> 
     printer.result(&document, || {
         let mut blocks = Vec::from_iter(refusals.iter().map(block));
         if blocks.is_empty() {
-            blocks.push(format!("no refusal since the start of node {}", numbers(&answered)));
+            blocks
+                .push(format!("no request was refused since the last start of node {}", numbers(&answered)));
         }
         if dropped > 0 {
             blocks.push(format!("{dropped} older entries were dropped to make room"));

@@ -14,13 +14,16 @@ const FILE_MAX_MIB: u64 = 64;
 
 /// The computers in a file, of which there is at least one.
 pub(in crate::cli) fn read(path: &Path, purpose: Purpose) -> Result<ComputerList, Failure> {
-    let invalid = |what: String| Failure::new(Exit::Invalid, format!("from: {what}"));
+    let invalid =
+        |what: String| Failure::new(Exit::Invalid, format!("cannot use the computer list in --from: {what}"));
     let file = if path == Path::new("-") { crate::cli::input::stdin_unbuffered() } else { File::open(path) };
     let (mut bytes, max_bytes) = (Vec::new(), FILE_MAX_MIB << 20);
     let read = file.and_then(|file| Utf8::new(file).take(max_bytes + 1).read_to_end(&mut bytes));
-    if read.map_err(|error: io::Error| invalid(format!("cannot read it: {error}")))? as u64 > max_bytes {
+    if read.map_err(|error: io::Error| invalid(format!("the file cannot be read: {error}")))? as u64
+        > max_bytes
+    {
         return Err(invalid(format!(
-            "the file is larger than {FILE_MAX_MIB} MiB: keep only the column of names"
+            "the file is larger than {FILE_MAX_MIB} MiB. Remove all columns except the computer names"
         )));
     }
     // Excel's plain CSV is in a code page, but only the other cells have letters that this changes.
@@ -29,7 +32,9 @@ pub(in crate::cli) fn read(path: &Path, purpose: Purpose) -> Result<ComputerList
     match (list.computers.first(), list.skipped.first()) {
         (Some(_), _) => Ok(list),
         (None, Some(fault)) => Err(invalid(fault.to_string())),
-        (None, None) => Err(invalid("there is no computer in the file".to_owned())),
+        (None, None) => {
+            Err(invalid("the file names no computers. Put one computer name on each line".to_owned()))
+        }
     }
 }
 

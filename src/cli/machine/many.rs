@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::list::read;
 use super::text::print;
 use crate::cli::failure::approval_of;
-use crate::cli::output::table;
+use crate::cli::output::{table, term};
 use crate::cli::user::unknown_warning;
 use crate::cli::{Exit, Failure, OutputFormat, Printer};
 
@@ -99,7 +99,7 @@ impl Machines {
             match answer {
                 Ok(Some(machine)) => changed.push(machine),
                 Ok(None) => {
-                    printer.note(&format!("{place}: no computer with this name and serial number is known"));
+                    printer.note(&format!("{place}: no computer has this name and serial number"));
                 }
                 Err(
                     error @ (ClientError::NotFound(_)
@@ -110,12 +110,17 @@ impl Machines {
                 }
                 Err(error) => match approval_of(&error) {
                     Some(request) => waiting.add(name, request),
-                    None => return Err(Failure::from(error).with_hint("the same command finishes the work")),
+                    None => {
+                        return Err(Failure::from(error).with_hint(
+                            "some computers may already have been changed. Run the same command again to \
+                             finish the rest",
+                        ));
+                    }
                 },
             }
         }
         let refused = count - changed.len() - waiting.machines.len();
-        let before = if dry_run { "nothing was changed: a dry run\n\n" } else { "" };
+        let before = if dry_run { "dry run: nothing was changed\n\n" } else { "" };
         let machines = Vec::from_iter(changed.iter().map(|(machine, _)| machine));
         let mut document = json!({ "dry_run": dry_run, "machines": machines, "refused": refused });
         if !waiting.machines.is_empty() {
@@ -128,7 +133,10 @@ impl Machines {
         match waiting.failure(count, refused) {
             Some(failure) => Err(failure),
             None if refused == 0 => Ok(()),
-            None => Err(Failure::failed(format!("{refused} of {count} computers were refused"))),
+            None => Err(Failure::failed(format!(
+                "{refused} of {count} computers were not changed. Correct the problems that are listed \
+                 above, and run the command again"
+            ))),
         }
     }
 }
@@ -158,7 +166,7 @@ impl Waiting {
         );
         let grant = each(&|id| format!("`strongroom approval grant {id}`"));
         let failure = Failure { approval: Some(newest), ..Failure::new(Exit::Denied, message) };
-        Some(failure.with_hint(format!("once somebody has run {grant}, run the same command again")))
+        Some(failure.with_hint(format!("ask an approver to run {grant}, then run the same command again")))
     }
 }
 
@@ -199,13 +207,13 @@ async fn change_once(client: &Client, request: &ChangeMachineRequest) -> Result<
 fn outcomes(change: &str, changed: &[(MachineFacts, String)], waiting: &[String]) -> String {
     let of = |title, outcome: &dyn Fn(&MachineFacts, &str) -> String| {
         let rows = changed.iter().map(|(own, target)| vec![own.machine.clone(), outcome(own, target)]);
-        let waiting = waiting.iter().map(|name| vec![name.clone(), "waits for a second person".to_owned()]);
+        let waiting = waiting.iter().map(|name| vec![name.clone(), "awaiting approval".to_owned()]);
         table(&["MACHINE", title], &[], rows.chain(waiting).collect())
     };
     match change {
         "add-user" | "remove-user" => of("USER", &|_, user| user.to_owned()),
         "accept-device" | "reject-device" => of("DEVICES", &|machine, _| {
-            Vec::from_iter(machine.devices.iter().map(|own| format!("{:.8} {}", own.id, own.standing)))
+            Vec::from_iter(machine.devices.iter().map(|own| format!("{:.8} {}", own.id, term(&own.standing))))
                 .join(", ")
         }),
         _ => of("STATE", &|machine, _| state(machine).to_owned()),
@@ -217,7 +225,7 @@ fn state(machine: &MachineFacts) -> &'static str {
         None if machine.is_gone => "purged",
         None if machine.rotation_owed_since_ms.is_some() => "in use, rotation is due",
         None => "in use",
-        Some(departure) if !departure.purge_asked_by.is_empty() => "waits for a second officer",
+        Some(departure) if !departure.purge_asked_by.is_empty() => "purge awaiting approval",
         Some(departure) if departure.retired_at_ms.is_none() => "lost",
         Some(departure) if departure.lost_at_ms.is_some() => "lost, retired",
         Some(_) => "retired",
@@ -243,7 +251,7 @@ mod tests {
         assert_eq!((failure.exit, failure.approval), (Exit::Denied, Some(newest)));
         let expected = format!("for 4 of 5 computers: request {newest}; 1 more were refused");
         assert!(failure.message.ends_with(&expected), "{failure}");
-        assert_eq!(outcomes("purge", &[], &waiting.machines).matches("waits").count(), 4);
+        assert_eq!(outcomes("purge", &[], &waiting.machines).matches("awaiting approval").count(), 4);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use strongroom_protocol::proto::latest::{
 use self::all::ListArgs;
 use self::many::Machines;
 use self::text::{day, encrypted_then, print};
-use super::output::{cell, table};
+use super::output::{cell, table, term};
 use super::user::UserArgument;
 use super::{Failure, Global, Printer};
 
@@ -236,7 +236,7 @@ async fn departed(client: &Client, printer: Printer) -> Result<(), Failure> {
         let purge = if own.purge_asked_by.is_empty() {
             cell(own.purge_at_ms.map(day))
         } else {
-            "asked for".to_owned()
+            "requested".to_owned()
         };
         let encrypted =
             encrypted_then(own).split([',', ':']).next().map(str::to_owned).filter(|word| !word.is_empty());
@@ -251,7 +251,7 @@ async fn departed(client: &Client, printer: Printer) -> Result<(), Failure> {
     printer.result(&json!({ "machines": machines }), || match machines.as_slice() {
         [] => "no computer is retired or lost".to_owned(),
         all => table(
-            &["MACHINE", "RETIRED", "LOST", "ENCRYPTED THEN", "PURGE FROM"],
+            &["MACHINE", "RETIRED", "LOST", "ENCRYPTED WHEN LOST", "PURGE FROM"],
             &[],
             all.iter().map(row).collect(),
         ),
@@ -269,11 +269,11 @@ async fn lapsed(client: &Client, printer: Printer) -> Result<(), Failure> {
         }
     }
     let row = |own: &AssignmentFacts| {
-        let why = if own.end_cause.is_empty() { "lacks a key" } else { &own.end_cause };
+        let why = if own.end_cause.is_empty() { "missing a key" } else { term(&own.end_cause) };
         vec![own.machine.clone(), own.user.clone(), day(own.last_seen_at_ms), why.to_owned()]
     };
     printer.result(&json!({ "assignments": assignments }), || match assignments.as_slice() {
-        [] => "every user gets the keys of their computers".to_owned(),
+        [] => "every user can get the keys of their computers".to_owned(),
         all => table(&["MACHINE", "USER", "LAST SEEN", "WHY"], &[], all.iter().map(row).collect()),
     })
 }
@@ -294,7 +294,7 @@ async fn unassigned(client: &Client, printer: Printer) -> Result<(), Failure> {
         vec![own.machine.clone(), name, serial, user, own.problem.clone(), own.cause.clone()]
     };
     printer.result(&json!({ "machines": machines }), || match machines.as_slice() {
-        [] => "every current key of a computer in use goes to a user".to_owned(),
+        [] => "every current key of an active computer is available to a user".to_owned(),
         all => format!(
             "{}\n\nAssign a user with `strongroom machine user add MACHINE USER`, or many with --from FILE.\n\
              For any other problem, `strongroom machine show MACHINE` gives the next step.",

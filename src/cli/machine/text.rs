@@ -6,18 +6,18 @@ use strongroom_protocol::proto::latest::{
     AssignmentFacts, Departure, DeviceFacts, KeyAnswer, KeyFacts, MachineFacts, UserFacts,
 };
 
-use crate::cli::output::{facts, table, wrapped};
+use crate::cli::output::{facts, table, term, who, wrapped};
 use crate::cli::{Failure, Printer};
 
 /// Prints a machine as a change has left it, or would.
 pub(in crate::cli) fn print(machine: &MachineFacts, dry_run: bool, printer: Printer) -> Result<(), Failure> {
-    let before = if dry_run { "nothing was changed: this is how it would be\n\n" } else { "" };
+    let before = if dry_run { "dry run: nothing was changed. This would be the result:\n\n" } else { "" };
     printer.result(machine, || format!("{before}{}", text(machine)))
 }
 
 fn text(machine: &MachineFacts) -> String {
     if machine.is_gone {
-        return format!("nothing is stored of {} any more", machine.machine);
+        return format!("all data of {} has been deleted", machine.machine);
     }
     let mut lines = vec![("machine", machine.machine.clone())];
     let others = machine.names.iter().filter(|name| ![&machine.machine, &machine.serial].contains(name));
@@ -25,7 +25,10 @@ fn text(machine: &MachineFacts) -> String {
     lines.push(("serial number", machine.serial.clone()));
     lines.push(("others with this name", machine.namesakes.join(", ")));
     lines.push(("TPM", machine.tpm.clone()));
-    lines.push(("second person", if machine.needs_approval { "needed for its keys" } else { "" }.to_owned()));
+    lines.push((
+        "approval",
+        if machine.needs_approval { "required to reveal its keys" } else { "" }.to_owned(),
+    ));
     lines.extend(machine.departure.iter().flat_map(departure_lines));
     lines.push((
         "rotation",
@@ -56,22 +59,22 @@ fn text(machine: &MachineFacts) -> String {
         )
     }));
     if !machine.devices.is_empty() {
-        let header = ["DEVICE", "STANDING", "FIRST SEEN", "PROVED KEYS"];
+        let header = ["DEVICE", "TRUST", "FIRST SEEN", "VERIFIED KEYS"];
         parts.push(table(&header, &[3], machine.devices.iter().map(device_row).collect()));
     }
     let by_person = Vec::from_iter(machine.assignments_by_person().into_iter().cloned());
     parts.push(assignments(&by_person, "USER", |own| &own.user));
     if !machine.keys.is_empty() {
         parts.push(table(
-            &["KEY", "VOLUME", "STATE", "GOES TO"],
+            &["KEY", "VOLUME", "STATE", "AVAILABLE TO"],
             &[],
             machine.keys.iter().map(key_row).collect(),
         ));
     }
     parts.extend(machine.split_names().map(|(old, new)| {
         format!(
-            "The agent of {old} reports the name {new}, which has a record of its own.\nIf that computer was renamed, join \
-             the records:\n  strongroom machine merge {old} --into {new}"
+            "The agent of {old} reports the name {new}, which has a separate record.\nIf that computer was \
+             renamed, merge the records:\n  strongroom machine merge {old} --into {new}"
         )
     }));
     parts.extend(device_advice);
@@ -83,7 +86,7 @@ fn text(machine: &MachineFacts) -> String {
 fn sentences(person: &UserFacts) -> Vec<String> {
     let main = match &person.answer {
         Some(answer) => explanation(answer),
-        None => "gets no key, because none is stored for a fixed drive",
+        None => "gets no key, because none is escrowed for a fixed drive",
     };
     let mut lines = vec![wrapped(&format!("{} ", person.user), &format!("{main}."))];
     for other in &person.exceptions {
@@ -106,7 +109,7 @@ fn device_advice(machine: &MachineFacts) -> Option<String> {
     let (what, device) = match unproved.as_slice() {
         [] if machine.keys.iter().all(|key| !key.unproved) => return None,
         [] => ("A device has not sent every key", "DEVICE".to_owned()),
-        [only] => ("A device has not shown that it is this computer", format!("{:.8}", only.id)),
+        [only] => ("A device has not been verified as this computer", format!("{:.8}", only.id)),
         _ => ("Several devices use this name", "DEVICE".to_owned()),
     };
     Some(format!(
@@ -121,19 +124,19 @@ fn departure_lines(departure: &Departure) -> Vec<(&'static str, String)> {
             .unwrap_or_default()
     };
     let why = match departure.retired_by.as_str() {
-        "import" => "its source has deleted or disabled it",
+        "import" => "deleted or disabled in the import source",
         "undo" => "its import was undone",
         _ => &departure.retire_reason,
     };
     let purge = match (departure.purge_at_ms, departure.purge_asked_by.as_str()) {
         (None, _) => String::new(),
         (Some(from), "") => format!("possible from {}", day(from)),
-        (_, officer) => format!("asked for by {officer}\na second officer must run the same command"),
+        (_, officer) => format!("requested by {}\na second officer must run the same command", who(officer)),
     };
     vec![
         ("retired", dated(departure.retired_at_ms, why)),
         ("lost", dated(departure.lost_at_ms, &departure.loss_reason)),
-        ("encrypted then", encrypted_then(departure)),
+        ("encrypted when lost", encrypted_then(departure)),
         ("purge", purge),
     ]
 }
@@ -142,9 +145,9 @@ fn departure_lines(departure: &Departure) -> Vec<(&'static str, String)> {
 pub(super) fn encrypted_then(departure: &Departure) -> String {
     match (departure.lost_at_ms, departure.was_encrypted.zip(departure.reported_at_ms)) {
         (None, _) => String::new(),
-        (_, None) => "not known: it had sent no report".to_owned(),
+        (_, None) => "unknown: it had sent no report".to_owned(),
         (_, Some((is_so, at))) => {
-            format!("{}, by its report of {}", if is_so { "yes" } else { "no" }, day(at))
+            format!("{}, according to its report of {}", if is_so { "yes" } else { "no" }, day(at))
         }
     }
 }
@@ -155,21 +158,25 @@ fn advice(machine: &str, key: &KeyFacts) -> Option<String> {
     if key.state == "disputed" {
         let what = match key.stands_for.as_str() {
             "" => "is marked as invalid by its source".to_owned(),
-            other => format!("contradicts key {other:.8}"),
+            other => format!("conflicts with key {other:.8}"),
         };
         Some(format!(
             "problem: conflicting key. Key {id} {what}.\nFind out whether it is right, then run\n  strongroom key accept|withdraw {id}"
         ))
     } else if let Some(other) = key.shared_with.first() {
         Some(format!(
-            "the secret of key {id} is also stored for {}. Run one of\n  \
-             strongroom machine merge {other} --into {machine}    # one computer\n  \
-             strongroom machine retire {other}    # its disk is in {machine} now\n  \
-             strongroom machine rotate {machine}    # a copied disk",
+            "recovery key {id} is also escrowed for {}. Run one of\n  strongroom machine merge {other} \
+             --into {machine}    # one computer\n  strongroom machine retire {other}    # its disk is in \
+             {machine} now\n  strongroom machine rotate {machine}    # a copied disk",
             key.shared_with.join(", ")
         ))
     } else {
-        key.on_clone.then(|| format!("key {id} is on one of several computers that call as {machine}: enrol each under its own name"))
+        key.on_clone.then(|| {
+            format!(
+                "key {id} is on one of several computers that check in as {machine}: enrol each under its \
+                 own name"
+            )
+        })
     }
 }
 
@@ -183,7 +190,8 @@ pub(in crate::cli) fn assignments(
         let by = own.by.rsplit('/').next().unwrap_or_default();
         let source =
             if own.source == "device" { format!("device {by:.8}") } else { format!("{} {by}", own.source) };
-        let end = own.ended_at_ms.map_or("-".to_owned(), |at| format!("{} {}", day(at), own.end_cause));
+        let end =
+            own.ended_at_ms.map_or("-".to_owned(), |at| format!("{} {}", day(at), term(&own.end_cause)));
         vec![
             first(own).clone(),
             source.trim_end().to_owned(),
@@ -193,18 +201,19 @@ pub(in crate::cli) fn assignments(
         ]
     };
     match all {
-        [] => "there is no assignment".to_owned(),
+        [] => "no assignments".to_owned(),
         all => table(&[title, "SOURCE", "FIRST", "LAST", "ENDED"], &[], all.iter().map(row).collect()),
     }
 }
 
 fn device_row(device: &DeviceFacts) -> Vec<String> {
     let proved = device.proved_keys.len().to_string();
-    vec![format!("{:.8}", device.id), device.standing.clone(), day(device.first_seen_at_ms), proved]
+    vec![format!("{:.8}", device.id), term(&device.standing).to_owned(), day(device.first_seen_at_ms), proved]
 }
 
 fn key_row(key: &KeyFacts) -> Vec<String> {
-    let state = if key.unproved { format!("{}, not proved", key.state) } else { key.state.clone() };
+    let state =
+        if key.unproved { format!("{}, unverified", term(&key.state)) } else { term(&key.state).to_owned() };
     let users = if key.users.is_empty() { "-".to_owned() } else { key.users.join("\n") };
     vec![format!("{:.8}", key.key_id), key.volume.clone(), state, users]
 }

@@ -167,7 +167,7 @@ impl MemberCommand {
             let ended = how.ask(global, revoke).await?;
             if !ended.is_empty() {
                 printer.note(&format!(
-                    "warning: these profiles no longer work, and need new invitations: {}",
+                    "warning: these profiles no longer work, and their users need new invitations: {}",
                     ended.join(", ")
                 ));
             }
@@ -249,8 +249,11 @@ async fn make(
     drop(progress);
     let ended = last.filter(|last| change.dry_run || last.step == "done");
     let Some(ended) = ended else {
-        return Err(Failure::new(Exit::Unavailable, "the change ended without saying how")
-            .with_hint("run the same command again: it goes on where it ended"));
+        return Err(Failure::new(
+            Exit::Unavailable,
+            "the node stopped reporting progress before the membership change was confirmed",
+        )
+        .with_hint("run the same command again. It continues the membership change where it stopped"));
     };
     let mut result = ChangeResult::new(name, change.dry_run, ended);
     result.warnings.extend(of_profiles);
@@ -264,7 +267,11 @@ async fn make(
 fn broken_off(error: ClientError) -> Failure {
     let silent = matches!(error, ClientError::Unavailable { .. });
     let failure = Failure::from(error);
-    if silent { failure.with_hint("run the same command again: it goes on where it ended") } else { failure }
+    if silent {
+        failure.with_hint("run the same command again. It continues the membership change where it stopped")
+    } else {
+        failure
+    }
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ impl ChangeResult {
             row("leader", &leader),
         ];
         let then = if self.dry_run { "THEN" } else { "NOW" };
-        let ended = if self.dry_run { "a dry run: nothing was changed" } else { "done" };
+        let ended = if self.dry_run { "dry run, nothing was changed" } else { "done" };
         format!("{}\n{}: {ended}", table(&["", "BEFORE", then], &[], rows), self.change)
     }
 }
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(line("voters").split_whitespace().collect::<String>(), "voters1,2,31,2,3,4");
         assert_eq!(line("quorum").split_whitespace().collect::<Vec<_>>(), ["quorum", "2", "3"]);
         assert!(line("failures tolerated").ends_with('1'), "{text}");
-        assert!(text.ends_with("add: a dry run: nothing was changed"), "{text}");
+        assert!(text.ends_with("add: dry run, nothing was changed"), "{text}");
         assert!(text.lines().all(|line| line.len() <= 80), "{text}");
     }
 }

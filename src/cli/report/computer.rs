@@ -5,7 +5,7 @@ use strongroom_domain::reports::LIST_SEPARATOR;
 use strongroom_protocol::proto::{ReportColumn, ReportRow};
 
 use super::terminal::{TABLE_WIDTH, fit, wrapped};
-use crate::cli::output::facts;
+use crate::cli::output::{facts, minute_of, who};
 
 /// The columns of the drives: name, title and width.
 const DRIVES: [(&str, &str, usize); 5] = [
@@ -18,11 +18,14 @@ const DRIVES: [(&str, &str, usize); 5] = [
 
 /// The page: facts about the machine, its drives in a table, and the problems of each drive.
 pub(in crate::cli) fn computer_text(columns: &[ReportColumn], rows: &[ReportRow]) -> String {
-    let Some(first) = rows.first() else { return "nothing is known of it".to_owned() };
+    let Some(first) = rows.first() else { return "there is no data about this computer".to_owned() };
     let said =
         columns.iter().zip(&first.cells).filter(|(column, cell)| column.of_machine && !cell.is_empty());
-    let names: Vec<(String, String)> =
-        said.map(|(column, cell)| (column.name.replace('_', " "), fact_text(column, cell))).collect();
+    let names: Vec<(String, String)> = said
+        .map(|(column, cell)| {
+            (column.name.replace("_owed_", "_due_").replace('_', " "), fact_text(column, cell))
+        })
+        .collect();
     let indent = names.iter().map(|(name, _)| name.len()).max().unwrap_or(0) + 2;
     let value = |text: &str| wrapped(text, TABLE_WIDTH - indent).join("\n");
     let pairs: Vec<(&str, String)> = names.iter().map(|(name, text)| (name.as_str(), value(text))).collect();
@@ -33,7 +36,7 @@ pub(in crate::cli) fn computer_text(columns: &[ReportColumn], rows: &[ReportRow]
     };
     let drives: Vec<&ReportRow> = rows.iter().filter(|row| !cell(row, "drive").is_empty()).collect();
     if drives.is_empty() {
-        parts.push("it told of no drives".to_owned());
+        parts.push("the computer reported no drives".to_owned());
         return parts.join("\n\n");
     }
     let heading = DRIVES.map(|(_, title, width)| fit(title, width));
@@ -57,6 +60,8 @@ fn fact_text(column: &ReportColumn, cell: &str) -> String {
     let (digits, rest) = cell.split_at(cell.find(':').unwrap_or(cell.len()));
     match digits.parse() {
         Ok(code) if column.name == "error" => DeviceError::code_text(code) + rest,
+        _ if column.kind == "time" => minute_of(cell),
+        _ if column.name == "exempt_by" => who(cell),
         _ => cell.replace(LIST_SEPARATOR, "\n"),
     }
 }

@@ -4,14 +4,13 @@ use std::io::{self, BufWriter, Stdout, Write};
 
 use serde_json::{Map, Value, json};
 use strongroom_domain::reports::{LIST_SEPARATOR, ReportKind};
-use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::csv::{LIST_JOIN, csv_line};
 use strongroom_protocol::proto::{ReportColumn, ReportHeader, ReportRow, ReportRows, ReportTotals};
 
 use super::ReportFormat;
 use super::computer::computer_text;
 use super::terminal::fit;
-use crate::cli::output::{freshness, has_reader};
+use crate::cli::output::{freshness, has_reader, minute};
 use crate::cli::{Failure, Printer};
 
 /// Characters of a date, and of a date with hours and minutes.
@@ -134,14 +133,14 @@ fn write_csv<'a>(out: &mut impl Write, cells: impl IntoIterator<Item = &'a Strin
 }
 
 fn header_text(header: &ReportHeader) -> String {
-    let at = Timestamp(header.at_ms);
+    let at = minute(header.at_ms);
     let time = if header.as_of { format!("as of {at}") } else { format!("at {at}") };
     let policy = match header.policy_version {
-        0 => "the policy that every cluster begins with".to_owned(),
+        0 => "default policy".to_owned(),
         version => format!("policy version {version}"),
     };
     let expired = header.expired_until_ms.map_or_else(String::new, |at| {
-        format!("\nincomplete: audit records up to {} have expired", Timestamp(at))
+        format!("\nincomplete: audit records up to {} have expired", minute(at))
     });
     format!("report {} {time}{expired}\n{policy}\n{}", header.report, freshness(header.freshness.as_ref()))
 }
@@ -167,13 +166,13 @@ fn more_text(kind: ReportKind, totals: &ReportTotals) -> Option<String> {
         return None;
     }
     let narrow = match kind {
-        ReportKind::RecoveryAudit => "narrow it with --since and --until",
-        ReportKind::Computer => "leave it out",
-        _ => "narrow it to some computers",
+        ReportKind::RecoveryAudit => "narrow the report with --since and --until",
+        ReportKind::Computer => "remove it",
+        _ => "narrow the report to fewer computers",
     };
     Some(match totals.next.as_str() {
         "" => format!("there are more rows: raise --limit, or {narrow}"),
-        next => format!("there are more rows: go on with --after {next}"),
+        next => format!("there are more rows: continue with --after {next}"),
     })
 }
 
@@ -303,7 +302,7 @@ pub(super) mod tests {
         let text = more(ReportKind::Findings, true, "").unwrap();
         assert!(!text.contains("--after"), "{text}");
         let text = more(ReportKind::Computer, true, "").unwrap();
-        assert!(text.ends_with("raise --limit, or leave it out"), "{text}");
+        assert!(text.ends_with("raise --limit, or remove it"), "{text}");
         assert_eq!(with_more("page".to_owned(), Some(text.clone())), format!("page\n\n{text}"));
         assert_eq!(with_more("page".to_owned(), None), "page");
         let text = more(ReportKind::RecoveryAudit, true, "").unwrap();

@@ -70,12 +70,20 @@ impl Purpose {
         Self { field, digest: sha256(all.to_string().as_bytes()) }
     }
 
+    /// The option that names the file. `field` itself is part of the digest in progress files.
+    fn option(&self) -> String {
+        format!("--{}", self.field.replace('_', "-"))
+    }
+
     fn failure(&self, exit: Exit, path: &Path, what: impl std::fmt::Display) -> Failure {
-        Failure::new(exit, format!("{}: {}: {what}", self.field, shown_path(path)))
+        Failure::new(
+            exit,
+            format!("{}: cannot write the keys to {}: {what}", self.option(), shown_path(path)),
+        )
     }
 
     fn conflict(&self, path: &Path, what: &str) -> Failure {
-        self.failure(Exit::Conflict, path, what).with_hint("name a new file")
+        self.failure(Exit::Conflict, path, what).with_hint("choose a file name that does not exist yet")
     }
 }
 
@@ -85,7 +93,7 @@ impl KeyFile {
         if path.exists() && progress_path(path).exists() {
             return Self::open(path, purpose).map(Some);
         }
-        WholeFile::prepare(purpose.field, path, IfExists::Refuse).map(|_| None)
+        WholeFile::prepare(&purpose.option(), path, IfExists::Refuse).map(|_| None)
     }
 
     /// Makes the file, or opens it and removes a page that is not whole. Any other file stays as it is.
@@ -95,22 +103,23 @@ impl KeyFile {
         let mut progress = open_private(&beside).map_err(failed)?;
         // Some network drives have no locks.
         if matches!(progress.try_lock(), Err(fs::TryLockError::WouldBlock)) {
-            return Err(purpose.conflict(path, "another command is writing it"));
+            return Err(purpose.conflict(path, "another command is writing to that file"));
         }
-        let mut lines = read_steps(&progress)
-            .map_err(failed)?
-            .ok_or_else(|| purpose.conflict(&beside, "it is not a progress file of this command"))?;
+        let mut lines = read_steps(&progress).map_err(failed)?.ok_or_else(|| {
+            purpose.conflict(&beside, "that file exists and is not a progress file of `strongroom reveal`")
+        })?;
         if !path.exists() {
             lines.clear();
         }
         if lines.iter().any(|(step, _)| step.purpose != purpose.digest) {
-            return Err(
-                purpose.conflict(path, "it was begun with other computers, another reason or another format")
-            );
+            return Err(purpose.conflict(
+                path,
+                "that file was started with other computers, another reason or another format",
+            ));
         }
         let mut file = open_private(path).map_err(failed)?;
         if private_file::check(path, &file).is_err() {
-            return Err(purpose.conflict(path, "other users can read it, so no key is added"));
+            return Err(purpose.conflict(path, "other users can read that file"));
         }
         let (length, mut whole) = (file.metadata().map_err(failed)?.len(), 0);
         for (step, _) in &lines {
@@ -120,9 +129,7 @@ impl KeyFile {
             whole += 1;
         }
         if whole + 1 < lines.len() || length > lines.iter().map(|(step, _)| step.bytes).sum::<u64>() {
-            return Err(
-                purpose.conflict(path, "it was changed after the interruption, and is not written over")
-            );
+            return Err(purpose.conflict(path, "that file was modified after the command was interrupted"));
         }
         lines.truncate(whole);
         cut(&mut file, lines.iter().map(|(step, _)| step.bytes).sum()).map_err(failed)?;

@@ -58,10 +58,12 @@ impl ManyMachines {
             (_, Some(path), _) => ("boot_media_out", path, KeyList::BootMedia),
             (.., Some(path)) => ("sheets_out", path, KeyList::Sheets(SheetWords::ENGLISH)),
             (None, None, None) => {
-                return Err(Failure::new(Exit::Invalid, "csv_out: the keys of many computers need a file")
-                    .with_hint(
-                        "add --csv-out FILE, --boot-media-out FILE, or --sheets-out FILE for printing",
-                    ));
+                return Err(Failure::new(
+                    Exit::Invalid,
+                    "the keys of several computers can only be written to a file, but no output file was \
+                     given",
+                )
+                .with_hint("add --csv-out FILE, --boot-media-out FILE, or --sheets-out FILE for printing"));
             }
         };
         let (ask, client) = (self.request(reason, printer)?, global.client()?);
@@ -69,18 +71,19 @@ impl ManyMachines {
         // A problem with the file must show up before anybody is asked to approve.
         let begun = KeyFile::resume(path, &purpose)?;
         let asked = client.ask_many(&ask).await?;
-        let unknown = asked
-            .unknown
-            .iter()
-            .map(|name| format!("{name}: none of your computers has this name, or several have it"));
+        let unknown = asked.unknown.iter().map(|name| {
+            format!("{name} is skipped: no computer that you can access has this name, or several do")
+        });
         warn(unknown, printer);
         if asked.granted_by.is_empty() {
             return Err(waits(&asked));
         }
         if asked.not_listed > 0 {
             let count = asked.not_listed;
-            printer
-                .note(&format!("warning: the request was granted without {count} of the selected computers"));
+            printer.note(&format!(
+                "warning: the approval does not cover {count} of the selected computers, so their keys are \
+                 left out"
+            ));
         }
         let mut file = begun.map_or_else(|| KeyFile::open(path, &purpose), Ok)?;
         let newest = match fill(&mut file, &list, &client, &asked, printer).await {
@@ -116,8 +119,10 @@ impl ManyMachines {
         }
         let (machines, serials) = list.map(|list| (list.names(), list.serials())).unwrap_or_default();
         if machines.is_empty() && [&pattern, &group, &unit].iter().all(|filter| filter.trim().is_empty()) {
-            return Err(Failure::new(Exit::Invalid, "from: no computers are selected")
-                .with_hint("give --from, --pattern, --group or --unit; --pattern '*' selects all"));
+            return Err(Failure::new(Exit::Invalid, "no computers are selected").with_hint(
+                "select computers with --from, --pattern, --group or --unit. To select all, use --pattern \
+                 '*'",
+            ));
         }
         Ok(AskManyRequest { reason, machines, serials, pattern, group, unit, ..AskManyRequest::default() })
     }
@@ -135,12 +140,16 @@ fn warn(warnings: impl ExactSizeIterator<Item = String>, printer: Printer) {
 fn waits(asked: &AskManyResponse) -> Failure {
     let AskManyResponse { id, machines, .. } = asked;
     let place = match asked.freshness.as_ref().filter(|own| own.consistency == "degraded") {
-        Some(Freshness { node, .. }) => format!("; there is no quorum, so both of you must use node {node}"),
+        Some(Freshness { node, .. }) => {
+            format!(". The cluster has no quorum, so both of you must use node {node}")
+        }
         None => String::new(),
     };
-    let message = format!("another person must approve this for {machines} computers: request {id}");
-    let hint =
-        format!("once somebody has run `strongroom approval grant {id}`, run the same command again{place}");
+    let message =
+        format!("another person must approve revealing the keys of {machines} computers: request {id}");
+    let hint = format!(
+        "ask an approver to run `strongroom approval grant {id}`, then run the same command again{place}"
+    );
     Failure { approval: id.parse().ok(), ..Failure::new(Exit::Denied, message) }.with_hint(hint)
 }
 
@@ -153,7 +162,7 @@ async fn fill(
     printer: Printer,
 ) -> Result<Option<Freshness>, Failure> {
     if file.keys() > 0 {
-        printer.note(&format!("continuing after the {} keys that the file has", file.keys()));
+        printer.note(&format!("continuing after the {} keys that are already in the file", file.keys()));
     }
     let (bar, mut newest) = (printer.progress_bar(Some(asked.machines), PROGRESS), None);
     while let Some(after) = file.cursor() {
@@ -166,14 +175,15 @@ async fn fill(
 }
 
 fn interrupted(failure: Failure, keys: u64, path: &Path) -> Failure {
-    let way = format!("{} has {keys} keys so far, and the same command continues it", shown_path(path));
-    let hint = failure.hint.as_ref().map_or(way.clone(), |hint| format!("{hint}; {way}"));
+    let way = format!("{} has {keys} keys so far. Run the same command again to continue", shown_path(path));
+    let hint = failure.hint.as_ref().map_or(way.clone(), |hint| format!("{hint}. {way}"));
     failure.with_hint(hint)
 }
 
 fn summary(keys: u64, left_out: &[LeftOut], path: &Path) -> String {
     let written = format!(
-        "{keys} keys are in {}. Each is audited, and its rotation is due. Delete the file when the computers run again.",
+        "{keys} keys were written to {}. Each reveal is audited, and each key is now due for rotation. \
+         Delete the file when the computers are running again.",
         shown_path(path)
     );
     if left_out.is_empty() {
