@@ -92,7 +92,9 @@ impl Client {
             self.call(|_| WithAdditions(request.clone())).await?;
         self.note_waiting(waiting_users);
         if answers.len() != people.len() {
-            return Err(ClientError::Malformed { what: "the node answered other people than it was sent" });
+            return Err(ClientError::Malformed {
+                what: "the node's response does not match the list of users that was sent",
+            });
         }
         Ok(answers.into_iter().map(super::machines::read).collect())
     }
@@ -119,7 +121,9 @@ impl Client {
             self.call(|_| request.clone()).await?;
         self.note_waiting(waiting_users);
         if answers.len() != accounts.len() {
-            return Err(ClientError::Malformed { what: "the node answered other people than it was sent" });
+            return Err(ClientError::Malformed {
+                what: "the node's response does not match the list of users that was sent",
+            });
         }
         let result = |(place, answer)| (super::machines::read(answer), ended.contains(&place));
         Ok((0_u32..).zip(answers).map(result).collect())
@@ -136,6 +140,8 @@ impl Client {
         let request = proto::latest::ListAccountsRequest { domain: domain.to_owned(), after };
         let proto::latest::ListAccountsResponse { accounts } = self.call(|_| request.clone()).await?;
         let read = accounts.iter().map(|own| own.names.iter().map(|name| name.parse().ok()).collect());
-        read.collect::<Option<_>>().ok_or(ClientError::Malformed { what: "an account has an invalid name" })
+        read.collect::<Option<_>>().ok_or(ClientError::Malformed {
+            what: "the node's response contains an account name that is not valid",
+        })
     }
 }

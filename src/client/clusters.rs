@@ -93,10 +93,15 @@ impl Clusters {
             }
             status.warnings.push(match (why_passed_over(&answers, address), other) {
                 (Some(why), _) => format!(
-                    "endpoint {address} is not used: {why}; stop the node of the wrong cluster, and run `strongroom salvage` \
-                     on its data directory"
+                    "the node at {address} is not used, because {why}. Stop the node that belongs to the \
+                     wrong cluster, and run `strongroom salvage` on its data directory to recover its \
+                     keys"
                 ),
-                (None, Some(other)) => format!("endpoint {address} belongs to another cluster, {}", other.cluster),
+                (None, Some(other)) => format!(
+                    "the node at {address} belongs to another cluster ({}). Remove its address from the \
+                     list of endpoints",
+                    other.cluster
+                ),
                 (None, None) => continue,
             });
             if status.health == "healthy" {
@@ -125,5 +130,8 @@ fn why_passed_over(answers: &BTreeMap<String, Allegiance>, address: &str) -> Opt
     // Three clusters may each give way to another. Then any is better than none.
     let has_best = answers.values().any(|answer| answer.standing().is_some() && better(answer).is_none());
     let other = better(answers.get(address)?).filter(|_| has_best)?;
-    Some(format!("the related cluster {} serves in its place", other.origin.cluster))
+    Some(format!(
+        "the related cluster {} (the original or a restored copy) is used instead",
+        other.origin.cluster
+    ))
 }

@@ -36,10 +36,10 @@ pub(super) enum DialError {
     #[error("{}", without_number(.0))]
     Away(#[source] io::Error),
     /// The HTTP/2 handshake failed.
-    #[error("HTTP/2 did not begin: {0}")]
+    #[error("the server did not start an HTTP/2 connection, so this may not be a node's API port: {0}")]
     Http(#[source] tonic::transport::Error),
     /// The time was up.
-    #[error("no connection within {} s", CONNECT_TIMEOUT.as_secs())]
+    #[error("the connection attempt timed out after {} s", CONNECT_TIMEOUT.as_secs())]
     Slow,
     /// One end refused the other's certificate, or TLS failed.
     #[error("{0}")]
@@ -101,7 +101,7 @@ pub(super) async fn round_trip(address: &str) -> Option<Duration> {
 /// attempt.
 pub(super) fn refusal(error: &(dyn Error + 'static)) -> Option<String> {
     if let Some(DialError::Tls(peer @ TlsError::Peer(_))) = error.downcast_ref() {
-        return Some(format!("we refused the server: {peer}"));
+        return Some(format!("the server is not trusted: {peer}"));
     }
     TlsError::refusal_by_peer(error)
 }

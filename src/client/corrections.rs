@@ -79,7 +79,9 @@ impl Client {
                 .call(|_| proto::VerifyKeysRequest { records: these.iter().map(record).collect() })
                 .await?;
             if verified.answers.len() != count {
-                return Err(ClientError::Malformed { what: "the node answered other keys than it was sent" });
+                return Err(ClientError::Malformed {
+                    what: "the node's response does not match the list of keys that was sent",
+                });
             }
             answers.extend(verified.answers);
             keys = rest;

@@ -29,7 +29,12 @@ impl EndpointAddress {
 impl FromStr for EndpointAddress {
     type Err = Invalid;
     fn from_str(text: &str) -> Result<Self, Invalid> {
-        let invalid = || Invalid::new("endpoints", "host:port, an IPv6 address in brackets");
+        let invalid = || {
+            Invalid::new(
+                "endpoints",
+                "The address needs a host and a port, such as host-1:7420 or [2001:db8::1]:7420.",
+            )
+        };
         let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
         let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host_is_well_formed = match bracketed {

@@ -13,10 +13,9 @@ impl Client {
         request: &proto::CreateEnrolmentKeyRequest,
     ) -> Result<(proto::EnrolmentKeyFacts, proto::DeviceCertificate), ClientError> {
         let created = self.call(|_| request.clone()).await?;
-        created
-            .key
-            .zip(created.certificate)
-            .ok_or(ClientError::Malformed { what: "the new enrolment key is incomplete" })
+        created.key.zip(created.certificate).ok_or(ClientError::Malformed {
+            what: "the node's response contains only a part of the new enrolment key",
+        })
     }
 
     /// A certificate of `machine` for `request` (PKCS#10, DER). A renewal needs no enrolment key.

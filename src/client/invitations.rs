@@ -12,9 +12,9 @@ use super::{Budget, Client, ClientError, ClientOptions, ENDPOINTS_MAX, EndpointA
 impl Client {
     /// A client of the cluster that made `token`. It can only [redeem](Client::redeem) it.
     pub fn invited(token: &Token, options: ClientOptions) -> Result<Self, ClientError> {
-        let tls = token
-            .credentials()
-            .map_err(|_| ClientError::Malformed { what: "the token is not well formed" })?;
+        let tls = token.credentials().map_err(|_| ClientError::Malformed {
+            what: "the invitation token is damaged, or is from an incompatible version",
+        })?;
         Self::new(Self::addresses(token.endpoints()), tls, options)
     }
 
@@ -28,14 +28,14 @@ impl Client {
         &self,
         request: proto::InviteRequest,
     ) -> Result<(proto::Invitation, Token), ClientError> {
-        let (secret, id) = Token::draw_secret()
-            .map_err(|_| ClientError::Malformed { what: "the random source has failed" })?;
+        let (secret, id) = Token::draw_secret().map_err(|_| ClientError::Malformed {
+            what: "the operating system could not generate random numbers for the invitation",
+        })?;
         let response = self.call(|_| proto::InviteRequest { id: id.to_string(), ..request.clone() }).await?;
         let token = response.token.and_then(|token| Token::new(proto::InvitationToken { secret, ..token }));
-        response
-            .invitation
-            .zip(token)
-            .ok_or(ClientError::Malformed { what: "the new invitation is incomplete" })
+        response.invitation.zip(token).ok_or(ClientError::Malformed {
+            what: "the node's response contains only a part of the new invitation",
+        })
     }
 
     /// A certificate for `request` (PKCS#10, DER). A profile renews without a token. Only a node has a `peer_address`.

@@ -178,8 +178,10 @@ impl Client {
         self.compare_clusters().await;
         let response = self.call(|id| WithAdditions(request(id))).await?;
         self.note_waiting(response.waiting_users);
-        let missing = ClientError::Malformed { what: "an escrow was answered without a receipt" };
-        let malformed = |_| ClientError::Malformed { what: "the node's receipt is not well formed" };
+        let missing =
+            ClientError::Malformed { what: "the node accepted the key, but its response has no receipt" };
+        let malformed =
+            |_| ClientError::Malformed { what: "the node accepted the key, but its receipt cannot be read" };
         response.receipt.ok_or(missing)?.try_into().map_err(malformed)
     }
 
@@ -308,7 +310,7 @@ impl Client {
                 let response = node.status(budget.bounded(proto::StatusRequest {})).await?;
                 if has_others && response.get_ref().cluster.is_empty() {
                     *lock(outsider) = Some(response.into_inner());
-                    return Err(Status::unavailable("this node belongs to no cluster yet"));
+                    return Err(Status::unavailable("this node has not joined a cluster yet"));
                 }
                 Ok(response)
             }

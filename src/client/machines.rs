@@ -81,7 +81,7 @@ impl Client {
             let proto::latest::ImportMachinesResponse { answers, waiting_users, .. } = response?;
             self.note_waiting(waiting_users);
             if answers.len() != tags.len() {
-                let what = "the node answered other computers than it was sent";
+                let what = "the node's response does not match the list of computers that was sent";
                 return Err(ClientError::Malformed { what });
             }
             for (tag, answer) in tags.into_iter().zip(answers) {
@@ -103,7 +103,7 @@ impl Client {
             let answers = self.call(|_| Compared(request.clone())).await?.answers;
             if answers.len() != chunk.len() {
                 return Err(ClientError::Malformed {
-                    what: "the node answered other computers than it was sent",
+                    what: "the node's response does not match the list of computers that was sent",
                 });
             }
             known.extend(answers.iter().map(|answer| answer.known_before));

@@ -71,14 +71,20 @@ impl MembershipChange {
         let (waited, what) = match tokio::time::timeout(PROGRESS_TIMEOUT, self.progress.message()).await {
             Ok(Ok(message)) => return Ok(message),
             // The change may go on without the connection.
-            Ok(Err(status)) if made_here(&status) => {
-                (Duration::ZERO, "the connection broke while the membership was changed")
-            }
+            Ok(Err(status)) if made_here(&status) => (
+                Duration::ZERO,
+                "the connection was lost, but the membership change may continue. Check `strongroom \
+                     member list`",
+            ),
             Ok(Err(status)) => {
                 let error = ClientError::from_last_status(status, "the cluster");
                 return Err(error.after(self.began.elapsed()).with_request_id(&self.trace));
             }
-            Err(_) => (PROGRESS_TIMEOUT, "no progress of the membership change was reported"),
+            Err(_) => (
+                PROGRESS_TIMEOUT,
+                "the membership change reported no progress, but it may continue. Check `strongroom \
+                 member list`",
+            ),
         };
         Err(ClientError::broken_off(waited, what, &self.trace))
     }

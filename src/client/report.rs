@@ -40,7 +40,7 @@ impl Client {
             (ReportChunk { part: Some(Part::Header(header)) }, stream, trace) => {
                 Ok(Report { header, stream, trace, totals: None })
             }
-            _ => Err(ClientError::Malformed { what: "a report did not begin with its header" }),
+            _ => Err(ClientError::Malformed { what: "the node sent the report without its header" }),
         }
     }
 }
@@ -73,9 +73,9 @@ impl Report {
                 self.totals = Some(totals);
                 Ok(None)
             }
-            Some(Part::Header(_)) | None => {
-                Err(ClientError::Malformed { what: "a part of a report that this release does not know" })
-            }
+            Some(Part::Header(_)) | None => Err(ClientError::Malformed {
+                what: "the node sent report data that this version of Strongroom cannot read",
+            }),
         }
     }
 

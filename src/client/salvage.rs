@@ -69,7 +69,7 @@ impl Client {
             let answered = self.call(|_| request.clone()).await?.answers;
             if answered.len() != request.changes.len() {
                 return Err(ClientError::Malformed {
-                    what: "the node answered other changes than it was asked",
+                    what: "the node's response does not match the list of changes that was sent",
                 });
             }
             answers.extend(answered);
@@ -104,7 +104,7 @@ impl Client {
             let answered = self.call_as(trace.clone(), |_| request.clone()).await?.answers;
             if answered.is_empty() || answered.len() != request.keys.len() {
                 return Err(ClientError::Malformed {
-                    what: "the node answered other keys than it was asked",
+                    what: "the node's response does not match the list of keys that was sent",
                 });
             }
             for answer in answered {
@@ -162,7 +162,8 @@ fn with_secret(lost: &LostKey) -> strongroom_protocol::proto::LostKey {
 }
 
 fn read(answer: SalvageAnswer) -> Result<Salvaged, ClientError> {
-    let malformed = || ClientError::Malformed { what: "the node's answer to a lost key is not well formed" };
+    let malformed =
+        || ClientError::Malformed { what: "the node's response about a salvaged key cannot be read" };
     let id = |text: String| text.parse().map_err(|_| malformed());
     Ok(match answer.answer.ok_or_else(malformed)? {
         SalvageResult::Known(_) => Salvaged::Known,

@@ -61,8 +61,12 @@ impl Client {
 /// The next message of a stream. A node marks the end: a stream that ends without that mark was cut off.
 pub(super) async fn message<T>(stream: &mut Streaming<T>, patience: Duration) -> Result<T, Status> {
     match timeout(patience, stream.message()).await {
-        Ok(message) => message?.ok_or_else(|| Status::unavailable("cut off")),
-        Err(_) => Err(Status::deadline_exceeded(format!("nothing came for {} s", patience.as_secs()))),
+        Ok(message) => {
+            message?.ok_or_else(|| Status::unavailable("the download ended before it was complete"))
+        }
+        Err(_) => {
+            Err(Status::deadline_exceeded(format!("the node sent no data for {} s", patience.as_secs())))
+        }
     }
 }
 
@@ -79,7 +83,7 @@ pub(super) async fn next<T>(
         Err(status) => status,
     };
     let what = match status.code() {
-        _ if made_here(&status) => format!("{of}: the connection broke"),
+        _ if made_here(&status) => format!("the connection was lost during the download of {of}"),
         Code::DataLoss | Code::Internal => format!("{of}: {}", status.message()),
         Code::DeadlineExceeded | Code::Unavailable if !status.metadata().contains_key(HINT_KEY) => {
             format!("{of}: {}", status.message())

@@ -45,7 +45,9 @@ impl Client {
         }
         let outcomes: Vec<_> = answers.into_iter().flat_map(|answer| answer.outcomes).collect();
         if outcomes.len() != documents.len() {
-            return Err(ClientError::Malformed { what: "uploads were answered that were not made" });
+            return Err(ClientError::Malformed {
+                what: "the node's response does not match the compliance reports that were sent",
+            });
         }
         Ok(outcomes)
     }
@@ -67,7 +69,9 @@ impl Client {
                 let mut stream = ComplianceServiceClient::new(channel).put_many(request).await?.into_inner();
                 // Wait for the first answer: a node that accepts the stream but stores nothing is no help.
                 let first = stream.message().await?;
-                let first = first.ok_or_else(|| Status::unavailable("the stream ended without an answer"))?;
+                let first = first.ok_or_else(|| {
+                    Status::unavailable("the node closed the connection without confirming the upload")
+                })?;
                 Ok(Response::new((requests, stream, first)))
             }
         });

@@ -43,13 +43,13 @@ pub struct Domain {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum BindRefusal {
-    #[error("the name or the password is wrong")]
+    #[error("the user name or the password is wrong")]
     Password,
-    #[error("the password has expired, or must be changed")]
+    #[error("the password has expired, or must be changed. Set a new password in Active Directory")]
     PasswordExpired,
-    #[error("the account is locked")]
+    #[error("the account is locked out. Unlock it in Active Directory")]
     Locked,
-    #[error("the account is disabled, has expired, or may not sign in with a password here and now")]
+    #[error("the account is disabled, has expired, or has logon restrictions. Check it in Active Directory")]
     Restricted,
 }
 
@@ -114,7 +114,7 @@ impl Connection {
         }
         let result = within(CALL_TIMEOUT, &self.controller, self.ldap.simple_bind(name, password)).await?;
         if result.rc != INVALID_CREDENTIALS {
-            return self.succeeded("the bind", &result).map(Ok);
+            return self.succeeded("the sign-in (LDAP bind)", &result).map(Ok);
         }
         let code = result.text.split_once(" data ").and_then(|(_, rest)| rest.split(',').next());
         Ok(Err(match code {
@@ -126,7 +126,10 @@ impl Connection {
     }
 
     pub(crate) async fn read_domain(&mut self) -> Result<(), DirectoryError> {
-        let foreign = format!("{} is no controller of an Active Directory domain", self.controller);
+        let foreign = format!(
+            "{} is not an Active Directory domain controller. Check the server's name",
+            self.controller
+        );
         let text = |entry: Option<&Entry>, name: &str| {
             let text = entry.and_then(|entry| entry.text(name)).map(str::to_owned);
             text.ok_or_else(|| DirectoryError::Answer(foreign.clone()))
@@ -156,7 +159,8 @@ impl Connection {
         // A controller may know that a page was the last only when it is asked for another.
         if self.page(&mut search, CALL_TIMEOUT).await?.is_some_and(|more| !more.is_empty()) {
             return Err(DirectoryError::Answer(format!(
-                "more than {PAGE_ENTRIES} entries match {}",
+                "more than {PAGE_ENTRIES} directory entries match the LDAP filter {}, but only a few were \
+                 expected",
                 search.filter
             )));
         }
@@ -178,7 +182,7 @@ impl Connection {
         search.pages += 1;
         if search.pages > PAGES_MAX {
             return Err(DirectoryError::Answer(format!(
-                "{} sent more than {PAGES_MAX} pages",
+                "domain controller {} returned more than {PAGES_MAX} pages of results. Search a smaller OU",
                 self.controller
             )));
         }
@@ -205,14 +209,19 @@ impl Connection {
         let SearchResult(entries, result) = within(limit, &self.controller, call).await?;
         self.succeeded(&format!("the search of {base:?}"), &result)?;
         let entries: Option<Vec<Entry>> = entries.into_iter().map(|entry| Entry::parse(entry.0)).collect();
-        let malformed = || DirectoryError::Answer(format!("{} sent a malformed entry", self.controller));
+        let malformed = || {
+            DirectoryError::Answer(format!(
+                "domain controller {} returned an LDAP entry that cannot be read. Try another one",
+                self.controller
+            ))
+        };
         Ok((entries.ok_or_else(malformed)?, result))
     }
 
     fn succeeded(&self, call: &str, result: &LdapResult) -> Result<(), DirectoryError> {
         let why = || {
             let text = result.to_string().replace(char::is_control, " ");
-            format!("{} refused {call}: {text:.300}", self.controller)
+            format!("domain controller {} refused {call}: {text:.300}", self.controller)
         };
         match result.rc {
             0 => Ok(()),
@@ -228,7 +237,10 @@ pub fn address_of(controller: &str) -> &str {
 }
 
 fn unusable(controller: &str, error: &(dyn std::error::Error + 'static)) -> DirectoryError {
-    DirectoryError::Down(format!("{controller} cannot be used: {}", connection_error(error, "directory.ca")))
+    DirectoryError::Down(format!(
+        "cannot connect to domain controller {controller}: {}",
+        connection_error(error, "directory.ca")
+    ))
 }
 
 async fn within<T>(
@@ -240,8 +252,10 @@ async fn within<T>(
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(LdapError::Io { source })) => Err(unusable(controller, &source)),
         Ok(Err(error)) => Err(unusable(controller, &error)),
-        Err(_) => {
-            Err(DirectoryError::Down(format!("{controller} did not answer within {} s", limit.as_secs())))
-        }
+        Err(_) => Err(DirectoryError::Down(format!(
+            "domain controller {controller} did not respond within {} s. Check that it is running and \
+                 reachable",
+            limit.as_secs()
+        ))),
     }
 }

@@ -54,7 +54,9 @@ pub enum DirectoryError {
     #[error("{0}")]
     Down(String),
     /// The domain refuses our own account.
-    #[error("the directory refuses the account {0}: {1}")]
+    #[error(
+        "Active Directory refused the service account {0} (directory.user and directory.password_file): {1}"
+    )]
     Credentials(String, BindRefusal),
     /// The controller refused a search, or its answer cannot be used.
     #[error("{0}")]
@@ -153,7 +155,9 @@ impl Directory {
         match text.trim_end_matches(['\r', '\n']) {
             "" => Err(TlsError::Unusable {
                 path: self.password_file.clone(),
-                what: "holds no password".to_owned(),
+                what: "the file contains no password. Put the password of the account in directory.user \
+                     into it"
+                    .to_owned(),
             }),
             password => Ok(Zeroizing::new(password.to_owned())),
         }

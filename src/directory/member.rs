@@ -63,8 +63,9 @@ impl Connection {
             token.iter().flat_map(|token| token.values("tokenGroups")).filter_map(sid_text).collect();
         let (Some(sid), Some(state), false) = (entry.sid(), entry.state(now()), own.is_empty()) else {
             return Err(DirectoryError::Answer(format!(
-                "directory.user may not read the state or the groups of {name}: add it to the groups Pre-Windows 2000 \
-                 Compatible Access and Windows Authorization Access Group, and check that a global catalog is running"
+                "the service account in directory.user cannot read the status or the groups of {name}. \
+                 Add the service account to the groups Pre-Windows 2000 Compatible Access and Windows \
+                 Authorization Access Group, and check that a global catalog is running"
             )));
         };
         let mut member = Member {
@@ -98,7 +99,11 @@ impl Connection {
                 member.roles.insert(*role, Scope::ALL);
             } else if !limits.is_empty() {
                 let too_many = |expected| {
-                    DirectoryError::Answer(format!("the role {role} of {} can have {expected}", member.name))
+                    DirectoryError::Answer(format!(
+                        "the role {role} of {} can be limited to {expected}. Remove the user from some of \
+                         the groups in directory.roles",
+                        member.name
+                    ))
                 };
                 let scope = Scope::new(limits).map_err(|why| too_many(why.expected))?;
                 member.roles.insert(*role, scope);

@@ -13,9 +13,17 @@ const ATTRIBUTES: [&str; 5] =
 const PROTECTED_USERS: &str = "-525";
 /// The bits that refuse a password (MS-ADTS §2.2.16), each with its attribute.
 const FLAGS: [(&str, i64, &str); 3] = [
-    (COMPUTED, 0x10, "the account is locked: unlock it in the domain"),
-    (COMPUTED, 0x80_0000, "its password has expired, or must be changed at the next sign-in to Windows"),
-    ("userAccountControl", 0x4_0000, "the account requires a smart card"),
+    (COMPUTED, 0x10, "the account is locked out. Unlock it in Active Directory"),
+    (
+        COMPUTED,
+        0x80_0000,
+        "the account's password has expired, or must be changed at the next sign-in to Windows",
+    ),
+    (
+        "userAccountControl",
+        0x4_0000,
+        "the account requires a smart card, so it cannot sign in with a password. Use single sign-on",
+    ),
 ];
 /// `logonHours` begins on Sunday at midnight UTC, and 1970 began on a Thursday.
 const HOURS_BEFORE_1970: u64 = 4 * 24;
@@ -48,7 +56,9 @@ fn restriction(account: &Entry, controller: &str, now: Timestamp) -> Option<Stri
         .any(|sid| sid.ends_with(PROTECTED_USERS))
     {
         return Some(
-            "the account is in the group Protected Users: use single sign-on, or a profile".to_owned(),
+            "the account is in the group Protected Users, so it cannot sign in to the portal with a \
+             password. Use single sign-on or the command line"
+                .to_owned(),
         );
     }
     // A bind counts as a sign-in at the controller itself.
@@ -57,11 +67,13 @@ fn restriction(account: &Entry, controller: &str, now: Timestamp) -> Option<Stri
         |name: &str| [controller, short_name].iter().any(|own| own.eq_ignore_ascii_case(name.trim()));
     if account.text("userWorkstations").is_some_and(|names| !names.split(',').any(is_controller)) {
         return Some(
-            "\"Log On To\" limits the account to other computers: add the domain controllers to that list"
+            "\"Log On To\" in Active Directory limits the account to other computers. Add the domain \
+             controllers to that list"
                 .to_owned(),
         );
     }
     let hour = ((now.0 / HOUR_MS + HOURS_BEFORE_1970) % HOURS_OF_A_WEEK) as usize;
     let hours = account.bytes("logonHours")?.get(hour / 8)?;
-    (hours & (1 << (hour % 8)) == 0).then(|| "its logon hours do not allow a sign-in now".to_owned())
+    (hours & (1 << (hour % 8)) == 0)
+        .then(|| "the account's logon hours in Active Directory do not allow a sign-in now".to_owned())
 }

@@ -89,7 +89,7 @@ async fn a_controller_that_never_begins_tls_is_down() {
     let controllers = vec![format!("ldaps://{}", silent.local_addr().unwrap())];
     let problems =
         Directory::new(&DirectorySettings { controllers, ..controller.settings() }).unwrap().check().await.1;
-    assert!(problems[0].to_string().contains("did not answer within"));
+    assert!(problems[0].to_string().contains("did not respond within"));
 }
 
 #[tokio::test]

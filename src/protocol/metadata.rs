@@ -90,7 +90,10 @@ impl fmt::Display for TraceId {
 
 /// The error for a text that is no trace id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not 1 to {REQUEST_ID_MAX_BYTES} letters, digits, hyphens, underscores and dots")]
+#[error(
+    "a request ID must consist of 1 to {REQUEST_ID_MAX_BYTES} letters, digits, hyphens, underscores and \
+     dots"
+)]
 pub struct Malformed;
 
 impl FromStr for TraceId {

@@ -389,7 +389,9 @@ impl AttemptFailure {
         match status.source() {
             Some(source) => match refusal(source) {
                 Some(reason) => Self::Refused { reason, source: Box::new(status) },
-                None => Self::Next { what: format!("the connection broke: {}", root(source)), reached: true },
+                None => {
+                    Self::Next { what: format!("the connection was lost: {}", root(source)), reached: true }
+                }
             },
             None if is_temporary(status.code()) => {
                 let what = status.message().to_owned();
@@ -416,7 +418,7 @@ fn retry_after(status: &Status) -> Option<Duration> {
 }
 
 fn silence(waited: Duration) -> String {
-    format!("no answer within {:.1} s", waited.as_secs_f64())
+    format!("no response within {:.1} s", waited.as_secs_f64())
 }
 
 /// Whether this side made the status because the connection failed: only such a status has a source.

@@ -80,7 +80,7 @@ impl Client {
         match next_part(&mut stream, trace).await? {
             Part::Begin(begin) => Ok((stream, begin)),
             Part::Page(_) => {
-                Err(ClientError::Malformed { what: "the audit trail did not begin with its head" })
+                Err(ClientError::Malformed { what: "the node sent the audit trail without its header" })
             }
         }
     }
@@ -104,7 +104,9 @@ impl AuditTrail {
                     return Ok(Some(page));
                 }
                 Ok(Part::Begin(_)) => {
-                    return Err(ClientError::Malformed { what: "the audit trail began twice" });
+                    return Err(ClientError::Malformed {
+                        what: "the node sent the header of the audit trail twice",
+                    });
                 }
                 // Only after some progress: otherwise a node that always breaks off would be asked for ever.
                 Err(ClientError::Unavailable { .. } | ClientError::Temporary(_)) if self.progress => {
@@ -138,14 +140,18 @@ async fn next_part(stream: &mut Streaming<AuditPart>, trace: &TraceId) -> Result
     let broken = |waited, what| ClientError::broken_off(waited, what, trace);
     match tokio::time::timeout(PAGE_TIMEOUT, stream.message()).await {
         Ok(Ok(Some(AuditPart { part: Some(part) }))) => Ok(part),
-        Ok(Ok(Some(AuditPart { part: None }))) => {
-            Err(ClientError::Malformed { what: "a part of the audit trail that this release does not know" })
-        }
+        Ok(Ok(Some(AuditPart { part: None }))) => Err(ClientError::Malformed {
+            what: "the node sent audit data that this version of Strongroom cannot read",
+        }),
         // A node marks the end: a stream that ends without that mark was cut off.
-        Ok(Ok(None)) => Err(broken(Duration::ZERO, "the audit trail was cut off")),
-        Ok(Err(status)) if made_here(&status) => Err(broken(Duration::ZERO, "the connection broke")),
+        Ok(Ok(None)) => {
+            Err(broken(Duration::ZERO, "the download of the audit trail ended before it was complete"))
+        }
+        Ok(Err(status)) if made_here(&status) => {
+            Err(broken(Duration::ZERO, "the connection was lost during the download of the audit trail"))
+        }
         Ok(Err(status)) => Err(ClientError::from_last_status(status, "the cluster").with_request_id(trace)),
-        Err(_) => Err(broken(PAGE_TIMEOUT, "no page of the audit trail came")),
+        Err(_) => Err(broken(PAGE_TIMEOUT, "the download of the audit trail timed out")),
     }
 }
 

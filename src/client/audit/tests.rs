@@ -148,6 +148,6 @@ async fn a_stream_that_ends_early_is_an_error() {
         let (numbers, _) = read(breaks.clone(), ReadAuditRequest::default()).await;
         let error = numbers.unwrap_err();
         assert!(matches!(error, ClientError::Unavailable { .. }), "{breaks:?}: {error}");
-        assert!(error.to_string().contains("cut off"), "{error}");
+        assert!(error.to_string().contains("ended before it was complete"), "{error}");
     }
 }

@@ -199,7 +199,9 @@ where
                     EscrowServiceClient::new(channel).escrow_many(request).await?.into_inner();
                 // Wait for the first answer: a node that is cut off accepts records but stores none.
                 let response = responses.message().await?;
-                let response = response.ok_or_else(|| Status::unavailable("the answers were cut off"))?;
+                let response = response.ok_or_else(|| {
+                    Status::unavailable("the connection ended before the node had confirmed all keys")
+                })?;
                 Ok(Response::new((requests, responses, response)))
             }
         });
@@ -259,7 +261,7 @@ where
         open.silent_until = Instant::now() + ANSWER_TIMEOUT;
         self.client.note_waiting(response.waiting_users);
         for (place, answer) in (0_u32..).zip(response.answers) {
-            let what = "the node answered more records than it was sent";
+            let what = "the node's response has more results than keys were sent";
             let unanswered = if open.sent > 0 { self.unanswered.pop_front() } else { None };
             let Some(Unanswered { tag, deposit, .. }) = unanswered else {
                 return Err(ClientError::Malformed { what });
@@ -320,10 +322,10 @@ async fn next_response(
     let response = match silent_until {
         Some(until) => timeout_at(until, responses.message())
             .await
-            .unwrap_or_else(|_| Err(Status::unavailable("no answers came")))?,
+            .unwrap_or_else(|_| Err(Status::unavailable("the node did not confirm the keys in time")))?,
         None => responses.message().await?,
     };
-    response.ok_or_else(|| Status::unavailable("the answers were cut off"))
+    response.ok_or_else(|| Status::unavailable("the connection ended before the node had confirmed all keys"))
 }
 
 /// Lets the node end a stream that has no more requests. If the client hung up first, the node would log that it ended early.
@@ -365,7 +367,8 @@ impl From<RefusedRecord> for BulkRefused {
 }
 
 fn read(answer: EscrowManyAnswer) -> Result<BulkAnswer, ClientError> {
-    let malformed = || ClientError::Malformed { what: "the node's answer to a record is not well formed" };
+    let malformed =
+        || ClientError::Malformed { what: "the node's response about one of the keys cannot be read" };
     match answer.answer.ok_or_else(malformed)? {
         Answer::Kept(kept) => Ok(BulkAnswer::Kept(BulkKept {
             key_id: kept.key_id.parse().map_err(|_| malformed())?,

@@ -344,7 +344,9 @@ async fn a_refused_certificate_is_told_apart_from_a_node_that_is_away() {
     let started = Instant::now();
     let error = client.escrow(&deposit()).await.unwrap_err();
     assert!(matches!(error, ClientError::Refused { .. }), "{error}");
-    assert!(error.to_string().ends_with(": the server refused our certificate: it is revoked"), "{error}");
+    let revoked = ": the server refused this client's certificate: it is revoked. Ask a Strongroom \
+                   administrator for a new invitation, enrolment key or certificate";
+    assert!(error.to_string().ends_with(revoked), "{error}");
     assert!(started.elapsed() < patient / 2, "a refusal is not waited out");
 }
 
@@ -357,7 +359,7 @@ async fn a_membership_change_whose_node_goes_away_is_to_be_asked_for_again() {
     drop(node);
     let error = change.next().await.unwrap_err();
     assert!(matches!(error, ClientError::Unavailable { reached: true, .. }), "{error:?}");
-    assert!(error.to_string().contains("the connection broke"), "{error}");
+    assert!(error.to_string().contains("the connection was lost"), "{error}");
     assert!(error.request_id().is_some(), "the logs of other nodes may hold it");
 }
 
@@ -367,7 +369,7 @@ async fn a_server_of_another_authority_is_refused_and_gets_no_secret() {
     let node = ScriptedNode::start(stranger.tls(Role::Node, "1"), vec![]).await;
     let error = client(&ca, &[&node]).escrow(&deposit()).await.unwrap_err();
     assert!(matches!(error, ClientError::Refused { .. }), "{error}");
-    assert!(error.to_string().contains("we refused the server"), "{error}");
+    assert!(error.to_string().contains("the server is not trusted"), "{error}");
     assert_eq!(node.seen().len(), 0);
 }
 

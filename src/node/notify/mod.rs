@@ -105,7 +105,11 @@ impl Notifier {
     /// The receivers whose files cannot be used, each with its section.
     pub fn check_files(&self) -> Vec<Invalid> {
         let fault = |receiver: &OpaqueArc<Receiver>| {
-            Output::open(receiver).err().map(|why| Invalid::new(format!("notify.{}", receiver.name), why))
+            let why = Output::open(receiver).err()?;
+            Some(Invalid::new(
+                format!("notify.{}", receiver.name),
+                format!("This receiver cannot be used: {why}."),
+            ))
         };
         self.receivers.values().filter_map(fault).collect()
     }

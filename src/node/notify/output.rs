@@ -103,7 +103,11 @@ impl Output {
         let late = |_| {
             SendFailure::new(
                 blame,
-                &format!("no answer from the server within {} seconds", SEND_TIMEOUT.as_secs()),
+                &format!(
+                    "the server did not respond within {} seconds. Check the host and port in `url`, and \
+                     the firewall",
+                    SEND_TIMEOUT.as_secs()
+                ),
             )
         };
         timeout(SEND_TIMEOUT, sending).await.map_err(late)?

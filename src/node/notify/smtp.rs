@@ -61,7 +61,8 @@ async fn start_tls(tcp: TcpStream, name: &ClientId) -> Result<TcpStream, SmtpErr
     let mut plain = AsyncSmtpConnection::connect_with_transport(handle, name).await?;
     if !plain.can_starttls() {
         return Err(
-            "the server does not offer STARTTLS: enable it there, or send through a relay on this host"
+            "the mail server does not offer STARTTLS encryption. Enable it there, or send through a relay \
+             on this host"
                 .into(),
         );
     }
@@ -192,6 +193,6 @@ mod tests {
         };
         let (encryption, name) = (Encryption::StartTls(tls), ClientId::default());
         let ((), refused) = tokio::join!(server, connect(&address, &encryption, &name));
-        assert!(refused.err().unwrap().to_string().starts_with("the server does not offer STARTTLS"));
+        assert!(refused.err().unwrap().to_string().starts_with("the mail server does not offer STARTTLS"));
     }
 }

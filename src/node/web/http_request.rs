@@ -88,7 +88,11 @@ impl HttpRequest {
         let body = body.ok().and_then(Result::ok).ok_or_else(|| {
             Invalid::new(
                 "body",
-                format!("at most {API_MESSAGE_MAX_BYTES} bytes, sent within {} s", BODY_TIMEOUT.as_secs()),
+                format!(
+                    "The request body is too large, or did not arrive in time. Send at most \
+                     {API_MESSAGE_MAX_BYTES} bytes, within {} s.",
+                    BODY_TIMEOUT.as_secs()
+                ),
             )
         });
         Self { web, head, id, body, connection, sign_in: OnceLock::new(), credential: OnceLock::new() }

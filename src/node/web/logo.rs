@@ -31,7 +31,8 @@ impl Logo {
             .and_then(|file| file.take(LOGO_MAX_BYTES + 1).read_to_end(&mut content))
             .map_err(|source| TlsError::File { path: path.to_owned(), source })?;
         let media_type = media_type(&content).filter(|_| content.len() as u64 <= LOGO_MAX_BYTES);
-        let what = format!("is no PNG, JPEG or SVG of at most {} KiB", LOGO_MAX_BYTES / 1_024);
+        let what =
+            format!("the logo must be a PNG, JPEG or SVG file of at most {} KiB", LOGO_MAX_BYTES / 1_024);
         let media_type = media_type.ok_or_else(|| TlsError::Unusable { path: path.to_owned(), what })?;
         Ok(Self { media_type, content: content.into() })
     }

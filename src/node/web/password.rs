@@ -39,9 +39,9 @@ pub(super) enum PasswordError {
     #[error("{0}")]
     Refused(String),
     /// A controller says this only for the right password.
-    #[error("the password of {0} has expired")]
+    #[error("the password of {0} has expired. The user must change it in Windows")]
     Expired(String),
-    #[error("there were too many failed attempts {0}")]
+    #[error("there were too many failed sign-in attempts {0}. Try again later")]
     TooMany(&'static str),
     #[error("{0}")]
     Down(String),
@@ -102,7 +102,7 @@ impl Passwords {
     /// The enabled account `typed`, if it has a role and this is its password.
     pub async fn verify(&self, typed: &str, password: &str, from: IpAddr) -> Result<Member, PasswordError> {
         if typed.is_empty() || password.is_empty() {
-            return Err(PasswordError::Refused("the name or the password is empty".to_owned()));
+            return Err(PasswordError::Refused("the user name or the password is empty".to_owned()));
         }
         let network = match from.to_canonical() {
             IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & IPV6_NETWORK_MASK)),
@@ -112,7 +112,8 @@ impl Passwords {
         self.by_address.take(network).map_err(|_| PasswordError::TooMany("from this address"))?;
         let late = || {
             PasswordError::Down(format!(
-                "the directory did not answer within {} s",
+                "Active Directory did not respond within {} s. Check the domain controllers in \
+                 directory.controllers",
                 SIGN_IN_TIMEOUT.as_secs()
             ))
         };
@@ -131,7 +132,9 @@ impl Passwords {
         let too_many = |_| PasswordError::TooMany("for this account");
         let Some(member) = connection.member(typed, &self.roles).await? else {
             self.by_unknown_name.take(lower(typed)).map_err(too_many)?;
-            return Err(PasswordError::Refused("no account has this name".to_owned()));
+            return Err(PasswordError::Refused(
+                "Active Directory has no account with this name. Check the user name".to_owned(),
+            ));
         };
         self.by_account.take(&member.sid).map_err(too_many)?;
         let turn = member.sid.bytes().fold(0, |turn, byte| (turn * 31 + usize::from(byte)) % TURNS);
@@ -146,13 +149,19 @@ impl Passwords {
 async fn prove(connection: &mut Connection, member: &Member, password: &str) -> Result<(), PasswordError> {
     let refused = |why: &str| Err(PasswordError::Refused(format!("{}: {why}", member.name)));
     if member.state != AccountState::Enabled {
-        return refused("the account is disabled or has expired");
+        return refused("the account is disabled or has expired in Active Directory");
     }
     if member.roles.is_empty() {
-        return refused("the account has no role: see directory.roles");
+        return refused(
+            "the account has no role in Strongroom. Add it to one of the groups in the setting \
+             directory.roles",
+        );
     }
     if connection.is_near_lockout(member).await? {
-        return refused("the password was not tried, because further wrong ones would lock the account");
+        return refused(
+            "the password was not checked, because more wrong passwords would lock out the account. Try \
+             again later",
+        );
     }
     match connection.bind(&member.dn, password).await? {
         Ok(()) => {}
@@ -161,7 +170,14 @@ async fn prove(connection: &mut Connection, member: &Member, password: &str) -> 
     }
     // An anonymous connection cannot read this, and another account that has taken the name has another SID.
     let bound = connection.read(&member.dn, &["objectSid"]).await?.and_then(|entry| entry.sid());
-    if bound.as_ref() == Some(&member.sid) { Ok(()) } else { refused("the controller bound another account") }
+    if bound.as_ref() == Some(&member.sid) {
+        Ok(())
+    } else {
+        refused(
+            "the domain controller signed in another account than expected. Try again, and check whether the \
+         account was renamed",
+        )
+    }
 }
 
 #[cfg(test)]
@@ -288,12 +304,18 @@ mod tests {
         passwords.check().await.unwrap();
         controller.state().is_frozen = true;
         let (check, sign_in) = tokio::join!(passwords.check(), passwords.verify("ada", PASSWORD, HERE));
-        assert!(check.unwrap_err().unless_excused().unwrap().contains("did not answer"));
+        assert!(check.unwrap_err().unless_excused().unwrap().contains("did not respond"));
         assert!(matches!(sign_in, Err(PasswordError::Down(_))));
         controller.state().is_frozen = false;
         std::fs::write(&settings.password_file, "old").unwrap();
         assert!(
-            passwords.check().await.unwrap_err().unless_excused().unwrap().contains("refuses the account")
+            passwords
+                .check()
+                .await
+                .unwrap_err()
+                .unless_excused()
+                .unwrap()
+                .contains("refused the service account")
         );
         assert!(matches!(passwords.verify("ada", PASSWORD, HERE).await, Err(PasswordError::Setup(_))));
     }

@@ -16,10 +16,13 @@ impl NodeStatus {
 pub fn plain_identity(nodes: &[NodeId]) -> Option<String> {
     let subject = match &nodes.iter().map(NodeId::to_string).collect::<Vec<_>>()[..] {
         [] => return None,
-        [one] => format!("node {one} keeps its identity in a plain file"),
-        several => format!("nodes {} keep their identities in plain files", several.join(", ")),
+        [one] => format!("node {one} stores its private key (identity) in an unencrypted file"),
+        several => {
+            format!("nodes {} store their private keys (identities) in unencrypted files", several.join(", "))
+        }
     };
     Some(format!(
-        "{subject}, so a copy of a disk opens every key: set identity.command, or identity.accept_plain_file"
+        "{subject}, so anyone with a copy of the disk can decrypt all recovery keys. Set identity.command \
+         to get it from a TPM or a vault, or accept the risk with identity.accept_plain_file"
     ))
 }

@@ -21,7 +21,7 @@ impl TryFrom<ClusterOrigin> for Origin {
         ClusterOrigin { cluster, forks, has_several_voters, has_ended }: ClusterOrigin,
     ) -> Result<Self, Invalid> {
         if forks.len() > PREDECESSORS_MAX {
-            return Err(Invalid::new("forks", format!("at most {PREDECESSORS_MAX}")));
+            return Err(Invalid::new("forks", format!("at most {PREDECESSORS_MAX} earlier clusters")));
         }
         let id = |text: &str| text.parse().map(ClusterId).map_err(|_| Invalid::new("cluster", "a UUID"));
         let fork = |fork: ClusterFork| {

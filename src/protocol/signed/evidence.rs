@@ -94,13 +94,14 @@ impl<'a> EvidenceFile<'a> {
     pub fn parse(file: &'a str) -> Result<Self, Invalid> {
         let invalid = |expected: &str| Invalid::new("evidence", expected);
         let inner = file.strip_prefix(BEFORE_REPORT).and_then(|rest| rest.strip_suffix(END));
-        let (report, signed) = inner
-            .and_then(|inner| inner.split_once(BEFORE_SIGNATURE))
-            .ok_or_else(|| invalid("the three lines that the node wrote, byte for byte"))?;
-        let signed: Signed<EvidenceStatement> =
-            serde_json::from_str(signed).map_err(|_| invalid("a signed statement on the last line"))?;
+        let (report, signed) =
+            inner.and_then(|inner| inner.split_once(BEFORE_SIGNATURE)).ok_or_else(|| {
+                invalid("an unchanged evidence file of three lines, as saved by `strongroom audit evidence`")
+            })?;
+        let signed: Signed<EvidenceStatement> = serde_json::from_str(signed)
+            .map_err(|_| invalid("a signature on the last line of the file, but it is missing or damaged"))?;
         if signed.report_sha256 != sha256(report) {
-            return Err(invalid("the report that was signed, but this one was altered"));
+            return Err(invalid("the report that was signed, but the file was changed after it was signed"));
         }
         Ok(Self { report, signed, sha256: HEXLOWER.encode(&sha256(file)) })
     }

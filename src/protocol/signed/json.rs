@@ -82,7 +82,7 @@ pub(super) mod hash {
 
     pub(in crate::signed) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<[u8; 32], D::Error> {
         let text = String::deserialize(from)?;
-        super::parse_hash(&text).ok_or_else(|| D::Error::custom("a hash has 64 hexadecimal digits"))
+        super::parse_hash(&text).ok_or_else(|| D::Error::custom("a hash must have 64 hexadecimal digits"))
     }
 }
 

@@ -50,7 +50,11 @@ pub fn change_bundle(path: &Path, add: &[PathBuf], remove: &[PathBuf]) -> Result
         bundle.retain(|certificate| !removed.holds(certificate));
     }
     if bundle.is_empty() {
-        return Err(Invalid::new("remove", "a CA that is not the last one of the bundle").into());
+        return Err(Invalid::new(
+            "remove",
+            "The last CA of a trust bundle cannot be removed. Add its replacement with --add first.",
+        )
+        .into());
     }
     let pem: String = bundle.iter().map(|certificate| pem_of(certificate)).collect();
     // Checked before it is written: it may hold too many CAs.
@@ -65,7 +69,10 @@ pub fn change_bundle(path: &Path, add: &[PathBuf], remove: &[PathBuf]) -> Result
 
 fn check_added(facts: &CertificateFacts, bundle: &TrustAnchors) -> Result<(), Invalid> {
     if facts.not_after < unix_now() {
-        return Err(Invalid::new("add", format!("a CA that is valid; {} has expired", facts.subject)));
+        return Err(Invalid::new(
+            "add",
+            format!("The CA certificate {} has expired. Add a CA that is still valid.", facts.subject),
+        ));
     }
     let Some(cluster) = cluster_of(facts) else { return Ok(()) };
     match bundle.authorities().filter_map(cluster_of).find(|other| *other != cluster) {
@@ -73,7 +80,8 @@ fn check_added(facts: &CertificateFacts, bundle: &TrustAnchors) -> Result<(), In
         Some(other) => Err(Invalid::new(
             "add",
             format!(
-                "a CA of cluster {other}, as those of the bundle; {} is of cluster {cluster}",
+                "The trust bundle is for cluster {other}, but the CA {} is for cluster {cluster}. Add a \
+                 CA of the same cluster.",
                 facts.subject
             ),
         )),

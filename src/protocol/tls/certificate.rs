@@ -84,7 +84,9 @@ impl CertificateFacts {
 
 /// The facts of the first certificate of a chain.
 pub(super) fn leaf_facts(chain: &[CertificateDer<'_>]) -> Result<CertificateFacts, CertificateFault> {
-    let leaf = chain.first().ok_or_else(|| CertificateFault::Malformed("the chain is empty".to_owned()))?;
+    let leaf = chain
+        .first()
+        .ok_or_else(|| CertificateFault::Malformed("the certificate chain is empty".to_owned()))?;
     CertificateFacts::parse(leaf)
 }
 
@@ -94,10 +96,10 @@ fn identity(names: &[GeneralName<'_>]) -> Result<Identity, Invalid> {
     match (uris.next(), uris.next()) {
         (Some(uri), None) => Identity::from_uri(uri),
         (None, _) => {
-            Err(Invalid::new("identity", "a URI name spiffe://<cluster>/<role>/<name>; there is none"))
+            Err(Invalid::new("identity", "a subject alternative name of the form spiffe://CLUSTER/ROLE/NAME"))
         }
         (Some(_), Some(_)) => {
-            Err(Invalid::new("identity", "exactly one URI name spiffe://…; there are several"))
+            Err(Invalid::new("identity", "only one subject alternative name that begins with spiffe://"))
         }
     }
 }

@@ -50,14 +50,16 @@ impl Tls {
         let facts = leaf_facts(&certified.cert).map_err(own_fault)?;
         let computer = read(&facts).ok_or_else(|| TlsError::Unusable {
             path: paths.cert.clone(),
-            what: "is no computer certificate: it needs exactly one DNS name, with a domain and of at most 63 characters"
+            what: "this is not a usable computer certificate. Use one with exactly one DNS name, fully \
+                 qualified and at most 63 characters long"
                 .to_owned(),
         })?;
         let uris = trust.authorities().flat_map(|authority| &authority.uris);
         let cluster = uris.filter_map(|uri| uri.strip_prefix("spiffe://")).find_map(|name| name.parse().ok());
         let cluster: ClusterName = cluster.ok_or_else(|| TlsError::Unusable {
             path: paths.ca.clone(),
-            what: "no CA in it has the URI spiffe://CLUSTER: enrol this device with an enrolment key"
+            what: "none of the CAs in this file names a Strongroom cluster (URI spiffe://CLUSTER). Enrol \
+                 this computer with an enrolment key instead"
                 .to_owned(),
         })?;
         let own = verified(&certified.cert, computer, &cluster, facts.not_after).map_err(own_fault)?;

@@ -202,7 +202,7 @@ impl Credentials {
 
     /// Signs with the private key: ECDSA P-256 with SHA-256, ASN.1.
     pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TlsError> {
-        let unfit = || rustls::Error::General("the key does not sign with ECDSA P-256".to_owned());
+        let unfit = || rustls::Error::General("the private key is not an ECDSA P-256 key".to_owned());
         let signer = self.certified.key.choose_scheme(&[SIGNATURE_SCHEME]).ok_or_else(unfit);
         signer.and_then(|signer| signer.sign(message)).map_err(TlsError::Sign)
     }
@@ -228,7 +228,9 @@ fn certified_key(paths: &TlsPaths, files: &Files, replicated: &Replicated) -> Re
     let is_node =
         leaf_facts(&certified.cert).is_ok_and(|own| own.identity.is_ok_and(|own| own.role == Role::Node));
     if is_node && certified.key.choose_scheme(&[SIGNATURE_SCHEME]).is_none() {
-        let what = "the private key of a node must be an ECDSA key on the curve P-256".to_owned();
+        let what = "the private key of a node must be an ECDSA key on the curve P-256. Issue the node's \
+             certificate again with such a key"
+            .to_owned();
         return Err(TlsError::Unusable { path: paths.key.clone(), what });
     }
     Ok(certified)
@@ -241,28 +243,41 @@ pub(super) fn key_pair(
 ) -> Result<CertifiedKey, TlsError> {
     let chain = certificates(cert_path, cert)?;
     let unusable = |what: String| TlsError::Unusable { path: key_path.to_owned(), what };
-    let key = PrivateKeyDer::from_pem_slice(key)
-        .map_err(|error| unusable(format!("holds no private key (PEM, PKCS#8): {error}")))?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| {
+        unusable(format!(
+            "the file contains no private key in PEM format ({error}). Use an unencrypted key that begins \
+             with BEGIN PRIVATE KEY"
+        ))
+    })?;
     CertifiedKey::from_der(chain, key, provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
             TlsError::KeyMismatch { key: key_path.to_owned(), certificate: cert_path.to_owned() }
         }
-        error => unusable(format!("the private key is not usable: {error}")),
+        error => unusable(format!(
+            "the private key cannot be used ({error}). Issue the certificate again with a new key"
+        )),
     })
 }
 
 /// The certificates of a PEM file, own first.
 pub(super) fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let unusable = |what: String| TlsError::Unusable { path: PathBuf::from(path), what };
-    let chain = CertificateDer::pem_slice_iter(pem)
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| unusable(format!("not PEM: {error}")))?;
+    let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(|error| {
+        unusable(format!(
+            "the file is not valid PEM ({error}). Export the certificate again as Base-64 encoded X.509"
+        ))
+    })?;
     match chain.len() {
-        0 => Err(unusable("holds no certificate (PEM, BEGIN CERTIFICATE)".to_owned())),
+        0 => Err(unusable(
+            "the file contains no certificate in PEM format (BEGIN CERTIFICATE). Export the certificate \
+             as Base-64 encoded X.509"
+                .to_owned(),
+        )),
         1..=CHAIN_MAX => Ok(chain),
-        more => {
-            Err(unusable(format!("holds {more} certificates; a chain of at most {CHAIN_MAX} is accepted")))
-        }
+        more => Err(unusable(format!(
+            "the file contains {more} certificates, but a chain can have at most {CHAIN_MAX}. Keep \
+                 only the certificate and its intermediate CAs"
+        ))),
     }
 }
 

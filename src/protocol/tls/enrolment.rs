@@ -58,8 +58,12 @@ impl DeviceKey {
         }
         let key =
             str::from_utf8(&files::read_private(&path)?).ok().and_then(|pem| KeyPair::from_pem(pem).ok());
-        key.map(Self)
-            .ok_or(TlsError::Unusable { path, what: "holds no private key (PEM, PKCS#8)".to_owned() })
+        key.map(Self).ok_or(TlsError::Unusable {
+            path,
+            what: "the file contains no private key in PEM format (PKCS#8). Delete the damaged file, and \
+                 enrol this computer again"
+                .to_owned(),
+        })
     }
 
     /// A request for a certificate: PKCS#10, DER.
@@ -141,7 +145,8 @@ impl EnrolmentKey {
             let authorities = parts.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())?;
             Some(Self { key: DeviceKey(key), certificate: DeviceCertificate { certificates, authorities } })
         };
-        let expected = "the whole text that `strongroom enrolment create` wrote, which begins with sre1";
+        let expected = "The enrolment key is incomplete or damaged. Use the whole text that `strongroom enrolment \
+             create` wrote, which begins with sre1.";
         read().ok_or_else(|| Invalid::new("enrolment_key", expected))
     }
 

@@ -19,41 +19,54 @@ use super::calendar;
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum TlsError {
     /// A file or directory that must be new exists already. Nothing was overwritten.
-    #[error("{} exists already and is left as it is", path.display())]
+    #[error("{} already exists and was not overwritten. Choose another path, or move it away first",
+        path.display())]
     Exists { path: PathBuf },
     /// A file cannot be read or written.
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
-    #[error("the certificate could not be made: {0}")]
+    #[error("the certificate could not be created: {0}")]
     Generate(#[source] rcgen::Error),
     /// The handshake failed for a reason other than a certificate.
-    #[error("the TLS handshake failed: {0}")]
+    #[error(
+        "the TLS handshake failed: {0}. Check the address and port, and that no proxy intercepts the \
+         connection"
+    )]
     Handshake(#[source] io::Error),
-    #[error("the TLS handshake did not finish within {} ms", after.as_millis())]
+    #[error("the TLS handshake did not finish within {} ms. Check the network, and whether the other host is \
+         overloaded", after.as_millis())]
     HandshakeTimeout { after: Duration },
     /// The new certificate names another identity. A running process does not change its identity.
     #[error(
-        "the new certificate is for {to}, but this process runs as {from}: restart it to change its identity"
+        "the new certificate is for {to}, but this process was started as {from}. Put the right \
+         certificate back, or restart the process to use the new name"
     )]
     IdentityChanged { from: Identity, to: Identity },
     /// A line of the CA's index does not parse.
-    #[error("{}, line {line}: {source}", path.display())]
+    #[error("{}, line {line}: the CA's list of issued certificates is damaged ({source}). Correct the line, \
+         or restore the file from a backup", path.display())]
     Index { path: PathBuf, line: usize, source: serde_json::Error },
     /// A field of a request is not well formed.
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    #[error("{} has mode {mode:04o}, which lets others at this private key: run chmod 600 {}", path.display(), path.display())]
+    #[error("{} has mode {mode:04o}, so other users can access this private key. Run `chmod 600 {}`",
+        path.display(), path.display())]
     KeyExposed { path: PathBuf, mode: u32 },
-    #[error("{} is not the private key of the certificate in {}", key.display(), certificate.display())]
+    #[error("{} is not the private key of the certificate in {}. Use the key and the certificate that were \
+         issued together", key.display(), certificate.display())]
     KeyMismatch { key: PathBuf, certificate: PathBuf },
-    #[error("the client offered no certificate")]
+    #[error("the client presented no certificate, but one is required")]
     NoPeerCertificate,
-    #[error("this CA has issued no certificate {0}")]
+    #[error("this CA has issued no certificate {0}. `strongroom cert list` shows the ones it has issued")]
     NotIssued(String),
-    #[error("every certificate {0} is revoked: issue a new one")]
+    #[error(
+        "every certificate {0} is revoked and cannot be renewed. Issue a new one with `strongroom cert \
+         issue`"
+    )]
     NotRenewable(String),
     #[error(
-        "{} does not hold this CA: first put it into every bundle, with strongroom cert trust --bundle {} --add {}",
+        "the trust bundle {} does not contain this CA. First add the CA to the bundle of every node and \
+         client, with `strongroom cert trust --bundle {} --add {}`",
         path.display(), path.display(), authority.display()
     )]
     NotTrusted { path: PathBuf, authority: PathBuf },
@@ -65,19 +78,23 @@ pub enum TlsError {
         fault: CertificateFault,
     },
     /// We refuse the certificate of the other side.
-    #[error("the other side's certificate {0}")]
+    #[error("the presented certificate {0}")]
     Peer(#[source] CertificateFault),
     /// The other side refused our certificate, for the reason in its alert.
-    #[error("the other side refused our certificate: {0}")]
+    #[error("the remote host refused this host's certificate: {0}")]
     RefusedByPeer(&'static str),
-    #[error("the signature does not verify: {0}")]
+    #[error("the signature does not match the signed data, which was changed or damaged ({0})")]
     Signature(#[source] webpki::Error),
-    #[error("the private key could not sign: {0}")]
+    #[error("signing with the private key failed: {0}")]
     Sign(#[source] rustls::Error),
     /// A bundle would lose the CA of a certificate beside it.
-    #[error("{} was issued by the CA that would be taken out: first renew it from one that stays", path.display())]
+    #[error("{} was issued by the CA that you are removing. First renew it from a CA that stays in the \
+         bundle, with `strongroom cert renew`", path.display())]
     StillNeeded { path: PathBuf },
-    #[error("TLS cannot be set up with these credentials: {0}")]
+    #[error(
+        "TLS cannot be set up with this certificate and private key ({0}). Check both files, or issue a \
+         new certificate"
+    )]
     Unconfigurable(#[source] rustls::Error),
     /// A file does not hold what it should.
     #[error("{}: {what}", path.display())]
@@ -90,49 +107,91 @@ pub enum TlsError {
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum CertificateFault {
     /// The CA above it is not valid at this time.
-    #[error("was issued by a CA that has expired or is not yet valid")]
+    #[error(
+        "was issued by a CA that has expired or is not yet valid. Check the clock, or replace the \
+         certificate with one from a valid CA"
+    )]
     AuthorityExpired,
-    #[error("expired at {}", calendar(*since))]
+    #[error("expired at {}. If the clock is right, renew it (with your own CA, run `strongroom cert renew`), \
+         or get a new invitation or enrolment key", calendar(*since))]
     Expired { since: u64 },
-    #[error("is malformed: {0}")]
+    #[error("is damaged ({0}). Replace it with a good copy or a new certificate")]
     Malformed(String),
-    #[error("is for {found}, which is not a node")]
+    #[error(
+        "is for {found}, which is not a node. Check the address, and that the node uses a node certificate"
+    )]
     NotANode { found: Identity },
-    #[error("is not valid before {} (is a clock wrong?)", calendar(*until))]
+    #[error("is not valid before {}. Check the clocks of this host and of the host that issued it",
+        calendar(*until))]
     NotYetValid { until: u64 },
     /// It carries no usable SPIFFE URI.
-    #[error("carries no identity: {0}")]
+    #[error("does not name a Strongroom cluster, role and account. Use a certificate that has {0}")]
     NoIdentity(String),
-    #[error("is for {found}, but this is cluster {expected}")]
+    #[error(
+        "is for {found}, but this is cluster {expected}. Check the address, and use a certificate of the \
+         right cluster"
+    )]
     OtherCluster { found: Identity, expected: ClusterName },
-    #[error("is for {found}, but node {meant} was meant")]
+    #[error(
+        "is for {found}, but node {meant} was expected at this address. Check the addresses in \
+         `strongroom member list`"
+    )]
     OtherNode { found: Identity, meant: NodeId },
-    #[error("is revoked")]
+    #[error("is revoked. Its owner needs a new certificate")]
     Revoked,
-    #[error("was not issued by a CA that is trusted here")]
+    #[error(
+        "was not issued by a CA that this host trusts. Check that it is from the right cluster, and that \
+         ca.crt contains its CA"
+    )]
     UnknownAuthority,
     /// It violates another rule of RFC 5280.
-    #[error("is not acceptable: {0}")]
+    #[error("failed X.509 validation ({0}). Have the CA issue a new certificate")]
     Unacceptable(#[source] webpki::Error),
-    #[error("may not be used for this purpose (extended key usage)")]
+    #[error(
+        "lacks the required extended key usage. Reissue it with Client Authentication, and for a node \
+         also Server Authentication"
+    )]
     WrongPurpose,
 }
 
 /// What each alert says about our certificate.
 const CERTIFICATE_ALERTS: [(AlertDescription, &str); 9] = [
-    (AlertDescription::AccessDenied, "its identity may not connect"),
-    (AlertDescription::BadCertificate, "it is malformed"),
+    (
+        AlertDescription::AccessDenied,
+        "its account is not allowed to connect. Ask a Strongroom administrator for access",
+    ),
+    (AlertDescription::BadCertificate, "it is damaged. Replace it with a new certificate"),
     // RFC 8446 §6.2 has one alert for both limits of the validity.
-    (AlertDescription::CertificateExpired, "it has expired, or is not yet valid by the other side's clock"),
-    (AlertDescription::CertificateRequired, "none was offered, and one is required"),
-    (AlertDescription::CertificateRevoked, "it is revoked"),
+    (
+        AlertDescription::CertificateExpired,
+        "it has expired or is not yet valid. Check the clocks of both hosts, and renew it if it has expired",
+    ),
+    (
+        AlertDescription::CertificateRequired,
+        "no certificate was presented, but one is required. Check that a client certificate is configured",
+    ),
+    (
+        AlertDescription::CertificateRevoked,
+        "it is revoked. Ask a Strongroom administrator for a new invitation, enrolment key or certificate",
+    ),
     (
         AlertDescription::CertificateUnknown,
-        "it carries no identity that is expected there (another cluster, another node than was meant, or not a node)",
+        "it is for another cluster, node or role than expected. Check the address, and which certificate \
+         is in use",
     ),
-    (AlertDescription::DecryptError, "its signature does not verify"),
-    (AlertDescription::UnknownCA, "it was not issued by a CA that is trusted there"),
-    (AlertDescription::UnsupportedCertificate, "it may not be used for this purpose"),
+    (
+        AlertDescription::DecryptError,
+        "its signature is not valid. Check that the private key belongs to it, or get a new certificate",
+    ),
+    (
+        AlertDescription::UnknownCA,
+        "it was not issued by a CA that the remote host trusts. Check that it is from the right cluster, \
+         or get a new certificate",
+    ),
+    (
+        AlertDescription::UnsupportedCertificate,
+        "it lacks the required extended key usage. Have the CA issue a new certificate",
+    ),
 ];
 
 /// The meaning of an alert about our certificate; `None` for other alerts.
@@ -146,7 +205,7 @@ impl TlsError {
     /// with the first read, wrapped in the errors of the layers above. `None`: the error has another cause.
     pub fn refusal_by_peer(error: &(dyn Error + 'static)) -> Option<String> {
         let reason = causes(error).find_map(refusal_in)?;
-        Some(format!("the server refused our certificate: {reason}"))
+        Some(format!("the server refused this client's certificate: {reason}"))
     }
 
     /// As [`TlsError::refusal_by_peer`], and also finds our refusal of the other side's certificate.
@@ -155,7 +214,7 @@ impl TlsError {
             // An `io::Error` skips its inner error in `source()`.
             let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
             match inner.map_or(error.downcast_ref::<Self>(), |inner| inner.downcast_ref::<Self>()) {
-                Some(refused @ Self::Peer(_)) => Some(format!("we refused the server: {refused}")),
+                Some(refused @ Self::Peer(_)) => Some(format!("the server is not trusted: {refused}")),
                 _ => None,
             }
         };

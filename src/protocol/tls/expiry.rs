@@ -94,9 +94,15 @@ impl CertificateExpiry {
         let at = calendar(self.not_after);
         let subject = &self.subject;
         Some(match self.kind {
-            CertificateKind::Own => format!("the certificate of {subject} {verb} at {at}: renew it"),
+            CertificateKind::Own => format!(
+                "the certificate of {subject} {verb} at {at}. Renew it (with your own CA, run `strongroom \
+                 cert renew`)"
+            ),
             CertificateKind::Authority => {
-                format!("the CA {subject} {verb} at {at}: replace it, or take it out of the bundle")
+                format!(
+                    "the CA certificate {subject} {verb} at {at}. Replace it, or remove it from ca.crt \
+                     with `strongroom cert trust`"
+                )
             }
         })
     }

@@ -63,7 +63,10 @@ fn read_bounded(file: &mut File, content: &mut Vec<u8>) -> io::Result<()> {
     if read as u64 > FILE_MAX_BYTES {
         return Err(io::Error::new(
             io::ErrorKind::FileTooLarge,
-            format!("larger than the {FILE_MAX_BYTES} bytes accepted"),
+            format!(
+                "the file is larger than the limit of {FILE_MAX_BYTES} bytes. Check that the path names \
+                 the right file"
+            ),
         ));
     }
     Ok(())

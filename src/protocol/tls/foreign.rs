@@ -100,7 +100,10 @@ impl ForeignAuthority {
             refused = outcome.err();
             let problem = refused.as_ref().map(|(_, error)| CredentialsProblem {
                 urgent: false,
-                text: format!("the old device CA and its revocation lists stay in use: {error}"),
+                text: format!(
+                    "the changed files of web.checkin.device_ca or device_crl cannot be loaded, so the \
+                     previous ones stay in use: {error}"
+                ),
             });
             report(problem.as_ref().map(|problem| problem.text.clone()));
             warnings.log(problem.as_slice());
@@ -129,7 +132,11 @@ impl ForeignAuthority {
             trust = trust.with_revocation_lists(crl, &files.1, &[])?;
             // Such a list would be ignored, and the certificates on it accepted.
             if let Some(issuer) = trust.foreign_revocation_lists().first() {
-                let what = format!("holds a list of {issuer}: add that CA to {}", self.ca.display());
+                let what = format!(
+                    "the file contains a revocation list of {issuer}, which is not a trusted CA. Add that \
+                     CA to {}, or remove its list",
+                    self.ca.display()
+                );
                 return Err(TlsError::Unusable { path: crl.clone(), what });
             }
         }

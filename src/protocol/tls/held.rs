@@ -35,7 +35,13 @@ impl HeldKey {
     /// # Errors
     /// If it cannot sign as TLS 1.3 requires, like the RSA keys of some TPMs. In a handshake that would look like an outage.
     pub fn new(certificate: &[u8], signer: Arc<dyn SigningKey>) -> Result<Self, rustls::Error> {
-        let unfit = || rustls::Error::General("its algorithm does not suit TLS 1.3".to_owned());
+        let unfit = || {
+            rustls::Error::General(
+                "the private key's algorithm cannot be used with TLS 1.3. Use a certificate with an ECDSA \
+             key, or an RSA key that supports PSS"
+                    .to_owned(),
+            )
+        };
         let tested = signer.choose_scheme(&TLS13_SCHEMES).ok_or_else(unfit)?;
         tested.sign(b"strongroom key test")?;
         let signer = Arc::new(OneScheme { signer, scheme: tested.scheme() });

@@ -44,7 +44,11 @@ impl ListContent {
         for extension in list.extensions() {
             match extension.parsed_extension() {
                 ParsedExtension::IssuingDistributionPoint(point) if point.indirect_crl => {
-                    return Err("is an indirect list, which is not supported".to_owned());
+                    return Err(
+                        "is an indirect CRL, which is not supported. Use a CRL that the issuing CA signs \
+                         itself"
+                            .to_owned(),
+                    );
                 }
                 ParsedExtension::IssuingDistributionPoint(point) => {
                     content.part = extension.value.to_vec();
@@ -53,13 +57,16 @@ impl ListContent {
                     }
                 }
                 _ if extension.oid == OID_X509_EXT_DELTA_CRL_INDICATOR => {
-                    let (_, base) = Integer::from_der(extension.value).map_err(|_| "names no base list")?;
+                    let (_, base) = Integer::from_der(extension.value).map_err(
+                        |_| "is a delta CRL without a valid base CRL number. Publish it again on the CA",
+                    )?;
                     content.base = Some(BigUint::from_bytes_be(base.as_ref()));
                 }
                 ParsedExtension::AuthorityKeyIdentifier(_) | ParsedExtension::CRLNumber(_) => {}
                 _ if extension.critical => {
                     return Err(format!(
-                        "has the critical extension {}, which is not supported",
+                        "has the critical extension {}, which is not supported. Publish the CRL without \
+                         that extension",
                         extension.oid
                     ));
                 }
@@ -84,14 +91,23 @@ pub(super) fn lists_in(mut file: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     while !file.is_empty() {
         // A sequence of more than 127 bytes. No text begins like that.
         let rest = if let [0x30, 0x81..=0x84, ..] = file {
-            let (rest, _) = Any::from_der(file).map_err(|_| "a revocation list in DER is cut short")?;
+            let (rest, _) = Any::from_der(file).map_err(
+                |_| "a revocation list (CRL) in the file is incomplete. Copy it from the CA again",
+            )?;
             lists.push(file[..file.len() - rest.len()].to_vec());
             rest
         } else {
             let end = file.windows(PEM_END.len()).position(|window| window == PEM_END);
             let (text, rest) = file.split_at(end.map_or(file.len(), |at| at + PEM_END.len()));
             for der in CertificateRevocationListDer::pem_slice_iter(text) {
-                lists.push(der.map_err(|error| format!("not PEM: {error}"))?.to_vec());
+                lists.push(
+                    der.map_err(|error| {
+                        format!(
+                            "the file is not valid PEM ({error}). Copy the revocation list from the CA again"
+                        )
+                    })?
+                    .to_vec(),
+                );
             }
             rest
         };

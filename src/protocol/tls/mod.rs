@@ -487,7 +487,7 @@ async fn hang_up(mut tcp: TcpStream, deadline: Instant) {
 pub fn certificates_in(path: &Path) -> Result<Vec<CertificateFacts>, TlsError> {
     let unusable = |fault: CertificateFault| TlsError::Unusable {
         path: path.to_owned(),
-        what: format!("a certificate {fault}"),
+        what: format!("a certificate in the file {fault}"),
     };
     let certificates = credentials::certificates(path, &files::read(path)?)?;
     certificates.iter().map(|der| CertificateFacts::parse(der).map_err(unusable)).collect()

@@ -77,32 +77,33 @@ fn explain(fault: &CertificateError, ca: &str) -> String {
     };
     match fault {
         Fault::ExpiredContext { not_after, .. } => {
-            format!("expired at {}: renew it on that server", calendar(not_after.as_secs()))
+            format!("expired at {}. Renew it on that server", calendar(not_after.as_secs()))
         }
         Fault::NotValidYetContext { not_before, .. } => {
-            format!("is not valid before {}: check the clocks of both hosts", calendar(not_before.as_secs()))
+            format!("is not valid before {}. Check the clocks of both hosts", calendar(not_before.as_secs()))
         }
         Fault::UnknownIssuer | Fault::BadSignature => {
-            format!("was not issued by a trusted CA: add its CA, or the certificate itself, to {ca}")
+            format!("was not issued by a trusted CA. Add its CA, or the certificate itself, to {ca}")
         }
         Fault::UnsupportedSignatureAlgorithmContext { .. }
         | Fault::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => format!(
-            "is signed with an outdated algorithm such as SHA-1: reissue it with SHA-256, or add the certificate itself to {ca}"
+            "is signed with an outdated algorithm such as SHA-1. Reissue it with SHA-256, or add the \
+             certificate itself to {ca}"
         ),
         Fault::NotValidForNameContext { presented, .. } if presented.is_empty() => {
-            "has no DNS name as a subject alternative name: reissue it with the server's name".to_owned()
+            "has no DNS name as a subject alternative name. Reissue it with the server's name".to_owned()
         }
         Fault::NotValidForName | Fault::NotValidForNameContext { .. } => {
-            "is for another host name: configure one of its subject alternative names, or reissue it"
+            "is for another host name. Connect to one of its subject alternative names, or reissue it"
                 .to_owned()
         }
         Fault::InvalidPurpose | Fault::InvalidPurposeContext { .. } => {
-            "does not allow server authentication: reissue it with that extended key usage".to_owned()
+            "does not allow server authentication. Reissue it with that extended key usage".to_owned()
         }
         _ if matches!(other, Some(webpki::Error::CaUsedAsEndEntity)) => {
-            format!("is self-signed or a CA's own: add the certificate itself to {ca}")
+            format!("is self-signed or a CA certificate. Add the certificate itself to {ca}")
         }
-        _ => "is not a usable server certificate: reissue it as X.509 version 3, with a DNS name and SHA-256"
+        _ => "is not a usable server certificate. Reissue it as X.509 version 3, with a DNS name and SHA-256"
             .to_owned(),
     }
 }
@@ -125,7 +126,9 @@ impl ServerVerifier {
         roots.add_parsable_certificates(pinned.iter().cloned());
         if roots.is_empty() {
             let what =
-                "holds no certificate (PEM or DER; export a .p7b or .pfx file as .cer first)".to_owned();
+                "the file contains no certificate in PEM or DER format. If it is a .p7b or .pfx file, \
+                 export the certificate as .cer first"
+                    .to_owned();
             return Err(TlsError::Unusable { path: path.to_owned(), what });
         }
         Ok(Self { roots, pinned })

@@ -64,8 +64,9 @@ impl RevocationList {
     /// A message, if the list does not parse, or if it names one of the issuers and that CA's key did not
     /// sign it.
     pub(super) fn parse(der: &[u8], issuers: &[CertificateDer<'_>]) -> Result<Parsed, String> {
-        let (_, parsed) = CertificateRevocationList::from_der(der)
-            .map_err(|error| format!("a revocation list does not parse: {error}"))?;
+        let (_, parsed) = CertificateRevocationList::from_der(der).map_err(|error| {
+            format!("a revocation list (CRL) cannot be read ({error}). Copy it from the CA again")
+        })?;
         let issuer = parsed.issuer().to_string();
         let unusable = |fault: &dyn std::fmt::Display| format!("the revocation list of {issuer} {fault}");
         let Some(signer) = signer_of(der, &parsed, issuers).map_err(|fault| unusable(&fault))? else {
@@ -75,7 +76,12 @@ impl RevocationList {
         };
         let content = ListContent::read(&parsed).map_err(|fault| unusable(&fault))?;
         let number = parsed.crl_number().cloned();
-        let too_long = || unusable(&"has a number of more than 32 bytes");
+        let too_long = || {
+            unusable(
+                &"has a CRL number longer than 32 bytes, which is not supported. Publish it with a smaller \
+             number",
+            )
+        };
         let version = ListVersion {
             number: number.as_ref().map(|own| padded(own).ok_or_else(too_long)).transpose()?,
             made_at: Timestamp(u64::try_from(parsed.last_update().timestamp()).unwrap_or(0) * 1_000),
@@ -164,7 +170,10 @@ impl RevocationList {
         let needed = self.content.base.as_ref()?;
         let has = self.partners(in_force).next().and_then(|base| base.number.as_ref());
         has.is_none_or(|has| has < needed).then(|| {
-            format!("{} needs the base list number {needed}: add that to the file", self.heading.name)
+            format!(
+                "{} is a delta CRL that needs base CRL number {needed}. Add that base CRL to the same file",
+                self.heading.name
+            )
         })
     }
 

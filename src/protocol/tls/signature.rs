@@ -11,11 +11,12 @@ use super::trust::supported_algorithms;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SignatureFault {
     /// Another key made it, or the object has changed since.
-    #[error("is not signed by that CA")]
+    #[error("does not have a valid signature of that CA. Copy it from the CA again")]
     False,
     /// Certificates with such a signature are refused too.
     #[error(
-        "is signed by an algorithm that is not supported with the key of that CA ({0}): let it sign with SHA-256, SHA-384 or SHA-512"
+        "is signed with an algorithm that is not supported for that CA's key ({0}). Configure the CA to \
+         sign with SHA-256, SHA-384 or SHA-512"
     )]
     Unsupported(String),
 }

@@ -55,8 +55,8 @@ impl Token {
             let (message, sum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
             Self::new(InvitationToken::decode(message).ok().filter(|_| checksum(message) == *sum)?)
         };
-        let expected =
-            "the whole text that `member invite`, `access invite` or `setup` printed, which begins with srt1";
+        let expected = "The token is incomplete or damaged. Copy the whole text that `member invite`, `access \
+             invite` or `setup` printed, which begins with srt1.";
         read().ok_or_else(|| Invalid::new("token", expected))
     }
 
@@ -93,7 +93,9 @@ impl Token {
     /// As [`Tls::load`].
     pub fn credentials(&self) -> Result<Tls, TlsError> {
         let InvitationToken { door_key, authority_key, other_authorities, .. } = &self.content;
-        let seed = door_key.as_slice().try_into().map_err(|_| Invalid::new("token", "a key of 32 bytes"))?;
+        let seed = door_key.as_slice().try_into().map_err(|_| {
+            Invalid::new("token", "The key in the token is not valid. Ask for a new invitation.")
+        })?;
         let door = DeviceKey::of_seed(seed)?;
         let identity = Identity::new(self.cluster.clone(), Role::Agent, INVITED_NAME)?;
         let authorities =

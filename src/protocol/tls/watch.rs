@@ -154,7 +154,7 @@ impl Tls {
         let mut problems = Vec::new();
         if let Some(fault) = &current.own_fault {
             let text =
-                format!("the certificate of {} {fault}: others refuse it, renew it", current.own.identity);
+                format!("other hosts refuse the certificate of {}, because it {fault}", current.own.identity);
             problems.push(CredentialsProblem { urgent: true, text });
         }
         for expiry in self.expiries() {
@@ -165,26 +165,36 @@ impl Tls {
         let mut add = |text| problems.push(CredentialsProblem { urgent: false, text });
         if let Some(ReloadFailure { reason, since }) = self.reload_failure() {
             let since = calendar(since);
-            add(format!("since {since} new credentials are not usable, the old ones stay in use: {reason}"));
+            add(format!(
+                "the changed certificate files have been unusable since {since}, so the previous ones \
+                 stay in use: {reason}"
+            ));
         }
         for Retained { issuer, in_force, in_file, .. } in current.trust.retained_revocation_lists() {
             add(match in_file {
                 None => format!(
-                    "the revocation list of {issuer} is gone from its file: the one that was read before ({in_force}) stays in force until a restart, put it back"
+                    "the revocation list of {issuer} is missing from its file. The list that was loaded \
+                     earlier ({in_force}) stays in force only until a restart. Put the list back into the \
+                     file"
                 ),
                 Some(in_file) => format!(
-                    "the revocation list of {issuer} in its file ({in_file}) is older than the one that was read before ({in_force}), and is ignored until a restart: put the newest one there"
+                    "the revocation list of {issuer} in the file ({in_file}) is older than the one that \
+                     was loaded earlier ({in_force}), and is ignored until a restart. Put the newest list \
+                     into the file"
                 ),
             });
         }
         for issuer in current.trust.foreign_revocation_lists() {
             add(format!(
-                "a revocation list of {issuer} is not used: that is no CA that is trusted here. Trust it, or take the list out of its file"
+                "a revocation list of {issuer} is not used, because this host does not trust that CA. Add \
+                 the CA with `strongroom cert trust`, or remove the list from its file"
             ));
         }
         for CertificateFacts { subject, serial, .. } in current.trust.authorities_without_list() {
             add(format!(
-                "there is no revocation list of {subject} (serial number {serial}): what it has revoked is not known here"
+                "there is no revocation list of the CA {subject} (serial number {serial}), so \
+                 certificates that it has revoked may still be accepted. Add its list to the file in \
+                 tls.crl"
             ));
         }
         current.trust.outdated_lists().for_each(add);

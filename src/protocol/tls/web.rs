@@ -93,7 +93,7 @@ impl WebCertificate {
         (urgency > Urgency::None && is_due).then(|| CredentialsProblem {
             urgent: urgency > Urgency::Soon,
             text: format!(
-                "the portal's certificate {} {verb} at {}: replace it",
+                "the portal's certificate {} {verb} at {}. Replace the file with a renewed certificate",
                 self.cert.display(),
                 calendar(not_after)
             ),
@@ -123,7 +123,10 @@ impl WebCertificate {
                     tracing::info!("web certificate reloaded");
                 }
                 Err(error) if fails_again => {
-                    let text = format!("the old web certificate stays in use: {error}");
+                    let text = format!(
+                        "the portal's new certificate cannot be loaded, so the previous one stays in use: \
+                         {error}"
+                    );
                     problems.push(CredentialsProblem { urgent: false, text });
                 }
                 _ => {}

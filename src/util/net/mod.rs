@@ -129,7 +129,9 @@ impl Resolver {
         if began.elapsed() < SLOW_LOOKUP {
             return Ok(());
         }
-        Err(io::Error::other("name lookups take several seconds, so a name server is probably not answering"))
+        Err(io::Error::other(
+            "DNS lookups take several seconds. Check that all DNS servers of this host are responding",
+        ))
     }
 
     /// Starts a lookup unless one is running, and also returns the last good addresses.
@@ -154,7 +156,7 @@ impl Resolver {
         let name = entry(&mut names, address);
         name.running = None;
         match outcome {
-            Ok(found) if found.is_empty() => Err("it has no address".to_owned()),
+            Ok(found) if found.is_empty() => Err("DNS has no IP address for it".to_owned()),
             Ok(found) => {
                 name.last_good.clone_from(&found);
                 Ok(found)
@@ -197,9 +199,11 @@ impl Lookup {
     async fn wait(mut self, address: &str, deadline: Instant) -> io::Result<Vec<SocketAddr>> {
         let ended = timeout_at(deadline, self.outcome.wait_for(Option::is_some)).await;
         let outcome = ended.ok().and_then(|ended| ended.ok()?.clone());
-        outcome.unwrap_or_else(|| Err("no name server answered in time".to_owned())).map_err(|why| {
+        outcome.unwrap_or_else(|| Err("no DNS server responded in time".to_owned())).map_err(|why| {
             let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-            io::Error::other(format!("the name {host} did not resolve: {why}"))
+            io::Error::other(format!(
+                "the name {host} could not be resolved ({why}). Check the spelling and the DNS record"
+            ))
         })
     }
 }

@@ -37,7 +37,8 @@ async fn finish(resolver: &Arc<Resolver>, server: &mpsc::Sender<Option<&str>>, a
 async fn a_slow_lookup_outlives_the_attempt_that_started_it() {
     let (resolver, server) = resolver();
     for _ in 0..3 {
-        let expected = "the name node.example did not resolve: no name server answered in time";
+        let expected = "the name node.example could not be resolved (no DNS server responded in time). \
+                        Check the spelling and the DNS record";
         assert_eq!(resolved(&resolver, NO_PATIENCE).await, expected);
     }
     // One answer is enough, so the three attempts shared one lookup.
@@ -59,7 +60,8 @@ async fn the_last_good_address_is_used_until_the_name_has_another() {
 #[tokio::test]
 async fn a_failed_lookup_names_the_host_and_fails_the_check_even_if_an_address_is_known() {
     let (resolver, server) = resolver();
-    let expected = "the name node.example did not resolve: Name or service not known";
+    let expected = "the name node.example could not be resolved (Name or service not known). \
+                    Check the spelling and the DNS record";
     server.send(None).unwrap();
     assert_eq!(resolved(&resolver, PATIENCE).await, expected);
     finish(&resolver, &server, Some(OLD)).await;

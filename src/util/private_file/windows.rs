@@ -133,7 +133,8 @@ fn open_directory(path: &Path, rights: u32, flags: u32) -> io::Result<File> {
 fn refuse_foreign_owner(path: &Path, list: &AccessList) -> io::Result<()> {
     let Some(owner) = list.foreign_owner(&Circle::with_user()?) else { return Ok(()) };
     let text = format!(
-        "it belongs to {owner}: delete it or, if you trust what is in it, run takeown /f \"{}\"",
+        "the owner is {owner}, who could change the permissions. Delete it or, if you trust its contents, \
+         run takeown /f \"{}\"",
         path.display()
     );
     Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
@@ -149,7 +150,8 @@ fn refusal(fault: String, path: &Path, rights: &str) -> io::Error {
     let grants: String = circle.members().map(|member| format!(" \"*{member}:{rights}\"")).collect();
     let path = path.display();
     let text = format!(
-        "{fault}: run icacls \"{path}\" /reset, then icacls \"{path}\" /inheritance:r /grant:r{grants}"
+        "{fault}. To restrict access, run icacls \"{path}\" /reset, then icacls \"{path}\" /inheritance:r \
+         /grant:r{grants}"
     );
     io::Error::new(io::ErrorKind::PermissionDenied, text)
 }

@@ -181,8 +181,11 @@ async fn ask_for_key(call: &ApiCall, escalates: bool) -> ApiResult {
     } else {
         call.service().recover(&caller, request).await?.split()
     };
-    let secret =
-        str::from_utf8(&revealed.secret).map_err(|_| ServiceError::internal("the secret is not text"))?;
+    let secret = str::from_utf8(&revealed.secret).map_err(|_| {
+        ServiceError::internal(
+            "the stored key is not text, so the JSON API cannot return it. Use `strongroom reveal`",
+        )
+    })?;
     let package = Zeroizing::new(BASE64.encode(&revealed.package));
     let answer = RevealAnswer {
         secret,

@@ -69,7 +69,9 @@ fn enrol_request(http: &HttpRequest) -> Result<EnrolRequest, Invalid> {
     let EnrolBody { machine, request, enrolment_key } = http.json()?;
     // In PEM, the label stands between two runs of hyphens, and the content follows.
     let base64: String = request.split("-----").nth(2).unwrap_or(&request).split_whitespace().collect();
-    let request = BASE64.decode(base64.as_bytes()).map_err(|_| Invalid::new("request", "PEM or base64"))?;
+    let request = BASE64
+        .decode(base64.as_bytes())
+        .map_err(|_| Invalid::new("request", "a certificate signing request in PEM format or Base64"))?;
     Ok(EnrolRequest { machine, request, enrolment_key: enrolment_key.unwrap_or_default() })
 }
 
@@ -132,7 +134,9 @@ pub(super) async fn escrow(call: ApiCall) -> ApiResult {
     let EscrowBody { machine, volume, kind, secret, key_id, package, user, pending } = call.http.json()?;
     let (secret, package) = (Secret::from(secret), Secret::from(package.unwrap_or_default()));
     let message = EscrowRequest {
-        package: BASE64.decode(package.expose()).map_err(|_| Invalid::new("package", "base64"))?,
+        package: BASE64
+            .decode(package.expose())
+            .map_err(|_| Invalid::new("package", "the key package encoded in Base64"))?,
         secret: secret.expose().to_vec(),
         request_id: call.request_id(),
         machine,
@@ -145,9 +149,11 @@ pub(super) async fn escrow(call: ApiCall) -> ApiResult {
     };
     let receipt = call.service().escrow(&call.caller(Operation::Escrow), message).await?.receipt;
     let receipt = receipt.and_then(|receipt| Receipt::try_from(receipt).ok());
-    Ok(json_response(
-        &receipt.ok_or_else(|| ServiceError::internal("the key is stored, but it has no receipt"))?,
-    ))
+    Ok(json_response(&receipt.ok_or_else(|| {
+        ServiceError::internal(
+            "the key was stored, but no receipt could be created. It is safe to send the key again",
+        )
+    })?))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -89,7 +89,9 @@ impl KeysBody {
             let (secret, package) = (Secret::from(key.secret), Secret::from(key.package.unwrap_or_default()));
             let made_at = key.created.map(|time| time.parse::<Timestamp>()).transpose()?;
             Ok(EscrowRequest {
-                package: BASE64.decode(package.expose()).map_err(|_| Invalid::new("package", "base64"))?,
+                package: BASE64
+                    .decode(package.expose())
+                    .map_err(|_| Invalid::new("package", "the key package encoded in Base64"))?,
                 secret: secret.expose().to_vec(),
                 request_id: Uuid::new_v4().to_string(),
                 machine: key.machine.filter(|name| is_name(name)).unwrap_or_else(|| MachineId::none().into()),
@@ -113,9 +115,8 @@ impl KeysBody {
             })
         };
         let numbered = |(number, key)| {
-            record(key).map_err(|Invalid { field, expected }| Invalid {
-                field,
-                expected: format!("{expected}, in key {number}"),
+            record(key).map_err(|why: Invalid| {
+                Invalid::new(&why.field, format!("Key {number} of the request: {}", why.problem()))
             })
         };
         (1..).zip(self.keys).map(numbered).collect()

@@ -95,7 +95,11 @@ struct RevealedObject<'a> {
 impl<'a> RevealedObject<'a> {
     fn of(key: &'a RevealedKey) -> Result<Self, ServiceError> {
         let RevealedKey { secret, key_id, machine, volume, kind } = key;
-        let secret = str::from_utf8(secret).map_err(|_| ServiceError::internal("the secret is not text"))?;
+        let secret = str::from_utf8(secret).map_err(|_| {
+            ServiceError::internal(
+                "a stored key is not text, so the JSON API cannot return it. Use `strongroom reveal`",
+            )
+        })?;
         Ok(Self { key_id, secret, machine, volume, kind })
     }
 }

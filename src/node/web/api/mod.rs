@@ -108,15 +108,17 @@ pub(super) fn router() -> Router<OpaqueArc<Web>> {
         .routes(routes!(devices::report))
         .split_for_parts();
     let document = Bytes::from(openapi::complete(&document).to_string());
-    let see = "see /api/v1/openapi.json";
+    let see = "See /api/v1/openapi.json";
     router
         .route("/api/v1/openapi.json", get(async move || json_bytes(document)))
         .method_not_allowed_fallback(async move || {
-            ApiError(ServiceError::unimplemented(format!("no such method: {see}")))
+            ApiError(ServiceError::unimplemented(format!(
+                "this URL does not support this HTTP method. {see}"
+            )))
         })
         .route(
             "/api/{*rest}",
-            any(async move || ApiError(ServiceError::not_found(format!("no such route: {see}")))),
+            any(async move || ApiError(ServiceError::not_found(format!("the API has no such URL. {see}")))),
         )
 }
 
@@ -147,10 +149,16 @@ impl FromRequest<OpaqueArc<Web>> for ApiCall {
 
 async fn authenticate(http: &HttpRequest) -> Result<Account, ServiceError> {
     if http.is_from_another_site() {
-        return Err(ServiceError::permission_denied("pages of other sites may not call this API"));
+        return Err(ServiceError::permission_denied(
+            "a web page of another site cannot call this API. Call it from a script or a server",
+        ));
     }
-    let missing =
-        || ServiceError::unauthenticated("show a client certificate, or send Authorization: Bearer TOKEN");
+    let missing = || {
+        ServiceError::unauthenticated(
+            "the request has no credentials. Present a client certificate, or send the header \
+             Authorization: Bearer TOKEN",
+        )
+    };
     let Some(authorization) = http.header("authorization") else {
         return Account::of_certificate(http)?.ok_or_else(missing);
     };
@@ -160,7 +168,8 @@ async fn authenticate(http: &HttpRequest) -> Result<Account, ServiceError> {
         .ok_or_else(missing)?;
     let Web { service, provider: Some(provider), .. } = &*http.web else {
         return Err(ServiceError::unauthenticated(
-            "this node has no identity provider: show a client certificate",
+            "this node cannot accept bearer tokens, because single sign-on (web.oidc) is not configured. \
+             Present a client certificate instead",
         ));
     };
     let account =
@@ -205,8 +214,15 @@ impl ApiCall {
         for (name, value) in self.http.query() {
             let place =
                 names.iter().position(|known| *known == name).filter(|place| values[*place].is_none());
-            let place = place
-                .ok_or_else(|| Invalid::new("query", format!("only {}, each once", names.join(", "))))?;
+            let place = place.ok_or_else(|| {
+                Invalid::new(
+                    "query",
+                    format!(
+                        "A parameter is unknown or repeated. Use each of these at most once: {}.",
+                        names.join(", ")
+                    ),
+                )
+            })?;
             values[place] = Some(value.trim().to_owned());
         }
         Ok(values)
@@ -277,9 +293,10 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let approval = self.0.approval().map(|approval| approval.to_string());
         let hint = match approval {
-            Some(_) => {
-                Some("once it is approved, send the same body again, with a new Idempotency-Key or none")
-            }
+            Some(_) => Some(
+                "after the request is approved, send the same body again, with a new Idempotency-Key \
+                     or none",
+            ),
             None => self.0.hint(),
         };
         let error = ErrorObject {

@@ -323,7 +323,13 @@ pub(super) async fn decide_exemption(call: ApiCall) -> ApiResult {
     let (RulingBody { machine, decision, until, for_good }, exemption) =
         (call.http.json()?, call.http.id.clone());
     let until = match until.as_deref().filter(|until| !until.is_empty()) {
-        Some(_) if for_good => return Err(Invalid::new("until", "not together with for_good").into()),
+        Some(_) if for_good => {
+            return Err(Invalid::new(
+                "until",
+                "An exemption cannot both expire and be permanent. Send either until or for_good.",
+            )
+            .into());
+        }
         until => until.or(for_good.then_some("")),
     };
     call.service().catch_up().await;

@@ -38,8 +38,13 @@ pub(super) fn account(
     let roles = PERSONAL_ROLES.into_iter().filter(|role| is_staff || *role == Role::SelfService);
     let mut scopes = BTreeMap::new();
     for role in roles.clone().filter(|role| !has_role(settings, claims, *role)) {
-        let scope = Scope::new(groups(settings, claims, role))
-            .map_err(|why| OidcError::Refused(format!("the role {role} can have {}", why.expected)))?;
+        let scope = Scope::new(groups(settings, claims, role)).map_err(|why| {
+            OidcError::Refused(format!(
+                "the role {role} can be limited to {}. Remove the user from some of the groups in \
+                 web.oidc.roles",
+                why.expected
+            ))
+        })?;
         scopes.extend(scope.is_limited().then_some((role, scope)));
     }
     let roles: Vec<Role> =
@@ -56,10 +61,21 @@ pub(super) fn account(
     if roles.is_empty() {
         return Err(OidcError::NoRole(user.to_string()));
     }
-    let missing =
-        || OidcError::Refused("the id of the account is missing: see web.oidc.subject_claim".to_owned());
-    let subject = Subject::new(&settings.issuer, account_id(settings, claims).ok_or_else(missing)?)
-        .map_err(|why| OidcError::Refused(format!("the token's {why}")))?;
+    let missing = || {
+        OidcError::Refused(
+            "the token does not contain the account's ID. Set web.oidc.subject_claim to a claim that the \
+             identity provider sends"
+                .to_owned(),
+        )
+    };
+    let subject =
+        Subject::new(&settings.issuer, account_id(settings, claims).ok_or_else(missing)?).map_err(|why| {
+            OidcError::Refused(format!(
+                "the account ID or issuer in the token cannot be used (expected {}). Check \
+                 web.oidc.subject_claim",
+                why.expected
+            ))
+        })?;
     let sign_in = SignIn { subject, name: user.clone(), claimed: other_names(settings, claims), scopes };
     Account::of_person(cluster, &user, &roles, sign_in).map_err(unusable)
 }
@@ -125,7 +141,7 @@ fn groups<'a>(settings: &'a OidcSettings, claims: &'a Value, role: Role) -> impl
 
 /// A name is never changed to fit: two people could end up with the same one.
 fn unusable(why: Invalid) -> OidcError {
-    OidcError::Name(why.expected)
+    OidcError::Name(format!("expected {}", why.expected))
 }
 
 /// The names in the claims that the administrator has chosen. A claim that is missing or no name is left out.
@@ -150,20 +166,33 @@ fn is_unmistakable(text: &str) -> bool {
 
 fn user(settings: &OidcSettings, claims: &Value) -> Result<UserName, OidcError> {
     let unusable = |why: &str| OidcError::Name(format!("the claim {} {why}", settings.name_claim));
-    let text = claim(claims, &settings.name_claim).as_str().ok_or_else(|| unusable("is missing"))?;
+    let text = claim(claims, &settings.name_claim).as_str().ok_or_else(|| {
+        unusable("is missing. Make the identity provider send it, or change web.oidc.name_claim")
+    })?;
     if settings.name_claim == "email" && claims["email_verified"] != true {
-        return Err(unusable("is not verified"));
+        return Err(unusable(
+            "is not verified. Verify the address at the identity provider, or change web.oidc.name_claim",
+        ));
     }
     // Without this claim it may be a private account that once verified a mailbox of the company.
     if settings.name_claim == "email" && settings.issuer == GOOGLE_ISSUER && !claims["hd"].is_string() {
-        return Err(unusable("is of a Google account that no organisation manages"));
+        return Err(unusable(
+            "belongs to a personal Google account. Sign in with your organisation's account",
+        ));
     }
     if !is_unmistakable(text) {
-        return Err(unusable("has a space at an end, or a letter that passes for another"));
+        return Err(unusable(
+            "begins or ends with a space, or has a character that looks like another. Correct it at the \
+             identity provider",
+        ));
     }
     let text = &composed(text);
     let user = UserName::typed(text, settings.default_domain.as_deref());
-    let user = user.map_err(|_| unusable("is no user name with a domain: see web.oidc.default_domain"))?;
+    let user = user.map_err(|_| {
+        unusable(
+            "is not a user name with a domain. Set web.oidc.default_domain, or change web.oidc.name_claim",
+        )
+    })?;
     if text == user.name() {
         return Ok(user);
     }
@@ -174,10 +203,16 @@ fn user(settings: &OidcSettings, claims: &Value) -> Result<UserName, OidcError> 
         user.to_string()
     };
     if *text != usual {
-        return Err(unusable(r"is neither name@dns.domain nor DOMAIN\name"));
+        return Err(unusable(
+            "must have the form name@dns.domain or DOMAIN\\name. Check web.oidc.name_claim",
+        ));
     }
     if !is_among(&settings.domains, user.domain()) {
-        return Err(unusable(&format!("has the domain {}, which is not in web.oidc.domains", user.domain())));
+        return Err(unusable(&format!(
+            "has the domain {}, which is not in web.oidc.domains. Add the domain there if its users may \
+             sign in",
+            user.domain()
+        )));
     }
     Ok(user)
 }
@@ -312,7 +347,7 @@ mod tests {
         assert_eq!(read("", &claims), "self-service/lab.example/desk1");
         assert!(read("staff_domains = 'lab.example'", &claims).starts_with("helpdesk/desk1"));
         let claims = json!({"preferred_username": r"CORP\desk1"});
-        assert!(read("default_domain = 'CORP'", &claims).ends_with("not in web.oidc.domains"));
+        assert!(read("default_domain = 'CORP'", &claims).contains("not in web.oidc.domains. Add"));
     }
 
     #[test]
@@ -342,12 +377,18 @@ mod tests {
             "desk1_other.example#EXT#@corp.example",
         ] {
             let outcome = read("", &json!({"preferred_username": name}));
-            assert!(outcome.starts_with("the name in the token cannot be used"), "{name}: {outcome}");
+            assert!(
+                outcome.starts_with("the user name in the sign-in token cannot be used"),
+                "{name}: {outcome}"
+            );
         }
-        assert!(read("", &json!({"sub": "desk1", "roles": "Desk"})).ends_with("is missing"));
+        assert!(
+            read("", &json!({"sub": "desk1", "roles": "Desk"}))
+                .contains("is missing. Make the identity provider")
+        );
         assert!(
             read("name_claim = 'email'", &json!({"email": "desk1@corp.example"}))
-                .ends_with("is not verified")
+                .contains("is not verified. Verify")
         );
     }
 }

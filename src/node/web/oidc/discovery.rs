@@ -130,15 +130,20 @@ impl Discovery {
         let url = format!("{}/.well-known/openid-configuration", self.issuer.trim_end_matches('/'));
         let unusable = |why: String| OidcError::Refused(format!("{url}: {why}"));
         let endpoints: ProviderEndpoints =
-            serde_json::from_value(self.call(Request::get(&url), String::new()).await?)
-                .map_err(|error| unusable(error.to_string()))?;
+            serde_json::from_value(self.call(Request::get(&url), String::new()).await?).map_err(|error| {
+                unusable(format!("this is not an OpenID configuration ({error}). Check web.oidc.issuer"))
+            })?;
         if endpoints.issuer != self.issuer {
             return Err(unusable(format!(
-                "the issuer is {:?}, and web.oidc.issuer differs",
+                "the identity provider reports the issuer {:?}. Set web.oidc.issuer to exactly that value",
                 endpoints.issuer
             )));
         }
-        provider_url(&endpoints.authorization_endpoint).map_err(|error| unusable(error.to_string()))?;
+        provider_url(&endpoints.authorization_endpoint).map_err(|_| {
+            unusable(
+                "authorization_endpoint must be an https URL. Correct it at the identity provider".to_owned(),
+            )
+        })?;
         let set = self.call(Request::get(&endpoints.jwks_uri), String::new()).await?;
         // One by one: a key of an unknown kind must not hide the others.
         let keys = set["keys"].as_array().into_iter().flatten().filter(|key| key["use"] != "enc").filter_map(
@@ -179,7 +184,11 @@ impl Discovery {
                 }
                 why
             }
-            Err(_) => "but the answer is not JSON: a web filter may have replaced it".to_owned(),
+            Err(_) => {
+                "but the response is not JSON. Check web.oidc.issuer, and whether a web filter blocks the \
+                 request"
+                    .to_owned()
+            }
         };
         Err(OidcError::Refused(format!("{url}: {status}, {why}")))
     }

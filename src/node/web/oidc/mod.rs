@@ -41,22 +41,35 @@ pub(super) const SIGN_IN_MAX_SECONDS: u64 = 15 * 60;
 /// Why the provider's word gave no account.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum OidcError {
-    #[error("the identity provider does not answer: {0}")]
+    #[error("the identity provider for single sign-on cannot be reached: {0}")]
     Down(String),
-    #[error("the token has expired or is not valid yet; if it is new, a clock is wrong")]
+    #[error(
+        "the token has expired or is not valid yet. Get a new token. If it is new, check the clocks of \
+         the node and the identity provider"
+    )]
     Clock,
     #[error("{0}")]
     Refused(String),
-    #[error("the identity provider refuses the portal's client id or secret, which may have expired: {0}")]
+    #[error(
+        "the identity provider refused the portal's client ID or secret: {0}. Check web.oidc.client_id, \
+         and whether the secret in web.oidc.client_secret_file has expired"
+    )]
     Client(String),
-    #[error("the name in the token cannot be used: {0}")]
+    #[error("the user name in the sign-in token cannot be used: {0}")]
     Name(String),
-    #[error("{0} has no role: see web.oidc.roles and web.oidc.staff_domains")]
+    #[error(
+        "{0} has no role in Strongroom. Give the user a role or group from web.oidc.roles at the identity \
+         provider, and check web.oidc.staff_domains"
+    )]
     NoRole(String),
-    #[error("the service {0} has no role: a service can only be an auditor, operator, importer or agent")]
+    #[error(
+        "the service {0} has no role in Strongroom. At the identity provider, give it the role auditor, \
+         operator, importer or agent, as mapped in web.oidc.roles"
+    )]
     NoServiceRole(String),
     #[error(
-        "the provider left the groups out of the token because there are too many: use application roles"
+        "the user is in too many groups, so the identity provider left them out of the token. Assign \
+         application roles instead of groups"
     )]
     TooManyGroups,
 }
@@ -161,19 +174,21 @@ impl Provider {
         let token = tokens["id_token"].as_str().unwrap_or_default();
         let mut claims = self.verify(token, &[&self.settings.issuer], &[client]).await?;
         if !claims["sub"].is_string() {
-            return Err(refused("lacks the claim sub"));
+            return Err(refused("lacks the claim sub. Configure the identity provider to send it"));
         }
         if claims["nonce"] != pending.nonce.to_string()
             || claims.get("azp").is_some_and(|party| party != client)
         {
-            return Err(OidcError::Refused("the ID token belongs to another sign-in".to_owned()));
+            return Err(OidcError::Refused(
+                "the ID token belongs to another sign-in attempt. Start the sign-in again".to_owned(),
+            ));
         }
         let earliest =
             (pending.began.0 / 1_000).saturating_sub(pending.max_age_seconds + CLOCK_LEEWAY_SECONDS);
         if let Some(at) = claims["auth_time"].as_u64().filter(|at| *at < earliest) {
             return Err(OidcError::Refused(format!(
-                "the provider did not ask for credentials again, or its clock is behind: auth_time is {}, and must \
-                 be {} or later",
+                "the identity provider did not ask for credentials again, or its clock is behind: \
+                 auth_time is {}, and must be {} or later. Check its clock, and that it honours max_age",
                 calendar(at),
                 calendar(earliest)
             )));
@@ -183,7 +198,8 @@ impl Provider {
             && !claims::omits_auth_time(&self.settings)
         {
             return Err(OidcError::Refused(
-                "the ID token lacks auth_time, so the provider may not have asked for credentials again"
+                "the ID token lacks auth_time, so the identity provider may not have asked for \
+                 credentials again. Configure it to send that claim"
                     .to_owned(),
             ));
         }
@@ -199,7 +215,9 @@ impl Provider {
         let audiences = rules.audiences();
         if audiences.is_empty() {
             return Err(OidcError::Refused(
-                "this node takes no bearer tokens: web.oidc.api_audience is not set".to_owned(),
+                "this node does not accept bearer tokens. Set web.oidc.api_audience on the node, or use a \
+                 client certificate"
+                    .to_owned(),
             ));
         }
         // Before the provider is called, so that nonsense is not answered with "try again" while it is down.
@@ -280,7 +298,12 @@ impl Provider {
         let header = header_of(token)?;
         // AD FS may name a key only by its thumbprint, which is also its id.
         let key = self.discovery.key(header.kid.as_deref().or(header.x5t.as_deref())).await?;
-        let key = key.ok_or_else(|| refused("is signed with a key that the provider does not publish"))?;
+        let key = key.ok_or_else(|| {
+            refused(
+                "is signed with a key that the identity provider does not publish. Get a new token from the \
+             provider in web.oidc.issuer",
+            )
+        })?;
         let mut rules = Validation::new(header.alg);
         (rules.leeway, rules.validate_nbf) = (CLOCK_LEEWAY_SECONDS, true);
         rules.set_issuer(issuers);
@@ -289,10 +312,17 @@ impl Provider {
         let token =
             jsonwebtoken::decode::<Value>(token, &key, &rules).map_err(|error| match error.kind() {
                 ErrorKind::ExpiredSignature | ErrorKind::ImmatureSignature => OidcError::Clock,
-                ErrorKind::InvalidAudience => refused("is for another audience"),
-                ErrorKind::InvalidIssuer => refused("is from another issuer"),
-                ErrorKind::MissingRequiredClaim(claim) => refused(&format!("lacks the claim {claim}")),
-                _ => refused("does not verify"),
+                ErrorKind::InvalidAudience => refused(
+                    "is for another audience. Its claim aud must match web.oidc.api_audience, or \
+                     web.oidc.client_id for a portal sign-in",
+                ),
+                ErrorKind::InvalidIssuer => {
+                    refused("is from another issuer. Get it from the identity provider in web.oidc.issuer")
+                }
+                ErrorKind::MissingRequiredClaim(claim) => {
+                    refused(&format!("lacks the claim {claim}. Configure the identity provider to send it"))
+                }
+                _ => refused("is damaged, or its signature is not valid. Get a new token"),
             })?;
         // A token from the future would be valid for longer than its provider meant.
         if token.claims["iat"].as_u64().is_some_and(|issued| issued > now().0 / 1_000 + CLOCK_LEEWAY_SECONDS)
@@ -304,10 +334,15 @@ impl Provider {
 }
 
 fn header_of(token: &str) -> Result<Header, OidcError> {
-    let header = jsonwebtoken::decode_header(token).map_err(|_| refused("is not a signed JWT"))?;
+    let header = jsonwebtoken::decode_header(token).map_err(|_| {
+        refused("is not a signed JWT. Send the whole token, and check that the identity provider issues JWTs")
+    })?;
     // The provider's keys are public, so they must never serve as shared secrets.
     if matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) {
-        return Err(refused("is not signed with a private key"));
+        return Err(refused(
+            "is signed with a shared secret (HMAC), which is not accepted. Configure the identity \
+             provider to use RS256 or ES256",
+        ));
     }
     Ok(header)
 }

@@ -113,7 +113,12 @@ pub struct RecordAnswer {
 
 impl RecordAnswer {
     pub fn of(stored: &AuditLine) -> Result<Self, ServiceError> {
-        let unreadable = || ServiceError::internal(format!("record {} cannot be read", stored.seq));
+        let unreadable = || {
+            ServiceError::internal(format!(
+                "audit record {} cannot be read. Check the audit trail with `strongroom audit verify`",
+                stored.seq
+            ))
+        };
         let (parsed, _) = line::read(&stored.line).map_err(|_| unreadable())?;
         let record: Value = serde_json::from_str(&stored.line).map_err(|_| unreadable())?;
         let (facts, details) = (parsed.event.facts(), &record["details"]);
@@ -185,8 +190,8 @@ impl RecordAnswer {
 
 /// The newest records up to number `to`, which may be empty.
 pub async fn list(by: Overseer<'_>, filter: TrailFilter<'_>, to: &str) -> Result<TrailAnswer, ServiceError> {
-    let to =
-        given(to, |to| to.parse().map_err(|_| Invalid::new("to", "the number of a record")))?.unwrap_or(0);
+    let to = given(to, |to| to.parse().map_err(|_| Invalid::new("to", "the number of an audit record")))?
+        .unwrap_or(0);
     let message = ReadAuditRequest { to, newest_first: true, limit: PAGE_RECORDS, ..read_filter(filter)? };
     let mut parts =
         by.service().read_audit(&by.caller(Operation::ReadAudit), message, Reader::Current).await?;
@@ -217,9 +222,12 @@ pub async fn export(
         "csv" => true,
         "" | "jsonl" if filter == TrailFilter::default() => false,
         _ => {
-            return Err(
-                Invalid::new("format", "csv, or jsonl without filters: a signed export has no gaps").into()
-            );
+            return Err(Invalid::new(
+                "format",
+                "The format must be csv or jsonl. Only csv can be filtered, because the signed jsonl \
+                     export must be complete.",
+            )
+            .into());
         }
     };
     let parts = by
@@ -270,7 +278,7 @@ fn read_filter(filter: TrailFilter<'_>) -> Result<ReadAuditRequest, Invalid> {
     let partial = match matching {
         "" | "whole" => false,
         "part" => true,
-        _ => return Err(Invalid::new("match", "whole or part")),
+        _ => return Err(Invalid::new("match", "\"whole\" or \"part\"")),
     };
     let filter = AuditFilter {
         since_ms: moment("since", since, 0)?.map(|at| at.0),

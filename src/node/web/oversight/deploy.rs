@@ -106,7 +106,15 @@ impl Deployment {
             "install.cmd" => whole((self.intune_script().join("\r\n") + "\r\n").into_bytes()),
             "Export-MbamKeys.ps1" => whole(MBAM_EXPORT.to_vec()),
             _ => {
-                let path = self.path_of(name).ok_or_else(|| ServiceError::not_found("no such file"))?.clone();
+                let path = self
+                    .path_of(name)
+                    .ok_or_else(|| {
+                        ServiceError::not_found(
+                            "this node has no installation file with this name. Reload the page to see the \
+                     available downloads",
+                        )
+                    })?
+                    .clone();
                 let file = spawn_blocking(move || File::open(path)).await.map_err(unread)?.map_err(unread)?;
                 try_unfold(file, |file| async move {
                     spawn_blocking(move || next_piece(file)).await.map_err(unread)?.map(Some).map_err(unread)
@@ -143,5 +151,7 @@ fn next_piece(file: File) -> io::Result<((Vec<u8>, bool), File)> {
 }
 
 fn unread(error: impl std::fmt::Display) -> ServiceError {
-    ServiceError::internal(format!("reading a file for Windows: {error}"))
+    ServiceError::internal(format!(
+        "the node cannot read the installation file for Windows: {error}. Check the file on the node"
+    ))
 }

@@ -19,8 +19,9 @@ pub(super) async fn download(
     by.http.announce_long_answer();
     let mut pieces = try_unfold(Some(pieces), |rest| async {
         let Some(mut rest) = rest else { return Ok(None) };
-        let (piece, is_last) =
-            rest.try_next().await?.ok_or_else(|| ServiceError::internal("the file ends early"))?;
+        let (piece, is_last) = rest.try_next().await?.ok_or_else(|| {
+            ServiceError::internal("the export ended before it was complete. Download it again")
+        })?;
         Ok::<_, ServiceError>(Some((piece, (!is_last).then_some(rest))))
     })
     .boxed();

@@ -57,7 +57,8 @@ pub async fn create(by: Overseer<'_>, order: EnrolmentKeyOrder) -> Result<NewEnr
     by.service().authorize(&caller, Operation::ManageEnrolment)?;
     let (machine, devices) = (order.machine.unwrap_or_default(), order.devices.unwrap_or(1));
     if !machine.is_empty() && (devices != 1 || order.known_machines) {
-        let why = "machine: a key for one machine enrols one device, and no other machine";
+        let why = "machine: An enrolment key for a named computer can enrol only that computer, once. Leave out \
+             the computer's name, or the options for several computers.";
         return Err(ServiceError::invalid_argument(why).with_field("machine"));
     }
     let failed = |error: TlsError| ServiceError::internal(error.to_string());
@@ -74,7 +75,11 @@ pub async fn create(by: Overseer<'_>, order: EnrolmentKeyOrder) -> Result<NewEnr
     let text = created.certificate.map(|certificate| EnrolmentKey { key, certificate }.text());
     let text = text.and_then(|text| text.expose_text().map(str::to_owned));
     let made = created.key.zip(text).map(|(key, enrolment_key)| NewEnrolmentKey { key, enrolment_key });
-    made.ok_or_else(|| ServiceError::internal("the new enrolment key is incomplete"))
+    made.ok_or_else(|| {
+        ServiceError::internal(
+            "the cluster returned only a part of the new enrolment key. Create another key",
+        )
+    })
 }
 
 pub async fn revoke(by: Overseer<'_>, id: &str, with_devices: bool) -> Result<(), ServiceError> {

@@ -16,5 +16,9 @@ pub async fn document(by: Overseer<'_>, since: &str, until: &str) -> Result<Stri
     };
     let mut answers = by.service().evidence(&by.caller(Operation::ReadAudit), request).await?;
     by.announce_long_answer(Operation::ReadAudit);
-    Ok(answers.try_next().await?.ok_or_else(|| ServiceError::internal("there is no report"))?.document)
+    Ok(answers
+        .try_next()
+        .await?
+        .ok_or_else(|| ServiceError::internal("the node produced no audit evidence report. Try again"))?
+        .document)
 }

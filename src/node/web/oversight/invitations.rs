@@ -40,7 +40,11 @@ pub async fn invite(
     let response = by.service().invite(&caller, request).await?;
     let token = response.token.and_then(|token| Token::new(InvitationToken { secret, ..token }));
     let text = token.and_then(|token| token.text().expose_text().map(str::to_owned));
-    response.invitation.zip(text).ok_or_else(|| ServiceError::internal("the new invitation is incomplete"))
+    response.invitation.zip(text).ok_or_else(|| {
+        ServiceError::internal(
+            "the cluster returned only a part of the new invitation. Create another invitation",
+        )
+    })
 }
 
 /// Approves or withdraws an invitation.
@@ -53,7 +57,7 @@ pub async fn decide(by: Overseer<'_>, id: &str, decision: &str) -> Result<Invita
     match decision {
         "approve" => by.service().approve_invitation(&caller, ApproveInvitationRequest { id }).await,
         "withdraw" => by.service().withdraw_invitation(&caller, WithdrawInvitationRequest { id }).await,
-        _ => Err(Invalid::new("decision", "approve or withdraw").into()),
+        _ => Err(Invalid::new("decision", "\"approve\" or \"withdraw\"").into()),
     }
 }
 

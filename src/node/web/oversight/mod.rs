@@ -100,7 +100,7 @@ fn given<T>(text: &str, parse: impl FnOnce(&str) -> Result<T, Invalid>) -> Resul
 fn moment(field: &str, text: &str, into_the_day: u64) -> Result<Option<Timestamp>, Invalid> {
     let day = |_| format!("{text}T00:00:00Z").parse().map(|day: Timestamp| Timestamp(day.0 + into_the_day));
     given(text, |text| text.parse().or_else(day))
-        .map_err(|_| Invalid::new(field, "a day such as 2030-01-31, or a time as RFC 3339"))
+        .map_err(|_| Invalid::new(field, "a date such as 2030-01-31, or a time such as 2030-01-31T14:00:00Z"))
 }
 
 /// The parameter `at`: a day stands for its end, and `None` for the present.

@@ -50,10 +50,9 @@ impl PolicyKind {
     pub const ALL: [Self; 2] = [Self::Reveals, Self::Compliance];
 
     pub fn named(name: &str) -> Result<Self, ServiceError> {
-        Self::ALL
-            .into_iter()
-            .find(|kind| kind.name() == name)
-            .ok_or_else(|| ServiceError::not_found("the policies are reveals and compliance"))
+        Self::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
+            ServiceError::not_found("there is no policy with this name. Use \"reveals\" or \"compliance\"")
+        })
     }
 
     pub fn name(self) -> &'static str {
@@ -246,8 +245,14 @@ pub async fn decide_exemption(
     if decision == "grant" && by.may(Operation::DecideExemption) {
         let known = exemptions(by, machine, "", false).await?.exemptions;
         let request = known.iter().find(|known| known.exemption.eq_ignore_ascii_case(exemption));
-        let requested =
-            request.ok_or_else(|| ServiceError::not_found("the machine has no such request"))?.until_ms;
+        let requested = request
+            .ok_or_else(|| {
+                ServiceError::not_found(
+                    "this computer has no exemption request with this ID. List the requests with `strongroom \
+                 compliance exempt list`",
+                )
+            })?
+            .until_ms;
         if until.is_none_or(|day| requested.is_some_and(|at| UtcTime::of_ms(at).last_day() == day)) {
             until_ms = requested;
         }

@@ -25,8 +25,10 @@ pub(super) fn read(
 ) -> Result<(), Fault> {
     let mut number = 0;
     for document in serde_json::Deserializer::from_str(text).into_iter::<Value>() {
-        let document =
-            document.map_err(|error| Place::Line(error.line() as u64).fault("it is not valid JSON"))?;
+        let document = document.map_err(|error| {
+            Place::Line(error.line() as u64)
+                .fault("the list of computers is not valid JSON. Correct this line, or export the list again")
+        })?;
         for entry in entries(&document) {
             number += 1;
             add(row(Place::Entry(number), entry, column))?;
@@ -56,7 +58,7 @@ fn row(place: Place, entry: &Value, column: Option<TargetColumn>) -> Row {
         None | Some((_, Value::Null)) => Ok(None),
         Some((_, Value::String(text))) => Ok(Some(text.as_str())),
         Some((_, Value::Array(one))) if one.len() == 1 && one[0].is_string() => Ok(one[0].as_str()),
-        Some(_) => Err(place.fault(format!("the field {wanted} must be one text"))),
+        Some(_) => Err(place.fault(format!("the field {wanted} must contain a single string"))),
     };
     let mut targets = column.map(TargetColumn::names).unwrap_or_default().iter();
     let target = targets.find_map(|name| field(name).transpose()).transpose()?;

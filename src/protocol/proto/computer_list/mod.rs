@@ -86,7 +86,9 @@ impl ComputerList {
                 Err(fault) => return Err(fault),
             }
             if (list.computers.len() + list.skipped.len()) as u64 > LISTED_MAX {
-                return Err(place.fault(format!("a list may have at most {LISTED_MAX} computers: split it")));
+                return Err(place.fault(format!(
+                    "a list can have at most {LISTED_MAX} computers. Split it into smaller lists"
+                )));
             }
             Ok(())
         };
@@ -140,9 +142,9 @@ impl ListedComputer {
     fn new(place: Place, name: &str) -> Row {
         let why = match MachineId::called(name) {
             Ok(name) => return Ok(Self { place, name, serial: None, target: String::new() }),
-            Err(_) if name.is_empty() => "the name of the computer is missing".to_owned(),
+            Err(_) if name.is_empty() => "the computer name is missing".to_owned(),
             Err(Invalid { expected, .. }) => {
-                format!("this is not the name of a computer, which has {expected}")
+                format!("the computer name is not valid (expected {expected})")
             }
         };
         Err(place.fault(why))
@@ -160,11 +162,14 @@ impl ListedComputer {
 fn user(cell: &str) -> Result<UserName, String> {
     if cell.is_empty() {
         return Err(
-            "the user is missing: put one beside each computer, or give --user for all of them".to_owned()
+            "the user is missing. Add a user to each row, or use --user to set one for all computers"
+                .to_owned(),
         );
     }
     if cell.contains([';', '\n']) || cell.matches('@').count() > 1 {
-        return Err("a row may have one user: repeat the computer for another".to_owned());
+        return Err(
+            "the row has more than one user. Use a separate row for each user of the computer".to_owned()
+        );
     }
     cell.parse().map_err(|why: Invalid| why.to_string())
 }

@@ -87,7 +87,8 @@ fn read_without_header(
         } else {
             // The other cells may be computers that must not change, such as the replacements of retired ones.
             return Err(place.fault(
-                "it is unclear which column has the computers: give that column the title Computer name, or delete the others",
+                "it is unclear which column contains the computers. Give that column the heading \
+                 \"Computer name\", or delete the other columns",
             ));
         }
     }
@@ -146,7 +147,10 @@ impl<'a> Header<'a> {
             && self.target.is_none()
             && cells.iter().enumerate().any(is_id)
         {
-            return Err(place.fault("the row has an ID: call its column device, or remove it"));
+            return Err(place.fault(
+                "the row contains a device ID in an unrecognised column. Give that column the heading \
+                 \"device\", or remove it",
+            ));
         }
         let (in_directory, directory) = computer_in(cell(self.distinguished_name));
         let serial = MachineId::of_serial(cell(self.serial));

@@ -54,14 +54,14 @@ fn a_reveal_skips_what_a_change_refuses() {
     let with_gap = "Computer name,Caller\nPC-1,Ada\n,Ben\n";
     let list = ComputerList::read(with_gap, Reveal).unwrap();
     assert_eq!(list.names(), ["PC-1"]);
-    assert_eq!(list.skipped[0].to_string(), "line 3: the name of the computer is missing");
+    assert_eq!(list.skipped[0].to_string(), "line 3: the computer name is missing");
     assert_eq!(fault(with_gap, None).place, Place::Line(3));
     let without_header = "PC-1,PC-2\nPC-3,Workstation\n";
     assert_eq!(
         ComputerList::read(without_header, Reveal).unwrap().names(),
         ["PC-1", "PC-2", "PC-3", "Workstation"]
     );
-    assert!(fault(without_header, None).to_string().contains("title Computer name"));
+    assert!(fault(without_header, None).to_string().contains("heading \"Computer name\""));
     assert_eq!(fault("PC-OLD,PC-NEW", None).place, Place::Line(1));
 }
 

@@ -103,9 +103,14 @@ impl Checkpoint {
     /// Parses a line of an export. Nothing in it is proven before it is [verified](Self::verify_head).
     pub fn parse(line: &str) -> Result<Self, Invalid> {
         let invalid = |what: String| Invalid::new("checkpoint", what);
-        let checkpoint: Self = serde_json::from_str(line).map_err(|error| invalid(error.to_string()))?;
+        let checkpoint: Self = serde_json::from_str(line).map_err(|error| {
+            invalid(format!("The audit checkpoint cannot be read ({error}). Use an unchanged audit export."))
+        })?;
         if checkpoint.r#type != CHECKPOINT_TYPE {
-            return Err(invalid(format!("a line of type {CHECKPOINT_TYPE}")));
+            return Err(invalid(format!(
+                "The line is not an audit checkpoint (type {CHECKPOINT_TYPE}). Use an unchanged audit \
+                 export."
+            )));
         }
         Ok(checkpoint)
     }

@@ -61,16 +61,23 @@ impl<T> Deref for Signed<T> {
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum StatementError {
-    #[error("its proof is not a list of at most {PROOF_MAX_HASHES} hashes of 32 bytes")]
+    #[error(
+        "the signature is damaged: its proof must be a list of at most {PROOF_MAX_HASHES} hashes of 32 \
+         bytes"
+    )]
     MalformedProof,
-    #[error("it names {named} as its signer, but was signed by {signer}")]
+    #[error("the document names {named} as its signer, but was signed by {signer}, so it may be forged")]
     OtherSigner { named: Identity, signer: Identity },
-    #[error("it was signed by {signer}, which is not a node of cluster {cluster}")]
+    #[error(
+        "the document was signed by {signer}, which is not a node of cluster {cluster}, so it may be forged"
+    )]
     SignerNotANode { signer: Identity, cluster: ClusterName },
-    #[error("it carries {found} certificates; at most {CERTIFICATES_MAX} are accepted")]
+    #[error(
+        "the signature is damaged: it has {found} certificates, and at most {CERTIFICATES_MAX} are accepted"
+    )]
     TooManyCertificates { found: usize },
     /// The signature or the signer's certificate is not valid.
-    #[error("it does not verify: {0}")]
+    #[error("verification failed: {0}")]
     Unverified(#[source] TlsError),
 }
 

@@ -213,8 +213,9 @@ pub(super) fn signed(
     public_key: &[u8],
     issuer: &Issuer<'_, impl rcgen::SigningKey>,
 ) -> Result<Vec<u8>, TlsError> {
-    let key =
-        SubjectPublicKeyInfo::from_der(public_key).map_err(|_| Invalid::new("token", "the key of a CA"))?;
+    let key = SubjectPublicKeyInfo::from_der(public_key).map_err(|_| {
+        Invalid::new("token", "The CA key in the token is not valid. Ask for a new invitation.")
+    })?;
     params.use_authority_key_identifier_extension = true;
     Ok(params.signed_by(&key, issuer).map_err(TlsError::Generate)?.der().to_vec())
 }

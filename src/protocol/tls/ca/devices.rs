@@ -96,7 +96,10 @@ impl RequestedKey {
             Some(Self { hash: public_key_hash(der), info: SubjectPublicKeyInfo::from_der(der).ok()? })
         };
         read().ok_or_else(|| {
-            Invalid::new("request", "a request for a certificate (PKCS#10), signed with its ECDSA P-256 key")
+            Invalid::new(
+                "request",
+                "a certificate signing request (PKCS#10) that is signed with its own ECDSA P-256 key",
+            )
         })
     }
 }

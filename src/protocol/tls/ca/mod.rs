@@ -211,17 +211,27 @@ impl Authority {
         let pem = files::read(&certificate_path)?;
         let chain = certificates(&certificate_path, &pem)?;
         let [certificate] = chain.as_slice() else {
-            return Err(unusable("holds several certificates; the CA's own is expected".to_owned()));
+            return Err(unusable(
+                "the file contains several certificates, but must contain only the CA's own. Use the \
+                 directory that `strongroom cert ca` created"
+                    .to_owned(),
+            ));
         };
         let facts = CertificateFacts::parse(certificate).map_err(|fault| unusable(fault.to_string()))?;
-        let cluster = cluster_of(&facts)
-            .ok_or_else(|| unusable("was not made by this command: it names no cluster".to_owned()))?;
+        let cluster = cluster_of(&facts).ok_or_else(|| {
+            unusable(
+                "this CA certificate names no cluster. Use a CA that was created with `strongroom cert ca`"
+                    .to_owned(),
+            )
+        })?;
 
         let key_pem = files::read_private(&key_path)?;
         let key = std::str::from_utf8(&key_pem).ok().and_then(|pem| KeyPair::from_pem(pem).ok());
         let key = key.ok_or_else(|| TlsError::Unusable {
             path: key_path.clone(),
-            what: "holds no private key (PEM, PKCS#8)".to_owned(),
+            what: "the file contains no private key in PEM format (PKCS#8). Restore the CA's key from a \
+                 backup"
+                .to_owned(),
         })?;
         if !facts.is_key(&rcgen::PublicKeyData::subject_public_key_info(&key)) {
             return Err(TlsError::KeyMismatch { key: key_path, certificate: certificate_path });
@@ -413,7 +423,11 @@ impl Authority {
             let serial = data_encoding::HEXLOWER.decode(record.serial.as_bytes()).map_err(|_| {
                 Invalid::new(
                     "serial",
-                    format!("hexadecimal digits, in {INDEX_FILE}; found {:?}", record.serial),
+                    format!(
+                        "The CA's file {INDEX_FILE} is damaged: the serial number {:?} is not \
+                         hexadecimal. Correct the file, or restore it from a backup.",
+                        record.serial
+                    ),
                 )
             })?;
             revoked_certs.push(RevokedCertParams {

@@ -45,7 +45,13 @@ pub(super) fn random_serial() -> Result<[u8; SERIAL_BYTES], TlsError> {
 
 pub(super) fn date(seconds: u64) -> Result<OffsetDateTime, TlsError> {
     let at = i64::try_from(seconds).ok().and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok());
-    at.ok_or_else(|| Invalid::new("validity", "a time before the year 10000").into())
+    at.ok_or_else(|| {
+        Invalid::new(
+            "validity",
+            "The certificate would expire after the year 9999. Use a shorter validity period.",
+        )
+        .into()
+    })
 }
 
 /// The cluster that a CA's certificate names: by X.509-SVID §3, a signing certificate names the trust domain
@@ -113,6 +119,10 @@ fn dns_name(name: &str) -> Result<rcgen::string::Ia5String, TlsError> {
     let host = name.strip_prefix("*.").unwrap_or(name);
     match rustls::pki_types::DnsName::try_from(host) {
         Ok(_) => ia5(name.to_owned()),
-        Err(_) => Err(Invalid::new("dns", format!("a host name; found {name:?}")).into()),
+        Err(_) => Err(Invalid::new(
+            "dns",
+            format!("{name:?} is not a valid host name. Use a name such as host-1.corp.example."),
+        )
+        .into()),
     }
 }

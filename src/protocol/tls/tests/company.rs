@@ -143,9 +143,13 @@ async fn a_ca_renewed_with_a_new_key_is_believed_beside_the_old_one_each_with_it
     write(&lists, &new.list(2, &[8], None));
     assert!(node.reload().unwrap());
     assert!(!takes(&node, &old.client(&dir, 7, &both)).await, "the old key's list stays in force");
-    assert_eq!(problems_with(&node, "is gone from its file"), 1);
+    assert_eq!(problems_with(&node, "is missing from its file"), 1);
     let started = Tls::load(paths.clone()).unwrap();
-    assert_eq!(problems_with(&started, "there is no revocation list of CN=Corp CA"), 1, "of the old key");
+    assert_eq!(
+        problems_with(&started, "there is no revocation list of the CA CN=Corp CA"),
+        1,
+        "of the old key"
+    );
 
     // The old CA is removed, and its list stays in the file for a while.
     write(&lists, &[old.list(1, &[7], None), new.list(2, &[8], None)].concat());
@@ -180,7 +184,7 @@ async fn a_ca_for_agents_only_vouches_for_no_other_role() {
     // In both files it would vouch for every role.
     write(&paths.ca, bundle(&both).as_bytes());
     let error = Tls::load(paths).unwrap_err().to_string();
-    assert!(error.contains("may vouch for every role"), "{error}");
+    assert!(error.contains("is trusted for every role"), "{error}");
 }
 
 #[tokio::test]
@@ -295,7 +299,7 @@ fn a_revocation_list_with_a_signature_that_cannot_be_verified_is_told_from_a_fal
     paths.crl = RevocationFile::Required(path);
     let error = Tls::load(paths).unwrap_err().to_string();
     assert!(error.contains("1.2.840.10045.4.3.1") && error.contains("not supported"), "{error}");
-    assert!(!error.contains("not signed by"), "{error}");
+    assert!(!error.contains("does not have a valid signature"), "{error}");
 }
 
 #[tokio::test]

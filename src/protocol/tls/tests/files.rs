@@ -42,7 +42,7 @@ async fn a_revocation_list_that_comes_later_is_picked_up_and_its_loss_revives_no
     assert!(settle(&node));
     assert!(!accepts(&node, &leaver).await, "a list that is gone stays in force");
     let problems = node.problems();
-    assert!(problems.iter().any(|problem| problem.text.contains("is gone from its file")), "{problems:?}");
+    assert!(problems.iter().any(|problem| problem.text.contains("is missing from its file")), "{problems:?}");
 
     std::fs::copy(ca.authority.revocation_list_path(), &list).unwrap();
     assert!(settle(&node));
@@ -76,7 +76,7 @@ async fn an_older_revocation_list_or_another_cas_does_not_undo_a_revocation() {
     assert_eq!(unlisted(&node), 1, "the new CA's list is missing");
 
     let of_next = std::fs::read(next.place("ca").join(CRL_FILE)).unwrap();
-    for (other, said) in [(before, "is ignored until a restart"), (of_next, "is gone from its file")] {
+    for (other, said) in [(before, "is ignored until a restart"), (of_next, "is missing from its file")] {
         write(&list, &other);
         assert!(settle(&node));
         assert!(!accepts(&node, &leaver).await);
@@ -101,13 +101,13 @@ async fn a_list_that_no_trusted_ca_signed_is_not_taken_and_the_others_of_its_fil
     let revoking = std::fs::read(ca.authority.revocation_list_path()).unwrap();
     write(&list, &[of_stranger.as_slice(), &revoking].concat());
     assert!(settle(&node));
-    assert_eq!((problems_with(&node, "is not used"), problems_with(&node, "is gone")), (1, 0));
+    assert_eq!((problems_with(&node, "is not used"), problems_with(&node, "is missing")), (1, 0));
     assert!(!accepts(&node, &leaver).await && accepts(&node, &kept).await);
 
     // Alone, it replaces nothing, …
     write(&list, &of_stranger);
     assert!(settle(&node));
-    assert_eq!((problems_with(&node, "is not used"), problems_with(&node, "is gone")), (1, 1));
+    assert_eq!((problems_with(&node, "is not used"), problems_with(&node, "is missing")), (1, 1));
     assert!(!accepts(&node, &leaver).await && accepts(&node, &kept).await);
     // … and a process that starts with it warns that it knows no revocations.
     let started = Tls::load(paths).unwrap();
@@ -128,7 +128,7 @@ fn a_pair_that_is_half_copied_is_reported_and_taken_over_once_it_is_whole() {
     assert_eq!(node.serial(), before.record.serial);
     let failure = node.reload_failure().expect("known to status and metrics");
     assert!(failure.reason.contains("is not the private key of the certificate"), "{failure:?}");
-    assert!(node.problems()[0].text.contains("the old ones stay in use"));
+    assert!(node.problems()[0].text.contains("the previous ones stay in use"));
 
     std::fs::write(&paths.key, renewed.key_pem.expose()).unwrap();
     assert!(settle(&node));
@@ -196,7 +196,7 @@ fn ends_that_are_near_are_told_of_the_own_certificate_and_of_every_ca() {
     let expiries = node.expiries();
     assert_eq!((expiries.len(), expiries[0].not_after), (3, node.expires_at()));
     let problems = node.problems();
-    assert!(problems[0].urgent && problems[0].text.contains("renew it"), "{problems:?}");
+    assert!(problems[0].urgent && problems[0].text.contains("Renew it"), "{problems:?}");
     assert_eq!(problems.len(), 1, "the CAs have years");
 }
 

@@ -80,7 +80,7 @@ async fn a_client_of_another_ca_is_refused_and_told_so() {
     write(&paths.ca, &[ours.ca_pem(), theirs.ca_pem()].concat());
     let outcome =
         connect(&ours.tls(Role::Node, "1"), &Tls::load(paths).unwrap(), ExpectedPeer::AnyNode).await;
-    assert!(outcome.told().contains("not issued by a CA that is trusted"), "{}", outcome.told());
+    assert!(outcome.told().contains("not issued by a CA that the remote host trusts"), "{}", outcome.told());
     assert_eq!(outcome.server_fault(), CertificateFault::UnknownAuthority);
 }
 
@@ -134,7 +134,8 @@ async fn another_node_than_the_one_meant_is_refused() {
     let error = outcome.client.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the other side's certificate is for spiffe://acme/node/3, but node 2 was meant"
+        "the presented certificate is for spiffe://acme/node/3, but node 2 was expected at this address. \
+         Check the addresses in `strongroom member list`"
     );
 }
 
@@ -168,7 +169,7 @@ async fn a_client_without_a_certificate_is_refused_and_told_so() {
     let (server, told) = tokio::join!(node.accept(at_server), call);
     assert!(matches!(server, Err(TlsError::NoPeerCertificate)), "{:?}", server.err());
     let told = TlsError::refusal_by_peer(&told).unwrap();
-    assert!(told.contains("none was offered"), "{told}");
+    assert!(told.contains("no certificate was presented"), "{told}");
 }
 
 #[tokio::test]
@@ -229,7 +230,9 @@ async fn plain_text_is_a_failed_handshake_and_no_verdict_on_a_certificate() {
 fn a_refusal_is_found_behind_wrappers_and_where_only_its_text_is_left() {
     use rustls::AlertDescription::{CertificateRevoked, InternalError};
     let refusal = || std::io::Error::other(rustls::Error::AlertReceived(CertificateRevoked));
-    let revoked = Some("the server refused our certificate: it is revoked".to_owned());
+    let revoked = "the server refused this client's certificate: it is revoked. Ask a Strongroom \
+                   administrator for a new invitation, enrolment key or certificate";
+    let revoked = Some(revoked.to_owned());
     assert_eq!(TlsError::refusal_by_peer(&refusal()), revoked);
     assert_eq!(TlsError::refusal_by_peer(&TlsError::Handshake(refusal())), revoked);
     assert_eq!(TlsError::refusal_by_peer(&std::io::Error::other(refusal().to_string())), revoked);

@@ -72,7 +72,7 @@ async fn a_delta_list_counts_until_its_base_list_is_as_new() {
         assert_eq!((refused(&node, &ca).await, node.trust().revocation_gaps().len()), (expected, gaps));
     }
     write(paths.crl.path().unwrap(), &list(&ca, 5, None, &[(7, COMPROMISED)])[..100]);
-    assert!(Tls::load(paths).unwrap_err().to_string().contains("cut short"));
+    assert!(Tls::load(paths).unwrap_err().to_string().contains("is incomplete"));
 }
 
 #[tokio::test]

@@ -53,7 +53,7 @@ async fn a_ca_file_is_read_as_pem_in_any_encoding_or_as_der() {
         connect(content, &own, &key).await.unwrap();
     }
     for content in [&b""[..], b"no certificate"] {
-        assert!(connect(content, &own, &key).await.unwrap_err().contains("holds no certificate"));
+        assert!(connect(content, &own, &key).await.unwrap_err().contains("contains no certificate"));
     }
 }
 
@@ -66,7 +66,7 @@ async fn a_self_signed_certificate_is_trusted_only_if_it_is_in_the_file_and_the_
     let namesake = params(HOST, as_ca).self_signed(&other_key).unwrap();
     assert_eq!(
         connect(own.der(), &namesake, &other_key).await.unwrap_err(),
-        "the server's certificate is self-signed or a CA's own: add the certificate itself to directory.ca"
+        "the server's certificate is self-signed or a CA certificate. Add the certificate itself to directory.ca"
     );
 }
 
@@ -76,7 +76,7 @@ async fn each_fault_is_one_sentence_whether_the_file_has_the_ca_or_the_certifica
     let (ca, issuer) =
         (params("CA", as_ca).self_signed(&ca_key).unwrap(), Issuer::new(params("CA", as_ca), &ca_key));
     let faults: [(Change, &str); 5] = [
-        (|params| params.not_after = date_time_ymd(2020, 1, 2), "expired at 2020-01-02T00:00:00Z: renew it"),
+        (|params| params.not_after = date_time_ymd(2020, 1, 2), "expired at 2020-01-02T00:00:00Z. Renew it"),
         (|params| params.not_before = date_time_ymd(3000, 1, 2), "is not valid before 3000-01-02"),
         (|params| params.subject_alt_names.clear(), "has no DNS name"),
         (|params| *params = CertificateParams::new(["dc2".to_owned()]).unwrap(), "is for another host name"),

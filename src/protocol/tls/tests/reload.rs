@@ -187,9 +187,9 @@ fn bad_files_are_named_with_what_is_wrong_with_them() {
         (early, "is not valid before"),
         (no_list, "none.pem"),
         (foreign_ca, "gone"),
-        (leaf_as_ca, "is not a CA's"),
-        (key_as_list, "holds no revocation list"),
-        (ca_as_own, "carries no identity"),
+        (leaf_as_ca, "is not a CA certificate"),
+        (key_as_list, "contains no certificate revocation list"),
+        (ca_as_own, "does not name a Strongroom cluster, role and account"),
     ] {
         let error = Tls::load(paths).expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
@@ -210,5 +210,5 @@ fn a_revocation_list_that_the_ca_did_not_sign_is_refused() {
     write(&path, format!("-----BEGIN X509 CRL-----\n{pem}\n-----END X509 CRL-----\n").as_bytes());
     paths.crl = RevocationFile::Required(path);
     let error = Tls::load(paths).unwrap_err().to_string();
-    assert!(error.contains("is not signed by that CA"), "{error}");
+    assert!(error.contains("does not have a valid signature of that CA"), "{error}");
 }

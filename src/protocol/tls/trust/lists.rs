@@ -63,7 +63,11 @@ impl TrustAnchors {
             }
         }
         if self.revocation_lists.is_empty() && self.foreign.is_empty() {
-            return Err(unusable("holds no revocation list (DER, or PEM with BEGIN X509 CRL)".to_owned()));
+            return Err(unusable(
+                "the file contains no certificate revocation list. Use a CRL in DER format, or in PEM \
+                 format (BEGIN X509 CRL)"
+                    .to_owned(),
+            ));
         }
         Ok(self)
     }
@@ -127,7 +131,8 @@ impl TrustAnchors {
         self.stale_revocation_lists(unix_now()).map(|list| {
             let (issuer, which) = (&list.issuer, list.describe());
             format!(
-                "the revocation list of {issuer} ({which}) is out of date: what it revokes stays revoked, replace it"
+                "the revocation list of {issuer} ({which}) is out of date. Replace it with the CA's \
+                 current list. The certificates on it stay revoked"
             )
         })
     }
@@ -174,7 +179,8 @@ impl TrustAnchors {
             Some(known) if list.is_newer_than(known) => {
                 if known.made_at() > list.made_at() {
                     self.misnumbered = Some(format!(
-                        "{} is ignored, because an earlier list has a larger number ({}): let the CA number its lists above that",
+                        "{} is ignored, because an older list has a higher CRL number ({}). Make the CA \
+                         publish a list with a number above that",
                         known.heading().name,
                         list.describe()
                     ));

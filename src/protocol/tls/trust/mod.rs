@@ -146,19 +146,33 @@ impl TrustAnchors {
         let unusable = |what: String| TlsError::Unusable { path: path.to_owned(), what };
         let mut trust = Self::default();
         for certificate in CertificateDer::pem_slice_iter(pem) {
-            let certificate = certificate.map_err(|error| unusable(format!("not PEM: {error}")))?;
+            let certificate = certificate.map_err(|error| {
+                unusable(format!(
+                    "the file is not valid PEM ({error}). Export the CA certificate again as Base-64 encoded \
+                 X.509"
+                ))
+            })?;
             trust.add(certificate).map_err(unusable)?;
         }
         // In a bundle it could vouch for any role, and every node has its key.
         if trust.authorities().any(is_device_authority) {
-            return Err(unusable("holds the CA of enrolled devices, which belongs in no bundle".to_owned()));
+            return Err(unusable(
+                "the file contains the cluster's internal CA for enrolled devices, which must not be in a \
+                 trust bundle. Remove that certificate (Strongroom devices) from the file"
+                    .to_owned(),
+            ));
         }
         match trust.anchors.len() {
-            0 => Err(unusable("holds no CA certificate (PEM, BEGIN CERTIFICATE)".to_owned())),
+            0 => Err(unusable(
+                "the file contains no CA certificate in PEM format (BEGIN CERTIFICATE). Export the CA \
+                 certificate as Base-64 encoded X.509"
+                    .to_owned(),
+            )),
             1..=AUTHORITIES_MAX => Ok(trust),
-            more => {
-                Err(unusable(format!("holds {more} CA certificates; at most {AUTHORITIES_MAX} are accepted")))
-            }
+            more => Err(unusable(format!(
+                "the file contains {more} CA certificates, but at most {AUTHORITIES_MAX} are \
+                     accepted. Remove the ones that are no longer needed"
+            ))),
         }
     }
 
@@ -199,7 +213,8 @@ impl TrustAnchors {
             let mut known = self.anchors.iter().zip(&self.authorities);
             if known.any(|(other, ca)| !ca.is_for_agents && is_same_authority(other, &anchor)) {
                 let what = format!(
-                    "{} may vouch for every role: take it out of the other bundle",
+                    "the CA {} is also in the main trust bundle (ca.crt), where it is trusted for every \
+                     role. To trust it only for agents, remove it from there",
                     authority.facts.subject
                 );
                 return Err(TlsError::Unusable { path: path.to_owned(), what });
@@ -211,13 +226,22 @@ impl TrustAnchors {
     }
 
     fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), String> {
-        let facts =
-            CertificateFacts::parse(&certificate).map_err(|fault| format!("a certificate {fault}"))?;
+        let facts = CertificateFacts::parse(&certificate)
+            .map_err(|fault| format!("a certificate in the file {fault}"))?;
         if !facts.is_authority {
-            return Err(format!("the certificate of {} is not a CA's", facts.subject));
+            return Err(format!(
+                "the certificate of {} is not a CA certificate. Use the certificate of the CA that issued \
+                 it",
+                facts.subject
+            ));
         }
         let anchor = webpki::anchor_from_trusted_cert(&certificate)
-            .map_err(|error| format!("the CA certificate of {} is not usable: {error}", facts.subject))?
+            .map_err(|error| {
+                format!(
+                    "the CA certificate of {} cannot be used ({error}). Export it from the CA again",
+                    facts.subject
+                )
+            })?
             .to_owned();
         self.anchors.push(anchor);
         self.authorities.push(TrustedCa { certificate, facts, is_for_agents: false });

@@ -47,7 +47,9 @@ pub(in crate::web) fn router() -> Router<OpaqueArc<Web>> {
         .route("/checkin/filevault/", post(upload_envelope))
         .route("/checkin/openapi.json", get(async move || json_bytes(document)))
         .method_not_allowed_fallback(async || {
-            ApiError::from(ServiceError::unimplemented("no such method: see /checkin/openapi.json"))
+            ApiError::from(ServiceError::unimplemented(
+                "this URL does not support this HTTP method. See /checkin/openapi.json",
+            ))
         })
 }
 
@@ -177,7 +179,10 @@ async fn verify(
 
 async fn find_escrow(http: &HttpRequest, serial: &str, secret_type: &str) -> ApiResult {
     let unknown = || {
-        Err(ServiceError::not_found("this serial number names no machine, so its keys cannot be verified"))
+        Err(ServiceError::not_found(
+            "this serial number is a placeholder or is not valid, so no computer can be looked up. Send \
+             the computer's real serial number",
+        ))
     };
     let sender = Credentials::of(http)?.sender(serial, unknown)?;
     let at = http.web.checkins.last_escrow_on(volume_of_type(secret_type), &sender).await?;
@@ -198,7 +203,11 @@ fn recorded(http: &HttpRequest, request: DeviceRequest, machine: &str, result: A
 fn field(form: &[u8], name: &str) -> Result<String, Invalid> {
     let mut values = form_urlencoded::parse(form).filter(|(known, _)| known == name);
     let value = values.next().map(|(_, value)| value.into_owned()).unwrap_or_default();
-    if values.next().is_some() { Err(Invalid::new(name, "only once")) } else { Ok(value) }
+    if values.next().is_some() {
+        Err(Invalid::new(name, "The field was sent more than once. Send it only once."))
+    } else {
+        Ok(value)
+    }
 }
 
 /// A name that does not parse is dropped: losing the key would be worse.

@@ -51,7 +51,9 @@ pub(super) fn read_secret(text: &Secret, secret_type: &str) -> Result<CheckinSec
     let plain = text.expose_text().filter(|plain| !plain.contains(char::REPLACEMENT_CHARACTER));
     let plain = plain.ok_or_else(|| invalid("text in UTF-8"))?.trim();
     if is_placeholder(plain) {
-        return Err(invalid("a key or a passphrase, not an empty value, a placeholder or an error message"));
+        return Err(invalid(
+            "The value is empty, a placeholder or an error message. Send the recovery key or passphrase.",
+        ));
     }
     let (kind, of_type) = (kind_of(text), volume_of_type(secret_type));
     let doubt = match (kind, &of_type) {
@@ -65,8 +67,12 @@ pub(super) fn read_secret(text: &Secret, secret_type: &str) -> Result<CheckinSec
         if doubt.is_some() { VolumeId::DOUBTFUL.parse().ok() } else { of_type.filter(|_| kind.is_none()) };
     let kind = kind.unwrap_or(SecretKind::Generic);
     let secret = canonical(kind, text).map_err(|error| invalid(&error.expected))?;
-    let doubt =
-        doubt.map(|what| invalid(&format!("this looks like {what}: it is stored aside, and is no escrow")));
+    let doubt = doubt.map(|what| {
+        invalid(&format!(
+            "The value looks like {what}. It was stored separately and does not count as an escrowed key. \
+             Check the script on the computer, and send the real key."
+        ))
+    });
     Ok(CheckinSecret { kind, secret, volume, doubt })
 }
 

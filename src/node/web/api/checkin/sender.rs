@@ -29,12 +29,15 @@ pub(super) struct Credentials<'a> {
 impl<'a> Credentials<'a> {
     pub fn of(http: &'a HttpRequest) -> Result<Self, ServiceError> {
         if http.is_from_another_site() {
-            return Err(ServiceError::permission_denied("pages of other sites may not check in"));
+            return Err(ServiceError::permission_denied(
+                "a web page of another site cannot send a check-in. Send it from a program on the computer",
+            ));
         }
         if !has_credential(http) {
             return Err(ServiceError::unauthenticated(format!(
-                "show a client certificate, or send a fleet key of at least {FLEET_KEY_MIN_BYTES} characters in \
-                 X-API-Key or as the password"
+                "the request has no credentials. Present a client certificate, or send a fleet key \
+                 (check-in token) of at least {FLEET_KEY_MIN_BYTES} characters in the X-API-Key header or \
+                 as the password"
             )));
         }
         Ok(Self { http, certified: http.certified()?, fleet: fleet(http) })
@@ -79,7 +82,8 @@ impl<'a> Credentials<'a> {
             }
             _ => {
                 return Err(ServiceError::permission_denied(
-                    "the certificate has this serial number neither as its common name nor as a DNS name",
+                    "the client certificate is for another computer. Use one that has this serial number \
+                     as its common name or as a DNS name",
                 ));
             }
         };

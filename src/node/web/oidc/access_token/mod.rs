@@ -51,7 +51,9 @@ impl AccessTokens<'_> {
     /// The account of a token whose signature, issuer, audience and time are verified.
     pub fn account(&self, cluster: &ClusterName, mut claims: Value) -> Result<Account, OidcError> {
         if self.is_id_token(&claims) {
-            return Err(OidcError::Refused("the token is an ID token: send the access token".to_owned()));
+            return Err(OidcError::Refused(
+                "the bearer token is an ID token. Send the access token instead".to_owned(),
+            ));
         }
         if let Some(machine) = claims::machine(self.settings, cluster, &claims) {
             return machine;
@@ -60,7 +62,10 @@ impl AccessTokens<'_> {
             return claims::service(self.settings, cluster, &claims, client);
         }
         if let Some(scope) = self.settings.api_scope.as_ref().filter(|scope| !has_scope(&claims, scope)) {
-            return Err(OidcError::Refused(format!("the token lacks the scope {scope}")));
+            return Err(OidcError::Refused(format!(
+                "the token lacks the scope {scope}. Request a token with that scope from the identity \
+                 provider"
+            )));
         }
         self.rename_claims(&mut claims);
         claims::account(self.settings, cluster, &claims)

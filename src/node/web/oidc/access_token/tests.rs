@@ -10,7 +10,7 @@ const OTHER: &str = "https://login.corp.example";
 const ADFS: &str = "https://fs.corp.example/adfs";
 const ADFS_ACCESS: &str = "http://fs.corp.example/adfs/services/trust";
 const ADFS_SETTINGS: &str = "name_claim = 'upn'\nsubject_claim = 'account_sid'";
-const ID_TOKEN: &str = "the token is an ID token: send the access token";
+const ID_TOKEN: &str = "the bearer token is an ID token. Send the access token instead";
 
 fn settings(issuer: &str, more: &str) -> (ClusterName, OidcSettings) {
     let config = format!(
@@ -84,7 +84,7 @@ fn a_user_has_the_account_of_the_sign_in() {
         assert_eq!(read(issuer, &format!("{more}\napi_scope = 'use'"), claims.clone()), "helpdesk/user1 #1");
         assert_eq!(
             read(issuer, &format!("{more}\napi_scope = 'us'"), claims),
-            "the token lacks the scope us"
+            "the token lacks the scope us. Request a token with that scope from the identity provider"
         );
     }
 }
