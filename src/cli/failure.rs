@@ -9,10 +9,9 @@ use serde::Serialize;
 use strongroom_agent::{AgentError, AgentErrorKind};
 use strongroom_client::ClientError;
 use strongroom_domain::values::ids::Invalid;
-use strongroom_domain::values::json::plain;
 use strongroom_protocol::metadata::APPROVAL_KEY;
 use strongroom_protocol::tls::TlsError;
-use strongroom_util::error::chain;
+use strongroom_util::error::{chain, sentence};
 use uuid::Uuid;
 
 use super::output::OutputFormat;
@@ -87,9 +86,10 @@ impl Failure {
             // it.
             return self;
         }
-        let message = format!("{}; so far {so_far}", self.message);
+        let message = format!("{}. So far, {so_far}", self.message.trim_end_matches('.'));
         let next = from_line.max(settled + 1);
-        let way = format!("doing the same again is safe; --from-line {next} goes on where it ended");
+        let way =
+            format!("it is safe to repeat the command; add --from-line {next} to continue where it stopped");
         let hint = self.hint.map_or(way.clone(), |hint| format!("{hint}; {way}"));
         Self { message, hint: Some(hint), ..self }
     }
@@ -101,8 +101,8 @@ impl Failure {
             OutputFormat::Json => serde_json::to_string(&BTreeMap::from([("error", self)]))
                 .unwrap_or_else(|_| self.message.clone()),
             OutputFormat::Table => {
-                let mut text = format!("error: {}", self.message);
-                let more = [("hint", &self.hint), ("request id", &self.request_id)];
+                let mut text = format!("error: {}", sentence(&self.message));
+                let more = [("hint", &self.hint.as_deref().map(sentence)), ("request id", &self.request_id)];
                 for (name, value) in more {
                     if let Some(value) = value {
                         text.push_str(&format!("\n{name}: {value}"));
@@ -188,7 +188,7 @@ fn is_of_the_path(error: &io::Error) -> bool {
 
 impl From<Invalid> for Failure {
     fn from(invalid: Invalid) -> Self {
-        Self::new(Exit::Invalid, plain(invalid).to_string())
+        Self::new(Exit::Invalid, invalid.to_string())
     }
 }
 
@@ -230,13 +230,13 @@ mod tests {
     #[test]
     fn a_failure_reads_the_same_for_people_and_programs() {
         let failure = Failure::new(Exit::NotFound, "no such key").with_hint("look it up");
-        assert_eq!(failure.render(OutputFormat::Table), "error: no such key\nhint: look it up");
+        assert_eq!(failure.render(OutputFormat::Table), "error: No such key.\nhint: Look it up.");
         let json = r#"{"error":{"code":"not-found","message":"no such key","hint":"look it up"}}"#;
         assert_eq!(failure.render(OutputFormat::Json), json);
         let asked = Failure { request_id: Some("r-1".into()), ..failure };
         assert_eq!(
             asked.render(OutputFormat::Table),
-            "error: no such key\nhint: look it up\nrequest id: r-1"
+            "error: No such key.\nhint: Look it up.\nrequest id: r-1"
         );
         let json = r#"{"error":{"code":"not-found","message":"no such key","hint":"look it up","request_id":"r-1"}}"#;
         assert_eq!(asked.render(OutputFormat::Json), json);

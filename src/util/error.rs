@@ -32,6 +32,22 @@ pub fn add_causes(text: &mut String, mut cause: Option<&dyn Error>, informative:
     }
 }
 
+/// A message as people read it, with a capital letter and a full stop. Messages have neither, so that they can be
+/// chained. A name, path or command at either end stays as it is, because somebody may copy it.
+pub fn sentence(message: &str) -> String {
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(|letter| letter.is_ascii_alphabetic());
+    let mut text = message.to_owned();
+    let Some((first, _)) = message.split_once(' ') else { return text };
+    if is_word(first.trim_end_matches(',')) && first != "strongroom" {
+        text[..1].make_ascii_uppercase();
+    }
+    let last = message.rsplit(' ').next().unwrap_or_default();
+    if !message.contains('\n') && (is_word(last) || last.ends_with(['`', ')'])) {
+        text.push('.');
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -41,5 +57,20 @@ mod tests {
         let inner = std::io::Error::other("disk on fire");
         let outer = std::io::Error::other(inner);
         assert_eq!(chain(&outer), "disk on fire");
+    }
+
+    #[test]
+    fn a_sentence_leaves_names_paths_and_commands_as_they_are() {
+        for (message, shown) in [
+            ("the disk is full", "The disk is full."),
+            ("run `strongroom status`", "Run `strongroom status`."),
+            ("cannot read /etc/node.toml", "Cannot read /etc/node.toml"),
+            ("dc1 does not answer", "dc1 does not answer."),
+            ("reason: The text is empty.", "reason: The text is empty."),
+            ("ändern failed:\n  one", "ändern failed:\n  one"),
+            ("", ""),
+        ] {
+            assert_eq!(sentence(message), shown);
+        }
     }
 }

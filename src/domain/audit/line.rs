@@ -180,7 +180,8 @@ pub fn link(line: &str) -> Result<Link, Invalid> {
     {
         return Ok(Link { sequence: record.sequence, previous: record.previous, hash, genuine: true });
     }
-    let fields: LinkFields = serde_json::from_str(line).map_err(|error| not_one(json::fault(&error)))?;
+    let fields: LinkFields =
+        serde_json::from_str(line).map_err(|error| json::unreadable("record", &json::fault(&error)))?;
     if fields.r#type != RECORD_TYPE {
         return Err(not_one(format!("a line of type {RECORD_TYPE}")));
     }
@@ -196,13 +197,14 @@ pub fn link(line: &str) -> Result<Link, Invalid> {
 /// [`Invalid`] if the line holds none that this release knows.
 #[doc(hidden)]
 pub fn read(line: &str) -> Result<(AuditRecord, [u8; 32]), Invalid> {
-    let fields: RecordLine = serde_json::from_str(line).map_err(|error| not_one(json::fault(&error)))?;
+    let fields: RecordLine =
+        serde_json::from_str(line).map_err(|error| json::unreadable("record", &json::fault(&error)))?;
     if fields.r#type != RECORD_TYPE {
         return Err(not_one(format!("a line of type {RECORD_TYPE}")));
     }
     let event = event_of(&fields.event, fields.details).ok_or_else(|| {
         let name: String = fields.event.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').collect();
-        not_one(format!("an event that this release knows, with its details; {name} is none"))
+        not_one(format!("This release cannot read the event {name}. Try the newest release."))
     })?;
     let came_in = Source { node: fields.node, address: fields.address };
     let (by, source) = match fields.recorded {

@@ -39,22 +39,26 @@ impl FromStr for KeyIdPrefix {
     /// Ignores case, braces, separators, and the text around the id, as in a line of the recovery screen or a file name.
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let text = whole_id_in(text).unwrap_or_else(|| without_label(text));
-        let expected = format!("the first {KEY_ID_PREFIX_MIN_DIGITS} to 32 hexadecimal digits of a key id");
+        let invalid = |mistake: &str| {
+            let advice = format!("Enter the first {KEY_ID_PREFIX_MIN_DIGITS} to 32 characters of the key ID");
+            Invalid::new("key_id", format!("{mistake}. {advice} on the recovery screen."))
+        };
         if is_part_of_password(text) {
-            return Err(Invalid::new("key_id", format!("{expected}, not of a recovery password")));
+            return Err(invalid("This is part of a recovery password, not of a key ID"));
         }
         let mut digits = String::new();
         for (place, letter) in text.chars().enumerate() {
             if is_separator(letter) || matches!(letter, '{' | '}') {
                 continue;
             }
-            let none = || Invalid::new("key_id", format!("{expected}: character {} is none", place + 1));
+            let none =
+                || invalid(&format!("This is not a key ID: character {} is not 0-9 or A-F", place + 1));
             digits.push(hex_digit(letter).ok_or_else(none)?);
         }
         if (KEY_ID_PREFIX_MIN_DIGITS..=32).contains(&digits.len()) {
             return Ok(Self(digits));
         }
-        Err(Invalid::new("key_id", format!("{expected}, not {}", digits.len())))
+        Err(invalid(&format!("The key ID has {} characters", digits.len())))
     }
 }
 

@@ -39,9 +39,14 @@ pub fn read<T: DeserializeOwned>(root: &str, whole: &str, text: &str) -> Result<
 /// Words an error of [`read`] for a person. Any other error stays as it is.
 pub fn plain(invalid: Invalid) -> Invalid {
     match invalid.expected.strip_prefix(FAULT_PREFIX) {
-        Some(fault) => Invalid::new(invalid.field, fault),
+        Some(fault) => unreadable(invalid.field, fault),
         None => invalid,
     }
+}
+
+/// The error for a [`fault`] in `field`.
+pub(crate) fn unreadable(field: impl Into<String>, fault: &str) -> Invalid {
+    Invalid::new(field, format!("The JSON is not valid here: {fault}."))
 }
 
 /// The fault that serde reports, without the value.

@@ -5,7 +5,7 @@
 //! | [`ids`] | ids, names, identities and timestamps |
 //! | [`secrets`] | the kinds of recovery secrets, and the canonical form of each |
 //! | [`secret`], [`sealed`] | a secret in memory, and a secret as it is stored |
-//! | [`refusal`] | why a command is refused |
+//! | [`refusal`], `wording` | why a command is refused, and how that is displayed |
 //! | [`tally`] | counts of recent events, for limits |
 //! | [`times`], [`typed`], [`json`], `text` | times, typed names, JSON documents and text files, as input |
 //! | `digest`, `named` | hashes of several fields, and enums whose values have names |
@@ -23,3 +23,4 @@ pub mod tally;
 pub mod text;
 pub mod times;
 pub mod typed;
+pub(crate) mod wording;

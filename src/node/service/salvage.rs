@@ -96,7 +96,7 @@ impl Service {
                 SalvageOutcome::Kept => (ChangeOutcome::Kept, String::new()),
                 SalvageOutcome::KnownBefore => (ChangeOutcome::Known, String::new()),
                 SalvageOutcome::Differs => (ChangeOutcome::NeedsAPerson, String::new()),
-                SalvageOutcome::Refused(refusal) => (ChangeOutcome::Refused, refusal.to_string()),
+                SalvageOutcome::Refused(refusal) => (ChangeOutcome::Refused, refusal.message()),
             };
             ChangeAnswer { outcome: outcome.into(), reason }
         };

@@ -236,17 +236,23 @@ impl Checker {
         let next = self.sequence + 1;
         if let Some(SignedHead { head, node }) = self.signed.back() {
             let why = format!(
-                "the records end before it, but node {node} has signed up to record {}",
+                "the export ends before this record, but node {node} has signed up to record {}",
                 head.sequence
             );
             return Err(at_end(next, Tampering::Truncated, why));
         }
         if self.sequence < self.expected.reaches {
-            let why = format!("the records end before it, but should reach record {}", self.expected.reaches);
+            let why = format!(
+                "the export ends before this record, but should reach record {}",
+                self.expected.reaches
+            );
             return Err(at_end(next, Tampering::Truncated, why));
         }
         if let Some(last) = self.unconfirmed_expiry {
-            let why = format!("missing: 1 to {}; no record says that they have expired", last.sequence);
+            let why = format!(
+                "records 1 to {} are missing, and no record says that they have expired",
+                last.sequence
+            );
             return Err(at_end(1, Tampering::Deleted, why));
         }
         if self.expected.all_signed && self.signed_to != Some(self.sequence) {
@@ -254,12 +260,12 @@ impl Checker {
                 Some(signed) => at_end(
                     signed + 1,
                     Tampering::Inserted,
-                    format!("no node has signed for what stands behind record {signed}"),
+                    format!("no node has signed the records after record {signed}"),
                 ),
                 None => at_end(
                     self.after + 1,
                     Tampering::Unsigned,
-                    "no node has signed for these records: the checkpoints are missing".to_owned(),
+                    "the export contains no signature of a node: its checkpoints are missing".to_owned(),
                 ),
             };
             return Err(fault);
@@ -280,7 +286,7 @@ impl Checker {
             }
         };
         if !genuine {
-            return self.suspect(Misfit::Damaged("its hash is not that of what it says".to_owned()));
+            return self.suspect(Misfit::Damaged("its content does not match its hash".to_owned()));
         }
         let next = self.sequence + 1;
         if sequence > next {
@@ -288,7 +294,7 @@ impl Checker {
         } else if sequence == self.sequence {
             self.fault(sequence, Tampering::Inserted, format!("two records are numbered {sequence}"));
         } else if sequence < next {
-            self.fault(next, Tampering::Inserted, format!("record {sequence} stands in its place"));
+            self.fault(next, Tampering::Inserted, format!("record {sequence} was found in its place"));
         } else if self.hash.is_some_and(|before| before != previous) {
             self.suspect(Misfit::Unconnected { hash });
         } else {
@@ -305,10 +311,10 @@ impl Checker {
             self.signed.pop_front();
             if self.hash != Some(head.hash) {
                 let from = match self.signed_to {
-                    Some(signed) => format!("; records up to {signed} are as signed"),
+                    Some(signed) => format!("; records up to {signed} match their signature"),
                     None => String::new(),
                 };
-                let why = format!("it is not what node {node} has signed{from}");
+                let why = format!("it does not match the signature of node {node}{from}");
                 return self.fault(head.sequence, Tampering::Altered, why);
             }
             self.signed_to = Some(head.sequence);
@@ -349,19 +355,17 @@ impl Suspicion {
     fn decide(self, before: u64, after: u64, signed_to: Option<u64>) -> Fault {
         let next = before + 1;
         let (sequence, kind, why) = match self.misfit {
-            Misfit::Damaged(why) if self.met => (
-                next,
-                Tampering::Inserted,
-                format!("a line stands before it that does not belong there: {why}"),
-            ),
+            Misfit::Damaged(why) if self.met => {
+                (next, Tampering::Inserted, format!("an extra line comes before it: {why}"))
+            }
             Misfit::Damaged(why) => (next, Tampering::Altered, why),
             Misfit::Later { sequence, .. } if self.met && self.met_again => {
-                (next, Tampering::Inserted, format!("a copy of record {sequence} stands before it"))
+                (next, Tampering::Inserted, format!("a copy of record {sequence} comes before it"))
             }
             Misfit::Later { sequence, .. } if self.met => (
                 next,
                 Tampering::Reordered,
-                format!("record {sequence} stands in its place, and it stands further on"),
+                format!("record {sequence} was found in its place, and it comes later in the file"),
             ),
             Misfit::Later { sequence, .. } => {
                 let range = if sequence - next > 1 {
@@ -369,23 +373,29 @@ impl Suspicion {
                 } else {
                     next.to_string()
                 };
-                (next, Tampering::Deleted, format!("missing: {range}; record {sequence} stands there"))
+                (
+                    next,
+                    Tampering::Deleted,
+                    format!("missing: {range}; the file continues with record {sequence}"),
+                )
             }
             Misfit::Unconnected { .. } if self.met => (
                 next,
                 Tampering::Inserted,
-                format!("a record stands before it that does not follow record {before}"),
+                format!("an extra record comes before it, which does not link to record {before}"),
             ),
             // The rest of the trail follows this record. So the one before it was replaced, hash and all,
             // unless a checkpoint covers that one.
-            Misfit::Unconnected { .. } if self.followed && before > after && signed_to != Some(before) => {
-                (before, Tampering::Altered, format!("it is not the record that record {next} follows"))
-            }
+            Misfit::Unconnected { .. } if self.followed && before > after && signed_to != Some(before) => (
+                before,
+                Tampering::Altered,
+                format!("its hash differs from the one that record {next} links to"),
+            ),
             Misfit::Unconnected { .. } if before == 0 => {
-                (next, Tampering::Altered, "it does not begin the chain".to_owned())
+                (next, Tampering::Altered, "it is not a valid first record of the audit trail".to_owned())
             }
             Misfit::Unconnected { .. } => {
-                (next, Tampering::Altered, format!("it does not follow record {before} as that one stands"))
+                (next, Tampering::Altered, format!("it does not link to the hash of record {before}"))
             }
         };
         Fault { sequence, kind, why, line: Some(self.line) }

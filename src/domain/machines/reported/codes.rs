@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 use crate::values::ids::Invalid;
 
@@ -14,8 +14,8 @@ use crate::values::ids::Invalid;
 macro_rules! codes {
     ($($(#[$doc:meta])* $code:ident = $number:literal, $text:literal;)+) => {
         /// Why a volume does not comply.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[serde(try_from = "u64", into = "u64")]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+        #[serde(into = "u64")]
         #[repr(u8)]
         pub enum Code {
             $($(#[$doc])* $code = $number,)+
@@ -88,6 +88,13 @@ impl TryFrom<u64> for Code {
         let place = usize::try_from(number).ok();
         let code = place.and_then(|place| Self::ALL.get(place).copied());
         code.ok_or_else(|| Invalid::new("code", format!("0 to {}, not {number}", CODES - 1)))
+    }
+}
+
+impl<'de> Deserialize<'de> for Code {
+    // `apply` reads codes in a compliance policy, so the error has the stored text.
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Self::try_from(u64::deserialize(from)?).map_err(|invalid| de::Error::custom(invalid.stored()))
     }
 }
 

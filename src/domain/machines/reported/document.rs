@@ -46,7 +46,7 @@ impl ComplianceDocument {
         }
         let fields = serde_json::from_str(text.trim_start_matches('\u{feff}'));
         let mut fields: Map<String, Value> =
-            fields.map_err(|error| Invalid::new("document", json::fault(&error)))?;
+            fields.map_err(|error| json::unreadable("document", &json::fault(&error)))?;
         // The name is read as at every other entrance.
         if let Some(Value::String(machine)) = fields.get_mut(MACHINE) {
             *machine = MachineId::called(machine)?.into();

@@ -66,7 +66,10 @@ impl FromStr for Term {
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let typed = text.trim();
         if is_recovery_key(typed) {
-            return Err(Invalid::new("text", "a key id or a name, not a recovery key"));
+            return Err(Invalid::new(
+                "text",
+                "This is a recovery key. Search for its key ID or for a name instead.",
+            ));
         }
         if !(1..=TERM_MAX_CHARS).contains(&typed.chars().count()) {
             return Err(Invalid::new("text", format!("1 to {TERM_MAX_CHARS} characters")));

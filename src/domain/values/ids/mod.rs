@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::digest::Canonical;
 use super::secrets::check_is_none;
 use super::typed::{composed, hex_digit, is_separator};
+use super::{json, wording};
 
 /// Longest cluster name or identity name, in bytes: a SPIFFE trust domain has at most 255, a label 63.
 pub const NAME_MAX_BYTES: usize = 63;
@@ -26,11 +27,12 @@ pub type NodeId = u64;
 /// An id or a field that is not well formed. It names the field and what was expected, never the value: that
 /// may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[error("{field}: {expected}")]
+#[error("{field}: {}", self.problem())]
 pub struct Invalid {
     /// The field at fault, as the caller knows it: `machine`, `volume`, `key_id`, `secret`, …
     pub field: String,
-    /// What would have been accepted, and where the value departs from it.
+    /// What would have been accepted, such as `a UUID`. A text that ends with a full stop is instead a complete
+    /// explanation of the mistake.
     pub expected: String,
 }
 
@@ -38,6 +40,24 @@ impl Invalid {
     /// An error about `field`.
     pub fn new(field: impl Into<String>, expected: impl Into<String>) -> Self {
         Self { field: field.into(), expected: expected.into() }
+    }
+
+    /// The mistake in whole sentences, without the name of the field.
+    #[doc(hidden)]
+    pub fn problem(&self) -> String {
+        let expected = json::plain(self.clone()).expected;
+        if expected.ends_with('.') {
+            return expected;
+        }
+        match wording::displayed(&expected) {
+            words if words.ends_with('.') => words.into(),
+            _ => format!("The value is not valid. Expected {expected}."),
+        }
+    }
+
+    /// The text that is stored and hashed. Use it instead of `Display` for anything that `apply` may see.
+    pub(crate) fn stored(&self) -> String {
+        format!("{}: {}", self.field, self.expected)
     }
 }
 
@@ -74,7 +94,7 @@ fn deserialize_text<'de, D: Deserializer<'de>, T>(
         }
 
         fn visit_str<E: de::Error>(self, text: &str) -> Result<T, E> {
-            self.0(text).map_err(E::custom)
+            self.0(text).map_err(|invalid| E::custom(invalid.stored()))
         }
     }
 

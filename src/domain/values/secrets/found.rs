@@ -56,12 +56,16 @@ pub fn found(kind: SecretKind, input: &Secret, wanted: Option<KeyId>) -> Result<
     if keys.len() > 1 {
         keys.retain(|key| wanted.is_some_and(|wanted| key.ids.contains(&wanted)));
         if keys.len() != 1 {
-            return Err(Invalid::new(FIELD, "one recovery key: there are several; give its key_id as well"));
+            return Err(Invalid::new(
+                FIELD,
+                "The text contains several recovery keys. Give the key ID of the one that you mean.",
+            ));
         }
     }
     let Some(KeyInText { secret, ids, .. }) = keys.pop() else {
         let is_text = text.expose_text().is_some_and(|text| text.trim().contains('\n'));
-        let expected = "a recovery key, alone or in a text: none is in it";
+        let expected =
+            "The text contains no recovery key. Check that this is the right file and the right kind of key.";
         return Err(if is_text { Invalid::new(FIELD, expected) } else { refused });
     };
     match (wanted, ids.as_slice()) {
@@ -70,10 +74,16 @@ pub fn found(kind: SecretKind, input: &Secret, wanted: Option<KeyId>) -> Result<
         (Some(wanted), ids) if ids.is_empty() || ids.contains(&wanted) => {
             Ok(FoundSecret { secret, key_id: Some(wanted) })
         }
-        (Some(_), _) => Err(Invalid::new("key_id", "the id that stands beside the recovery key")),
+        (Some(_), _) => Err(Invalid::new(
+            "key_id",
+            "The key ID differs from the one beside the recovery key in the text. Correct it, or omit it.",
+        )),
         (None, []) => Ok(FoundSecret { secret, key_id: None }),
         (None, [id]) => Ok(FoundSecret { secret, key_id: Some(*id) }),
-        (None, _) => Err(Invalid::new("key_id", "given as well: several ids stand beside the recovery key")),
+        (None, _) => Err(Invalid::new(
+            "key_id",
+            "The text has several IDs beside the recovery key. Give the right key ID explicitly.",
+        )),
     }
 }
 
@@ -94,13 +104,16 @@ pub fn check_is_no_type_name(text: &str) -> Result<(), Invalid> {
         return Ok(());
     }
     let how = if text.contains("SecureString") {
-        "[Net.NetworkCredential]::new('', $value).Password gives the text of a SecureString"
+        "[Net.NetworkCredential]::new('', $value).Password to get the text of a SecureString"
     } else if text.contains("Byte[]") {
-        "[Convert]::ToBase64String($value) gives the text of bytes"
+        "[Convert]::ToBase64String($value) to get bytes as text"
     } else {
-        "Select-Object -ExpandProperty takes it out of an object, and -join ';' out of a list"
+        "Select-Object -ExpandProperty for an object, or -join ';' for a list"
     };
-    Err(Invalid::new(FIELD, format!("the value, not the name of its .NET type: {how}")))
+    Err(Invalid::new(
+        FIELD,
+        format!("PowerShell wrote the name of a .NET type instead of the value. Export again, using {how}."),
+    ))
 }
 
 /// Whether `text` is the name of a .NET type. A passphrase such as `System.Admin` is none.

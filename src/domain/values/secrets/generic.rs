@@ -21,7 +21,10 @@ pub(super) fn canonical(text: &str) -> Result<Secret, Invalid> {
     }
     let forbidden = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
     if let Some(position) = text.chars().position(forbidden) {
-        let fault = format!("text without control characters: character {} is one", position + 1);
+        let fault = format!(
+            "Character {} is a control character. Remove it, or encode the secret as base64.",
+            position + 1
+        );
         return Err(Invalid::new(FIELD, fault));
     }
     Ok(Secret::new(text.as_bytes().to_vec()))
@@ -29,11 +32,12 @@ pub(super) fn canonical(text: &str) -> Result<Secret, Invalid> {
 
 /// Checks base64 (RFC 4648 §4, padded) of 1 to `max` bytes. White space and line ends are dropped.
 pub(super) fn canonical_base64(text: &str, max: usize) -> Result<Secret, Invalid> {
-    let invalid = |fault: &str| Invalid::new(FIELD, format!("base64 of 1 to {max} bytes: {fault}"));
+    let invalid =
+        |fault: &str| Invalid::new(FIELD, format!("Expected 1 to {max} bytes in base64, but {fault}."));
     let alphabet =
         |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '/' | '=') || c.is_ascii_whitespace();
     if let Some(position) = text.chars().position(|c| !alphabet(c)) {
-        return Err(invalid(&format!("character {} is none of its characters", position + 1)));
+        return Err(invalid(&format!("character {} is not a base64 character", position + 1)));
     }
     let mut plain = Vec::with_capacity(text.len());
     plain.extend(text.bytes().filter(|c| !c.is_ascii_whitespace()));
@@ -53,7 +57,7 @@ pub(super) fn canonical_base64(text: &str, max: usize) -> Result<Secret, Invalid
         ))
     })?;
     if !(1..=max).contains(&length) {
-        return Err(invalid(&format!("it has {length}")));
+        return Err(invalid(&format!("the value has {length} bytes")));
     }
     Ok(plain)
 }

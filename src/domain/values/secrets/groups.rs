@@ -59,7 +59,8 @@ impl Shape {
     /// An error about this shape.
     pub(super) fn invalid(&self, fault: &str) -> Invalid {
         let Self { groups, group_length, characters, .. } = self;
-        Invalid::new(FIELD, format!("{groups} groups of {group_length} {characters}: {fault}"))
+        let shape = format!("{groups} groups of {group_length} {characters}");
+        Invalid::new(FIELD, format!("The recovery key is not valid: {fault}. Expected {shape}."))
     }
 
     /// Checks the characters between two separators: they must be whole groups, and no more than are left.
@@ -68,15 +69,15 @@ impl Shape {
         if rest > 0 {
             // One group that is too long is more likely than a missing separator.
             let (group, found) = if whole <= 1 { (before, length) } else { (before + whole, rest) };
-            return Err(self.invalid(&format!("group {} has {found}", group + 1)));
+            return Err(self.invalid(&format!("group {} has {found} characters", group + 1)));
         }
         if before + whole > self.groups {
-            return Err(self.invalid("more groups were given"));
+            return Err(self.invalid("it has too many groups"));
         }
         Ok(())
     }
 
     fn fault(&self, group: usize, position: usize) -> Invalid {
-        self.invalid(&format!("group {}, character {} is none of them", group + 1, position + 1))
+        self.invalid(&format!("group {}, character {} is not allowed", group + 1, position + 1))
     }
 }

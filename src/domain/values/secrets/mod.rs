@@ -87,7 +87,7 @@ pub fn canonical(kind: SecretKind, input: &Secret) -> Result<Secret, Invalid> {
     let text = input.expose_text().ok_or_else(|| Invalid::new(FIELD, "UTF-8 text"))?;
     let text = text.trim_end_matches(['\r', '\n']);
     if text.is_empty() {
-        return Err(Invalid::new(FIELD, "not empty"));
+        return Err(Invalid::new(FIELD, "The secret is empty. Provide the recovery key."));
     }
     match kind {
         SecretKind::BitlockerPassword => bitlocker::canonical_password(text),

@@ -30,7 +30,7 @@ use strongroom_protocol::proto::latest::{
 
 use super::authz::Caller;
 use super::corrections::CORRECTIONS;
-use super::error::unexpected;
+use super::error::{unexpected, unknown_machine};
 use super::{Service, ServiceError, machines, now, wire};
 use crate::raft::{Committed, NodeError};
 
@@ -48,7 +48,7 @@ impl Service {
         self.catch_up().await;
         let id = self.meant_machine(&members, &request.machine)?;
         let facts = self.machine_facts(members, id.clone()).await?;
-        facts.ok_or_else(|| ServiceError::not_found(format!("no machine {id} is known")))
+        facts.ok_or_else(|| unknown_machine(&id))
     }
 
     /// Changes the users of a machine, or corrects the machine. Returns it as it is afterwards.
@@ -92,7 +92,7 @@ impl Service {
             Action::Access(AccessAction::Change(name, change))
         } else {
             let facts = self.machine_facts(Members::default(), id.clone()).await?;
-            return facts.ok_or_else(|| ServiceError::not_found(format!("no machine {id} is known")));
+            return facts.ok_or_else(|| unknown_machine(&id));
         };
         let command = caller.command(wire::request_id(&request_id)?, action);
         let read = self.run_or_rehearse(command, dry_run, move |state, _| {

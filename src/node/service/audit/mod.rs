@@ -67,7 +67,7 @@ impl Service {
             _ if !by_id.is_empty() => Ok(Vec::new()),
             count => {
                 let advice =
-                    format!("this matches {count} computers. Enter more of the name or the serial number");
+                    format!("This matches {count} computers. Enter more of the name or the serial number.");
                 Err(Invalid::new("machine", advice).into())
             }
         }
@@ -114,7 +114,9 @@ impl Service {
         let (window, filter, expired_now) = self.read_state(read).await?;
         if expired_now != expired {
             // The answer would not begin where it says. Nothing was sent yet, so the client tries again.
-            return Err(ServiceError::unavailable("old audit records are expiring"));
+            return Err(ServiceError::unavailable(
+                "old audit records are being deleted. Try again in a moment",
+            ));
         }
         // `audit export --follow` asks every few seconds.
         if !window.is_empty() {
@@ -272,7 +274,7 @@ impl AuditReader {
 /// The error of a reader that would otherwise skip records without notice.
 pub(super) fn overtaken() -> ServiceError {
     ServiceError::failed_precondition(
-        "the oldest audit records expired while they were read: repeat the command",
+        "the oldest audit records expired while they were being read. Repeat the command",
     )
 }
 
@@ -354,7 +356,9 @@ fn window(request: &ReadAuditRequest, head: u64) -> Result<Window, Invalid> {
     if request.after > head {
         return Err(Invalid::new(
             "after",
-            format!("at most {head}, where the audit trail of this node ends"),
+            format!(
+                "The audit trail of this node ends at record {head}. Give a lower number, or ask another node."
+            ),
         ));
     }
     let to = if request.to == 0 { head } else { request.to.min(head) };

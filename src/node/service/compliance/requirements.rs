@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::raft::NodeError;
 use crate::service::authz::Caller;
+use crate::service::error::unknown_machine;
 use crate::service::{Service, ServiceError, now};
 
 /// Longest wait for a quorum before an agent is allowed more. Without one, the agent asks again in its next round.
@@ -46,7 +47,7 @@ impl Service {
         if members.is_limited() {
             // The requirements for any other name would tell of its group.
             let own = find_by_name(&members.over(&self.node.view()?), &named)?.into_iter().next();
-            named = own.ok_or_else(|| ServiceError::not_found(format!("no machine {named} is known")))?;
+            named = own.ok_or_else(|| unknown_machine(&named))?;
         }
         self.check_speaks_for(caller, operation, &named)?;
         // A node that has not joined yet would answer with the default policy.

@@ -270,7 +270,7 @@ fn answer(machine: String, outcome: UploadOutcome) -> proto::UploadOutcome {
     let (merged, rotation_owed_since) = match outcome {
         UploadOutcome::Taken { merged, rotation_owed_since } => (merged, rotation_owed_since),
         UploadOutcome::Refused(refusal) => {
-            let error = refusal.to_string();
+            let error = refusal.message();
             let field = if let Refusal::Invalid(invalid) = refusal { invalid.field } else { String::new() };
             let outcome = "refused".to_owned();
             return proto::UploadOutcome { machine, outcome, field, error, ..Default::default() };

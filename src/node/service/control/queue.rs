@@ -89,7 +89,7 @@ pub(super) fn reply_to<R: Rows>(rows: &R, request: RequestId) -> Result<Option<R
 fn of_deed<R: Rows>(rows: &R, caller: &Caller, request: &Request) -> Result<GuardedRequest, StateError> {
     let obstacle = match request.check_second(rows, &caller.identity, &caller.source)? {
         _ if request.granted_by.is_some() => "the request is already approved".to_owned(),
-        Err(refusal) => refusal.to_string(),
+        Err(refusal) => refusal.message(),
         Ok(()) => String::new(),
     };
     Ok(GuardedRequest {
@@ -154,7 +154,7 @@ fn of_invitation<R: Rows>(
     };
     let by = &caller.identity;
     let obstacle = if by.role != Role::Node && invitation.invitee.is_person(&by.name) {
-        "nobody approves their own admission".to_owned()
+        "you cannot approve your own access. Ask another officer".to_owned()
     } else {
         obstacle(rows, caller, &invitation.created_by)?
     };
@@ -188,7 +188,7 @@ fn of_exemption<R: Rows>(rows: &R, caller: &Caller, asked: Exemption) -> Result<
 /// Why the caller is no second person for `first`; empty if they are.
 fn obstacle<R: Rows>(rows: &R, caller: &Caller, first: &Identity) -> Result<String, StateError> {
     if !caller.identity.is_second_to(&first.person()) {
-        return Ok("nobody approves what they asked for themselves".to_owned());
+        return Ok("you cannot approve your own request. Ask another approver".to_owned());
     }
     Ok(second::check_credential(rows, &caller.source)?.err().map(|why| why.to_string()).unwrap_or_default())
 }

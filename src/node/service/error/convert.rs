@@ -1,5 +1,6 @@
 //! The errors of the domain and the node as [`ServiceError`]s. Nowhere else is their kind chosen.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use strongroom_domain::access::credentials::source::Source;
@@ -9,7 +10,6 @@ use strongroom_domain::command::{ApprovalAsked, Reply};
 use strongroom_domain::latest::Denial;
 use strongroom_domain::state::StateError;
 use strongroom_domain::values::ids::{Invalid, NodeId, RequestId};
-use strongroom_domain::values::json::plain;
 use strongroom_domain::values::refusal::Refusal;
 use strongroom_protocol::proto::RefusedRecord;
 use strongroom_store::StoreError;
@@ -126,12 +126,18 @@ pub(in crate::service) fn degraded_reveal(
     denial: Option<Denial>,
     node: NodeId,
 ) -> ServiceError {
-    let Refusal::NotFound(what) = refusal else { return ServiceError::refused(refusal, denial).degraded() };
-    let what = format!("{what} at node {node}, which has no quorum: this answer may be incomplete");
-    degraded(Refusal::NotFound(what)).with_hint(
+    let Refusal::NotFound(_) = refusal else { return ServiceError::refused(refusal, denial).degraded() };
+    let what =
+        format!("the key was not found at node {node}, which has no quorum: this answer may be incomplete");
+    ServiceError::not_found(what).degraded().with_hint(
         "a node that is offline may have the key. Try another node, or try again when the cluster has a \
          quorum",
     )
+}
+
+/// The same error as `apply` gives, so that a computer outside the caller's groups looks like an unknown one.
+pub(in crate::service) fn unknown_machine(id: impl Display) -> ServiceError {
+    Refusal::NotFound(format!("no machine {id} is known")).into()
 }
 
 /// The key of a reveal is no longer the one that was allowed.
@@ -163,7 +169,7 @@ impl ServiceError {
             // The fault of this node, so the caller tries another.
             Some(Denial::NoCredential) => {
                 tracing::error!("this node has proposed a command without the credential of its caller");
-                Self::unavailable(refusal.to_string())
+                Self::unavailable(refusal.message())
             }
             Some(denial) => {
                 let mut denied = match denial {
@@ -172,9 +178,9 @@ impl ServiceError {
                             "ask an approver to run `strongroom approval grant {request}`, then run the \
                              same command again"
                         );
-                        waits_for(request, refusal.to_string(), &hint)
+                        waits_for(request, refusal.message(), &hint)
                     }
-                    _ => Self::denied(denial.cause(), refusal.to_string()),
+                    _ => Self::denied(denial.cause(), refusal.message()),
                 };
                 denied.0.denial = Some(denial);
                 denied
@@ -187,18 +193,18 @@ impl ServiceError {
 /// A denial up to level 12, or from a journal, has its cause only in its text.
 impl From<Refusal> for ServiceError {
     fn from(refusal: Refusal) -> Self {
+        let message = refusal.message();
         match refusal {
-            Refusal::Conflict(why) => Self::already_exists(why),
-            Refusal::Denied(why) => Self::denied(DenialCause::of(&why), why),
+            Refusal::Conflict(_) => Self::already_exists(message),
+            Refusal::Denied(stored) => Self::denied(DenialCause::of(&stored), message),
             Refusal::Invalid(invalid) => invalid.into(),
-            Refusal::NotFound(what) => Self::not_found(what),
+            Refusal::NotFound(_) => Self::not_found(message),
         }
     }
 }
 
 impl From<Invalid> for ServiceError {
     fn from(invalid: Invalid) -> Self {
-        let invalid = plain(invalid);
         Self::invalid_argument(invalid.to_string()).with_field(&invalid.field)
     }
 }

@@ -7,7 +7,7 @@ mod remote;
 mod tests;
 
 pub use convert::{degraded, needs_approval, needs_approval_alone, shared};
-pub(super) use convert::{degraded_reveal, key_changed, refused, unexpected};
+pub(super) use convert::{degraded_reveal, key_changed, refused, unexpected, unknown_machine};
 pub use kind::ErrorKind;
 pub(super) use remote::{interrupted, is_broken};
 use strongroom_domain::access::disclosure::DenialCause;
@@ -17,6 +17,7 @@ use strongroom_protocol::metadata::{
     APPROVAL_KEY, DEGRADED_KEY, DENIAL_KEY, EXPLANATION_KEY, FIELD_KEY, HINT_KEY, NOT_BEGUN_KEY, REMOVED_KEY,
     RETRY_AFTER_KEY,
 };
+use strongroom_util::error::sentence;
 
 use crate::key_cause;
 
@@ -180,6 +181,15 @@ impl ServiceError {
                 self.0.message.replace(&cause.reason().to_string(), &key_cause::explanation(cause))
             }
             None => self.0.message.clone(),
+        }
+    }
+
+    /// The message and the hint, as a page shows them.
+    pub(crate) fn sentences(&self) -> String {
+        let message = sentence(&self.explained_message());
+        match self.hint() {
+            Some(hint) => format!("{}. {}", message.trim_end_matches('.'), sentence(hint)),
+            None => message,
         }
     }
 

@@ -228,7 +228,7 @@ impl Service {
         match committed.reply {
             Reply::Revealed(_) => Ok(()),
             Reply::Refused(refusal) if refusal == many::changed() => {
-                Err(ServiceError::aborted(refusal.to_string()))
+                Err(ServiceError::aborted(refusal.message()))
             }
             Reply::Refused(refusal) => Err(ServiceError::refused(refusal, committed.denial)),
             other => Err(unexpected(&other)),
@@ -288,7 +288,7 @@ fn next_page(
 
 fn refused_alone(refusal: Refusal) -> ServiceError {
     if refusal == many::changed() {
-        ServiceError::aborted(refusal.to_string())
+        ServiceError::aborted(refusal.message())
     } else {
         error::degraded(refusal)
     }

@@ -42,6 +42,7 @@ pub use self::query::machine_filter;
 use self::send::ReportSender;
 use self::upkeep::Effort;
 use super::authz::Caller;
+use super::error::unknown_machine;
 use super::serving::{ResponseStream, Serving, spawn};
 use super::{Service, ServiceError, now, wire};
 
@@ -165,7 +166,7 @@ impl Service {
     }
 
     async fn one_machine(&self, members: Members, id: MachineId) -> Result<ReportSource, ServiceError> {
-        let unknown = ServiceError::not_found(format!("no machine {id} is known"));
+        let unknown = unknown_machine(&id);
         let read = move |view: &View| {
             // The caller may know the machine by the name that it gives itself.
             let Some(id) = find_by_name(&members.over(view), &id)?.into_iter().next() else {

@@ -91,7 +91,7 @@ impl<'a> FleetFilter<'a> {
         if !details.is_empty() && past(self.at)?.is_some() {
             return Err(Invalid::new(
                 "at",
-                "left out beside a model or an error: only their present is known",
+                "A search by model or agent error shows only the present state. Remove the date.",
             ));
         }
         Ok(details)
@@ -121,7 +121,7 @@ impl Searched {
             Self::StillCounting => Err(still_counting()),
             Self::Found(ListMatches { truncated: true, .. }) => Err(Invalid::new(
                 "q",
-                "too many users match to select all of their computers. Enter more of the name",
+                "Too many users match to select all of their computers. Enter more of the name.",
             )
             .into()),
             Self::Found(matches) => Ok(Some(matches.machines)),
@@ -130,7 +130,7 @@ impl Searched {
 }
 
 pub fn still_counting() -> ServiceError {
-    ServiceError::unavailable("the fleet is being counted")
+    ServiceError::unavailable("this node is still calculating the compliance totals. Try again in a moment")
 }
 
 #[derive(Serialize, ToSchema)]
@@ -297,7 +297,7 @@ pub async fn list(
     let order = given(sort, str::parse)?.unwrap_or(LineOrder::Urgency);
     let after = BASE64URL_NOPAD
         .decode(after.as_bytes())
-        .map_err(|_| Invalid::new("after", "`next` of the page before"))?;
+        .map_err(|_| Invalid::new("after", "the value of `next` from the previous page"))?;
     let query = FleetQuery { after, ..filters.query(order, PAGE_LINES, patience)? };
     let (among, users, search_truncated) = match filters.matches(by, patience).await? {
         Searched::Nothing => (None, Vec::new(), false),

@@ -390,7 +390,7 @@ pub(crate) fn check_length<T>(field: &str, list: &[T], max: usize) -> Result<(),
 mod time_text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use crate::values::ids::Timestamp;
+    use crate::values::ids::{Invalid, Timestamp};
 
     pub(super) fn serialize<S: Serializer>(at: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() { serializer.collect_str(at) } else { at.serialize(serializer) }
@@ -399,7 +399,7 @@ mod time_text {
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Timestamp, D::Error> {
         if deserializer.is_human_readable() {
             let text = String::deserialize(deserializer)?;
-            text.parse().map_err(serde::de::Error::custom)
+            text.parse().map_err(|invalid: Invalid| serde::de::Error::custom(invalid.stored()))
         } else {
             Timestamp::deserialize(deserializer)
         }

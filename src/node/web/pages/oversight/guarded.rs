@@ -109,7 +109,11 @@ impl<'a> GuardedRequests<'a> {
                 } else {
                     Duration::MAX
                 };
-                let too_slow = |_| Err(ServiceError::unavailable("the fleet is large, so open the request"));
+                let too_slow = |_| {
+                    Err(ServiceError::unavailable(
+                        "the preview takes too long for this list. Open the request to see it",
+                    ))
+                };
                 previews
                     .insert(request.id.clone(), timeout(patience, preview).await.unwrap_or_else(too_slow));
             }

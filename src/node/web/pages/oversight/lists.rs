@@ -136,7 +136,10 @@ async fn change(v: &PageRequest, task: ListTask, name: &str) -> Result<(), Servi
 pub(super) fn lines_of<'a>(v: &'a PageRequest, field: &str) -> Result<Vec<&'a str>, Invalid> {
     let lines: Vec<&str> = v.field(field).lines().collect();
     if lines.len() > LIST_MACHINES_MAX {
-        return Err(Invalid::new(field, format!("at most {LIST_MACHINES_MAX} computers")));
+        return Err(Invalid::new(
+            field,
+            format!("The list is too long. Select at most {LIST_MACHINES_MAX} computers."),
+        ));
     }
     Ok(lines)
 }

@@ -59,7 +59,9 @@ pub(in crate::web::pages) async fn change_access(v: &PageRequest) -> PageResult 
         if !meant.is_empty() {
             // A former name may be that of another machine by now.
             if access::machine(by, meant).await?.machine != fields[0] {
-                return Err(ServiceError::invalid_argument(format!("{meant} is another computer by now")));
+                return Err(ServiceError::invalid_argument(format!(
+                    "the name {meant} now belongs to another computer. Search for it again"
+                )));
             }
             fields[0] = meant;
         }

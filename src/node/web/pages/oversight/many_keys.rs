@@ -6,9 +6,9 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse as _;
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter, try_unfold};
 use strongroom_domain::policy::ticket;
-use strongroom_domain::values::ids::{Invalid, RequestId, Timestamp};
+use strongroom_domain::values::ids::{RequestId, Timestamp};
 use strongroom_domain::values::secrets::check_is_none;
-use strongroom_protocol::proto::computer_list::{ComputerList, Purpose};
+use strongroom_protocol::proto::computer_list::{ComputerList, Fault, Purpose};
 use strongroom_protocol::proto::key_list::{KeyList, SheetWords, security_policy};
 use strongroom_protocol::proto::latest::{
     AskManyRequest, AskManyResponse, GuardedRequest, LeftOutKey, RevealManyRequest,
@@ -66,10 +66,10 @@ async fn ask(v: &PageRequest, reason: &str) -> Result<AskManyResponse, ServiceEr
     let [listed, pattern, group, unit] = ["machines", "pattern", "group", "unit"].map(|name| v.field(name));
     // The page repeats the list.
     check_is_none("machines", listed)?;
-    let list = ComputerList::read(listed, Purpose::Reveal)
-        .map_err(|fault| Invalid::new("machines", fault.to_string()))?;
+    let invalid = |fault: &Fault| ServiceError::invalid_argument(fault.to_string()).with_field("machines");
+    let list = ComputerList::read(listed, Purpose::Reveal).map_err(|fault| invalid(&fault))?;
     if let (None, Some(fault)) = (list.computers.first(), list.skipped.first()) {
-        return Err(Invalid::new("machines", fault.to_string()).into());
+        return Err(invalid(fault));
     }
     let message = AskManyRequest {
         request_id: v.request_id(&[&reason, listed, pattern, group, unit]),

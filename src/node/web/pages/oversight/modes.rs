@@ -248,12 +248,15 @@ fn add_group(
     let names = names.split([',', ';']).flat_map(str::split_whitespace).map(str::to_owned);
     let patterns: Vec<String> = prefix.into_iter().chain(unit).chain(names).collect();
     if patterns.is_empty() || patterns.iter().any(|pattern| is_of_people(pattern)) {
-        return Err(Invalid::new("group", "it needs the beginning of names, a unit, or names of computers"));
+        return Err(Invalid::new(
+            "group",
+            "The group is empty. Enter a name prefix, an OU or computer names.",
+        ));
     }
     let (known, new) = (&mut policy["groups"][group], json!(patterns));
     // A repeated form finds its own group.
     if !known.is_null() && *known != new {
-        return Err(Invalid::new("group", "another group has this name"));
+        return Err(Invalid::new("group", "Another group already has this name. Choose a different one."));
     }
     *known = new;
     Ok(patterns)

@@ -243,7 +243,7 @@ impl RulesForm<'_> {
             .find(|setting| self.problem_of(setting).is_some())
     }
 
-    /// What is expected of this setting, if the problem is with it.
+    /// What is wrong with this setting, if the problem is with it.
     fn problem_of(&self, setting: &RuleSetting) -> Option<&str> {
         let problem = self.problem.as_ref()?;
         let field = problem.field().filter(|field| setting.is_named_by(field))?;

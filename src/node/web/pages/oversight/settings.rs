@@ -234,8 +234,8 @@ impl RuleSetting {
             SettingControl::GroupSettings => {
                 group_lines::merge(&policy[self.path], entries).ok_or_else(|| {
                     refused(
-                        "on each line a group, a colon, and settings such as grace_days=14, each once; the mode is \
-                         chosen at the top of the Policy page",
+                        "Write each line as a group, a colon and its settings, such as pilot: grace_days=14. Give \
+                         each setting once. The mode is chosen at the top of the Policy page.",
                     )
                 })?
             }
@@ -259,7 +259,7 @@ impl RuleSetting {
                         rest.trim().into()
                     };
                     if named.insert(name.trim().to_owned(), value).is_some() {
-                        return Err(refused("each name on one line only"));
+                        return Err(refused("A name appears on more than one line. Join those lines."));
                     }
                 }
                 named.into()

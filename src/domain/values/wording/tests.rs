@@ -1,0 +1,88 @@
+use std::path::Path;
+
+use super::*;
+use crate::access::disclosure::DenialCause;
+use crate::latest::{Denial, Reason};
+use crate::machines::reported::Code;
+use crate::values::ids::{Invalid, MachineId, Role, Timestamp};
+use crate::values::json;
+use crate::values::refusal::Refusal;
+
+#[test]
+fn values_are_carried_over_and_other_texts_stay() {
+    assert_eq!(
+        displayed("no machine PC-{1} is known"),
+        "there is no computer named PC-{1}. Check the name, or search for it with `strongroom find`"
+    );
+    for other in ["no machine PC-1 is known here", "so no machine PC-1 is known", ""] {
+        assert_eq!(displayed(other), other);
+    }
+}
+
+#[test]
+fn no_entry_is_hidden_by_an_earlier_one_or_uses_an_unknown_placeholder() {
+    for (pattern, words) in entries() {
+        assert_eq!(displayed(pattern), words);
+    }
+}
+
+/// The sources of this crate, with each string literal on one line.
+fn sources(folder: &Path) -> String {
+    let paths = folder.read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let read = |path: std::path::PathBuf| match path.extension() {
+        Some(extension) if extension == "rs" => {
+            let text = std::fs::read_to_string(path).unwrap();
+            text.split("\\\n").map(str::trim_start).collect()
+        }
+        None if path.is_dir() => sources(&path),
+        _ => String::new(),
+    };
+    paths.filter(|path| !path.ends_with("wording")).map(read).collect()
+}
+
+#[test]
+fn every_pattern_is_a_text_of_the_domain() {
+    let sources = sources(Path::new(env!("CARGO_MANIFEST_DIR")));
+    for (pattern, _) in entries() {
+        let (start, placeholders) = parts(pattern);
+        for piece in std::iter::once(start).chain(placeholders.map(|(_, after)| after)) {
+            // Some texts are joined from several literals, at punctuation.
+            for clause in piece.split([':', ';', ',']).map(str::trim) {
+                assert!(sources.contains(clause), "{clause:?} of {pattern:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn released_clients_still_find_the_cause_in_a_displayed_denial() {
+    let (role, again) = (Role::Helpdesk, Timestamp(1_700_000_000_000));
+    for denial in [
+        Denial::Role(role),
+        Denial::Lost,
+        Denial::NotYourMachine,
+        Denial::NoUserNamed(role),
+        Denial::WrongUser(role),
+        Denial::NotTheirs(role, Reason::Locked),
+        Denial::NotInGroups,
+        Denial::AlsoOutsideGroups,
+        Denial::NoUsers,
+        Denial::TooManyDenials { again },
+    ] {
+        assert_eq!(DenialCause::of(&Refusal::from(denial).message()), denial.cause(), "{denial}");
+    }
+}
+
+#[test]
+fn an_invalid_value_is_displayed_as_sentences_and_stored_as_released() {
+    let invalid = Invalid::new("request_id", "a UUID");
+    assert_eq!(invalid.to_string(), "request_id: The value is not valid. Expected a UUID.");
+    assert_eq!(Refusal::from(invalid).to_string(), "request_id: a UUID");
+    assert_eq!(Invalid::new("at", "The time is missing.").to_string(), "at: The time is missing.");
+
+    // A policy that is refused is audited with the error of its deserialisation.
+    let unread = json::read::<Vec<MachineId>>("policy", "policy", r#"["a b"]"#).unwrap_err();
+    assert!(unread.expected.starts_with("a valid value: machine: 1 to 63 letters"), "{}", unread.expected);
+    let unread = json::read::<Code>("policy", "policy", "99").unwrap_err();
+    assert!(unread.expected.starts_with("a valid value: code: 0 to "), "{}", unread.expected);
+}
