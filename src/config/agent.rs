@@ -64,7 +64,7 @@ impl AgentSettings {
         let paths = |texts: Vec<String>| texts.iter().map(|text| base_dir.join(text)).collect();
         let users = reader.texts("users");
         if users.len() > USERS_MAX {
-            reader.refuse("users", format!("at most {USERS_MAX}"));
+            reader.refuse("users", format!("The list is too long. List at most {USERS_MAX} users."));
         }
         let user = |text: &str| UserName::typed(text, Some(LOCAL_DOMAIN));
         let settings = Self {

@@ -61,7 +61,8 @@ impl Period {
         let unit = UNITS.iter().find(|(name, _)| !unit.is_empty() && name.starts_with(unit.trim_start()));
         let seconds =
             unit.zip(number.parse().ok()).and_then(|((_, length), number)| length.checked_mul(number));
-        let expected = "a whole number with s, m, h, d or w, such as \"6h\", from a second to a year";
+        let expected = "a time from one second to one year, written as a whole number with s, m, h, d or w, \
+            such as \"6h\"";
         let seconds = seconds.filter(|seconds| (1..=PERIOD_MAX_SECONDS).contains(seconds));
         seconds
             .map(|seconds| Self(Duration::from_secs(seconds)))

@@ -71,11 +71,18 @@ impl CheckinSettings {
         let device_ca = reader.path("web.checkin.device_ca");
         let device_crl = reader.path("web.checkin.device_crl");
         if device_crl.is_some() && device_ca.is_none() {
-            reader.refuse("web.checkin.device_ca", "required with web.checkin.device_crl");
+            reader.refuse(
+                "web.checkin.device_ca",
+                "This setting is required when web.checkin.device_crl is set. Enter the file of the CA that \
+                 issues the computers' certificates.",
+            );
         }
         let envelope_keys = reader.paths("web.checkin.envelope_key");
         if envelope_keys.len() > ENVELOPE_KEYS_MAX {
-            reader.refuse("web.checkin.envelope_key", format!("at most {ENVELOPE_KEYS_MAX} files"));
+            reader.refuse(
+                "web.checkin.envelope_key",
+                format!("The list is too long. List at most {ENVELOPE_KEYS_MAX} key files."),
+            );
         }
         Self {
             fleet_keys,

@@ -59,8 +59,12 @@ impl DirectorySettings {
 /// # Errors
 /// [`Invalid`] unless it is a host, with or without one of those schemes and a port.
 pub fn controller_url(text: &str) -> Result<String, Invalid> {
-    let invalid =
-        || Invalid::new("controller", "HOST, ldaps://HOST[:PORT], or ldap://HOST[:PORT] for StartTLS");
+    let invalid = || {
+        Invalid::new(
+            "controller",
+            "a domain controller as HOST, ldaps://HOST[:PORT], or ldap://HOST[:PORT] for StartTLS",
+        )
+    };
     let (scheme, host) = text.trim_end_matches('/').split_once("://").unwrap_or(("ldaps", text));
     let scheme = scheme.to_ascii_lowercase();
     let port = match scheme.as_str() {

@@ -33,7 +33,10 @@ impl IdentityFile {
     pub(super) fn read(reader: &mut FieldReader<'_>, data_dir: &Path, upgrade: &Upgrade) -> Self {
         let (file, command) = (reader.path("identity.node_key"), reader.command("identity.command"));
         if file.is_some() && !command.is_empty() {
-            reader.refuse("identity.command", "either this or identity.node_key, not both");
+            reader.refuse(
+                "identity.command",
+                "Set either identity.command or identity.node_key, not both. Remove one of them.",
+            );
         }
         // A node that is held at an old level must still start after a downgrade.
         let name = if upgrade.feature_level() <= OLD_NAME_LEVEL { OLD_FILE_NAME } else { FILE_NAME };

@@ -28,9 +28,16 @@ pub enum ValueSource {
 }
 
 impl ValueSource {
-    /// A problem with `field`, whose value comes from here.
+    /// A problem with `field`, whose value comes from here. A source other than the default is named.
     pub fn problem(&self, field: &str, expected: &str) -> Invalid {
-        Invalid::new(field, format!("{expected} ({self})"))
+        let invalid = Invalid::new(field, expected);
+        let source: &str = match self {
+            Self::Default => return invalid,
+            Self::Environment(name) => &format!("the environment variable {name}"),
+            Self::File => "the configuration file",
+            Self::Flag => "--set",
+        };
+        Invalid::new(field, format!("{} The setting comes from {source}.", invalid.problem()))
     }
 }
 
@@ -80,11 +87,15 @@ impl Overrides {
     fn take_variable(&mut self, name: &str, value: OsString) {
         let source = ValueSource::Environment(name.to_owned());
         let Some(field) = field_of(name) else {
-            return self.refuse(name, "no such variable: names are in capitals, as the one for listen.api is STRONGROOM_NODE__LISTEN__API");
+            return self.refuse(
+                name,
+                "This environment variable does not match a setting. Write its name in capitals, such as \
+                 STRONGROOM_NODE__LISTEN__API for listen.api.",
+            );
         };
         match value.into_string() {
             Ok(value) => drop(self.values.insert(field, (value, source))),
-            Err(_) => self.problems.push(source.problem(&field, "UTF-8")),
+            Err(_) => self.problems.push(source.problem(&field, "text in UTF-8")),
         }
     }
 
@@ -95,7 +106,7 @@ impl Overrides {
                 self.values.insert(field.trim().to_owned(), set);
             }
             // The text is left out, because it may be a secret.
-            _ => self.refuse("--set", "a field and its value, such as listen.api=0.0.0.0:7420"),
+            _ => self.refuse("--set", "a setting and its value, such as listen.api=0.0.0.0:7420"),
         }
     }
 

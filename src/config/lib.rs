@@ -293,13 +293,14 @@ impl Config {
             return Vec::new();
         }
         let advice = if election <= most {
-            format!("set it to at least {election}")
+            format!("Set it to at least {election}.")
         } else {
-            format!("more than {most} is not possible: lower raft.election_max_ms if the network allows it")
+            format!("It cannot exceed {most}, so lower raft.election_max_ms if the network allows it.")
         };
         let text = format!(
-            "{waits} ms is shorter than an election, which takes up to {election} ms (twice raft.election_max_ms and \
-             {HEARTBEATS_TO_LEAD} times raft.heartbeat_ms): reveals during one are decided without a quorum; {advice}"
+            "The timeout of {waits} ms is shorter than a leader election, which takes up to {election} ms \
+             (twice raft.election_max_ms plus {HEARTBEATS_TO_LEAD} times raft.heartbeat_ms). During an \
+             election, key requests are therefore decided without a quorum. {advice}"
         );
         vec![Invalid::new("recovery.quorum_timeout_ms", text)]
     }
@@ -329,7 +330,13 @@ fn listen(reader: &mut FieldReader<'_>) -> Listen {
             ("listen.admin", admin, "listen.peer", peer),
         ] {
             if clash(address, other) {
-                reader.refuse(field, format!("another port than {other_field} ({other}), not {address}"));
+                reader.refuse(
+                    field,
+                    format!(
+                        "The address {address} uses the same port as {other_field} ({other}). Choose a \
+                         different port."
+                    ),
+                );
             }
         }
     }
@@ -355,7 +362,10 @@ fn advertise(reader: &mut FieldReader<'_>, listen: &Listen) -> Advertise {
         None if listen.ip().is_unspecified() && listen_is_known && reader.accepts(field) => {
             reader.refuse(
                 field,
-                format!("host:port where others reach this node: needed because {listen_field} is {listen}"),
+                format!(
+                    "This setting is required because {listen_field} is {listen}, which means all \
+                     interfaces. Enter the host:port at which other computers reach this node."
+                ),
             );
             String::new()
         }
@@ -366,7 +376,13 @@ fn advertise(reader: &mut FieldReader<'_>, listen: &Listen) -> Advertise {
         peer: one("advertise.peer", "listen.peer", listen.peer),
     };
     if reader.accepts("advertise") && listen_is_known && advertise.api == advertise.peer {
-        reader.refuse("advertise.peer", format!("another address than advertise.api ({})", advertise.api));
+        reader.refuse(
+            "advertise.peer",
+            format!(
+                "The address is the same as advertise.api ({}). Use the port of listen.peer.",
+                advertise.api
+            ),
+        );
     }
     advertise
 }
@@ -386,14 +402,15 @@ fn raft(reader: &mut FieldReader<'_>) -> RaftSettings {
             reader.refuse(
                 "raft.election_min_ms",
                 format!(
-                    "at least {least} ({HEARTBEATS_PER_ELECTION} times raft.heartbeat_ms), not {soonest}"
+                    "a time in milliseconds of at least {least} ({HEARTBEATS_PER_ELECTION} times \
+                     raft.heartbeat_ms), not {soonest}"
                 ),
             );
         }
         if latest <= soonest {
             reader.refuse(
                 "raft.election_max_ms",
-                format!("more than raft.election_min_ms ({soonest}), not {latest}"),
+                format!("a time in milliseconds of more than raft.election_min_ms ({soonest}), not {latest}"),
             );
         }
     }
@@ -403,7 +420,8 @@ fn raft(reader: &mut FieldReader<'_>) -> RaftSettings {
 fn check_zone(zone: &str) -> Result<(), Invalid> {
     let well_formed = zone.len() <= ZONE_MAX_BYTES
         && zone.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_'));
-    let expected = || format!("at most {ZONE_MAX_BYTES} letters, digits, dots, hyphens or underscores");
+    let expected =
+        || format!("a zone name of at most {ZONE_MAX_BYTES} letters, digits, dots, hyphens or underscores");
     if well_formed { Ok(()) } else { Err(Invalid::new("zone", expected())) }
 }
 
@@ -428,8 +446,8 @@ fn check_host_and_port(text: &str) -> Result<(), Invalid> {
                 && port.parse::<u16>().is_ok_and(|port| port > 0)
         }),
     };
-    let expected =
-        "host:port where others reach this node (a DNS name, an IPv4 address or an [IPv6] address)";
+    let expected = "the host:port at which other computers reach this node, such as host-1:7420 (a DNS \
+        name, an IPv4 address or an [IPv6] address)";
     if well_formed { Ok(()) } else { Err(Invalid::new("address", expected)) }
 }
 

@@ -23,14 +23,14 @@ pub enum ConfigError {
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Invalid(Vec<Invalid>),
     /// The file cannot be read.
-    #[error("cannot read the configuration")]
+    #[error("cannot read the configuration file")]
     Read(#[source] io::Error),
     /// The configuration cannot be written as TOML: a path in it is not UTF-8.
-    #[error("cannot write the configuration")]
+    #[error("cannot write the configuration as TOML, because a path in it is not valid UTF-8")]
     Render(#[source] toml::ser::Error),
     /// The file is not TOML: the position and the reason. The text itself is left out, because it may be a
     /// misplaced secret.
-    #[error("not TOML: {0}")]
+    #[error("the file is not valid TOML. Correct the syntax at {0}")]
     Syntax(String),
 }
 
@@ -81,11 +81,15 @@ impl Loaded {
         let config = Config::read(&mut reader);
         let directory = reader.has_section("directory").then(|| DirectorySettings::read(&mut reader));
         if config.web.is_none() && directory.as_ref().is_some_and(|directory| !directory.roles.is_empty()) {
-            reader.refuse("directory.roles", "only with the section [web], which turns the portal on");
+            reader.refuse(
+                "directory.roles",
+                "Sign-in with domain accounts needs the portal. Add a [web] section to turn the portal on, \
+                 or remove this setting.",
+            );
         }
         let ignored_checks = reader.texts(IGNORE);
         if ignored_checks.iter().any(|name| !IGNORABLE_CHECKS.contains(&name.as_str())) {
-            reader.refuse(IGNORE, format!("one or more of {}", IGNORABLE_CHECKS.join(", ")));
+            reader.refuse(IGNORE, format!("one or more of these checks: {}", IGNORABLE_CHECKS.join(", ")));
         }
         let (problems, sources) = reader.finish();
         Ok((Self { config, directory, ignored_checks, sources }, problems))

@@ -84,7 +84,13 @@ impl ReceiverSettings {
     pub(super) fn read_all(reader: &mut FieldReader<'_>) -> BTreeMap<String, Self> {
         let names = reader.subsections("notify");
         if names.len() > RECEIVERS_MAX {
-            reader.refuse("notify", format!("at most {RECEIVERS_MAX} receivers"));
+            reader.refuse(
+                "notify",
+                format!(
+                    "There are too many notification channels. Configure at most {RECEIVERS_MAX} \
+                     [notify.NAME] sections."
+                ),
+            );
         }
         let mut all = BTreeMap::new();
         for name in names {
@@ -137,8 +143,8 @@ impl ReceiverSettings {
             None => {
                 // The text is left out here and in `config show`, because it may hold a secret.
                 settings.url = None;
-                let expected =
-                    "https://HOST/PATH, or syslog://, smtp:// or smtps:// with HOST[:PORT]; no password";
+                let expected = "a URL without a password: https://HOST/PATH, or syslog://, smtp:// or \
+                    smtps:// followed by HOST[:PORT]";
                 reader.refuse(&field("url"), expected);
             }
         }
@@ -192,36 +198,64 @@ impl ReceiverSettings {
     fn problems(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let (is_webhook, is_mail) = (self.channel == Channel::Webhook, self.is_mail());
         let is_signed = is_webhook && !self.is_chat();
-        let (for_webhook, for_mail) = ("only for a webhook", "only for mail");
+        let (for_webhook, for_mail) = (
+            "This setting applies only to a webhook (an https:// URL). Remove it.",
+            "This setting applies only to email (an smtp:// or smtps:// URL). Remove it.",
+        );
         let rules = [
-            (self.url.is_some() == self.url_file.is_some(), "url", "either this or url_file"),
-            (self.is_chat() && self.url.is_some(), "url", "url_file instead: the URL of a chat is a secret"),
+            (self.url.is_some() == self.url_file.is_some(), "url", "Set exactly one of url and url_file."),
+            (
+                self.is_chat() && self.url.is_some(),
+                "url",
+                "The URL of a Slack or Teams webhook is a secret. Put it in a file, and set url_file \
+                 instead of url.",
+            ),
             (
                 is_signed && self.secret_file.is_none(),
                 "secret_file",
-                "required: a file with whsec_ and the secret",
+                "This setting is required for a webhook. Enter the path of a file that contains the signing \
+                 secret, which begins with whsec_.",
             ),
             (
                 !is_webhook && !is_mail && self.secret_file.is_some(),
                 "secret_file",
-                "only for a webhook or mail",
+                "This setting applies only to a webhook or email, not to syslog. Remove it.",
             ),
             (!is_webhook && self.format.is_some(), "format", for_webhook),
             (!is_webhook && self.proxy.is_some(), "proxy", for_webhook),
             (
                 self.proxy_secret_file.is_some() && self.proxy.is_none(),
                 "proxy",
-                "required with proxy_secret_file",
+                "This setting is required when proxy_secret_file is set. Enter the proxy as \
+                 http://HOST:PORT.",
             ),
-            (self.cert.is_some() != self.key.is_some(), "cert", "both cert and key, or neither"),
-            (is_mail && self.cert.is_some(), "cert", "only for a webhook or syslog"),
-            (is_mail && self.from.is_none(), "from", "required: the address of the sender"),
+            (
+                self.cert.is_some() != self.key.is_some(),
+                "cert",
+                "A client certificate needs both cert and key. Set both, or remove both.",
+            ),
+            (
+                is_mail && self.cert.is_some(),
+                "cert",
+                "A client certificate can be used only for a webhook or syslog, not for email. Remove cert \
+                 and key.",
+            ),
+            (
+                is_mail && self.from.is_none(),
+                "from",
+                "This setting is required for email. Enter the sender's address.",
+            ),
             (
                 is_mail && self.to.is_empty() && self.user_domains.is_empty(),
                 "to",
-                "this, user_domains, or both",
+                "The email channel has no recipients. Set `to`, `user_domains`, or both.",
             ),
-            (is_mail && self.to.is_empty() && !self.events.is_empty(), "events", "only together with to"),
+            (
+                is_mail && self.to.is_empty() && !self.events.is_empty(),
+                "events",
+                "Events are sent only to the addresses in `to`, which is not set. Set `to`, or remove \
+                 `events`.",
+            ),
             (!is_mail && self.from.is_some(), "from", for_mail),
             (!is_mail && !self.to.is_empty(), "to", for_mail),
             (!is_mail && !self.user_domains.is_empty(), "user_domains", for_mail),
@@ -256,7 +290,7 @@ fn format(text: &str) -> Result<WebhookFormat, Invalid> {
 }
 
 fn check_event(name: &str) -> Result<(), Invalid> {
-    let expected = "an event of the audit trail, such as reveal, or * for all";
+    let expected = "the name of an audit event, such as reveal, or * for all events";
     if name == EVERY_EVENT || is_event(name) { Ok(()) } else { Err(Invalid::new("event", expected)) }
 }
 
@@ -268,12 +302,16 @@ fn check_address(address: &str) -> Result<(), Invalid> {
     let is_valid = address.split_once('@').is_some_and(|(name, domain)| {
         name.len() <= LOCAL_PART_MAX_BYTES && name.split('.').all(is_word) && is_mail_domain(domain)
     });
-    if is_valid { Ok(()) } else { Err(Invalid::new("address", "a mail address, such as desk@corp.example")) }
+    if is_valid {
+        Ok(())
+    } else {
+        Err(Invalid::new("address", "an email address, such as desk@corp.example"))
+    }
 }
 
 fn check_user_domain(entry: &str) -> Result<(), Invalid> {
     let (domain, mail_domain) = split_domain(entry);
-    let expected = "a mail domain such as corp.example, or DOMAIN=MAIL_DOMAIN such as CORP=corp.example";
+    let expected = "an email domain such as corp.example, or DOMAIN=MAIL_DOMAIN such as CORP=corp.example";
     if !domain.is_empty() && is_mail_domain(mail_domain) {
         Ok(())
     } else {

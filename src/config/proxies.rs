@@ -51,9 +51,10 @@ fn network(text: &str) -> Result<IpNet, Invalid> {
     let expected = |what: &str| Invalid::new("proxy", what);
     let network = text.parse().or_else(|_| text.parse().map(|one: IpAddr| IpNet::from(one.to_canonical())));
     match network.map_err(|_| expected("an IP address, or a network such as 192.0.2.0/28"))? {
-        all if all.prefix_len() == 0 => {
-            Err(expected("only the addresses of your proxies, because each can claim to be any client"))
-        }
+        all if all.prefix_len() == 0 => Err(expected(
+            "Trusting every address would let any client forge its address. List only the addresses of your \
+             proxies.",
+        )),
         // This is how `ip address` shows one host, and it would trust all its neighbours.
         host if host != host.trunc() => {
             Err(expected(&format!("the address {} or the network {}", host.addr(), host.trunc())))
@@ -71,6 +72,12 @@ pub(super) fn outbound(reader: &mut FieldReader<'_>, field: &str) -> Option<Stri
         return Some(url);
     }
     // The text is left out, because it may hold a password.
-    reader.refuse(field, format!("http://HOST:PORT; a user and a password belong in {field}_secret_file"));
+    reader.refuse(
+        field,
+        format!(
+            "a proxy URL of the form http://HOST:PORT. Put a user name and password in the file that \
+             {field}_secret_file names"
+        ),
+    );
     None
 }

@@ -121,7 +121,7 @@ impl<'a> FieldReader<'a> {
         };
         let texts = table.and_then(|table| table.try_into::<BTreeMap<String, String>>().ok());
         texts.filter(|texts| texts.values().all(|text| !text.trim().is_empty())).unwrap_or_else(|| {
-            self.refuse(field, r#"a table of texts: { "one" = "eins" }"#);
+            self.refuse(field, r#"a table of texts: { "name" = "text" }"#);
             BTreeMap::new()
         })
     }
@@ -141,7 +141,10 @@ impl<'a> FieldReader<'a> {
     pub(super) fn required(&mut self, field: &str) -> Option<String> {
         let text = self.text(field).filter(|text| !text.is_empty());
         if text.is_none() && self.accepts(field) {
-            self.refuse(field, "required, and not empty");
+            self.refuse(
+                field,
+                "This setting is required and must not be empty. Add it to the configuration file.",
+            );
         }
         text
     }
@@ -154,14 +157,16 @@ impl<'a> FieldReader<'a> {
         text: String,
         check: impl FnOnce(&str) -> Result<T, Invalid>,
     ) -> Option<T> {
-        check(&text).map_err(|problem| self.refuse(field, format!("{}, not {text:?}", problem.expected))).ok()
+        check(&text)
+            .map_err(|problem| self.refuse(field, format!("{} Found {text:?}.", problem.problem())))
+            .ok()
     }
 
     /// A path that may be missing but not be empty.
     pub(super) fn path(&mut self, field: &str) -> Option<PathBuf> {
         let text = self.text(field)?;
         if text.is_empty() {
-            self.refuse(field, "a path, not an empty one");
+            self.refuse(field, "The path is empty. Enter a path, or remove the setting.");
         }
         Some(self.resolved(field, text))
     }
@@ -175,7 +180,11 @@ impl<'a> FieldReader<'a> {
     pub(super) fn command(&mut self, field: &str) -> Vec<String> {
         let mut words = self.texts(field);
         if words.iter().any(|word| SECRET_MARKS.iter().any(|mark| word.contains(mark))) {
-            self.refuse(field, "a command without a key in it: every user can read arguments");
+            self.refuse(
+                field,
+                "The command contains a private key, which every user of this host could read in the \
+                 process list. Use a command that prints the key instead.",
+            );
             return Vec::new();
         }
         match words.first_mut() {
@@ -201,7 +210,11 @@ impl<'a> FieldReader<'a> {
     fn resolved(&mut self, field: &str, text: String) -> PathBuf {
         if SECRET_MARKS.iter().any(|mark| text.contains(mark)) || text.contains('\n') {
             // The text is left out, because it may be a key.
-            self.refuse(field, "the path of a file, not its content");
+            self.refuse(
+                field,
+                "The value looks like the content of a key or certificate. Save it in a file, and enter the \
+                 path of that file.",
+            );
             return PathBuf::new();
         }
         match self.sources.get(field) {
@@ -212,7 +225,7 @@ impl<'a> FieldReader<'a> {
 
     /// An IP address and port to listen on.
     pub(super) fn address(&mut self, field: &str, default: SocketAddr) -> SocketAddr {
-        let expected = "an IP address and a port from 1, such as 127.0.0.1:7420 or [::]:7420";
+        let expected = "an IP address and a port from 1 to 65535, such as 127.0.0.1:7420 or [::]:7420";
         let parse = |text: &str| {
             let address = text.parse().ok().filter(|address: &SocketAddr| address.port() > 0);
             address.ok_or_else(|| Invalid::new(field, expected))
@@ -247,7 +260,7 @@ impl<'a> FieldReader<'a> {
         const MISSING: u64 = 0;
         let number = self.number(field, range, MISSING);
         if number == MISSING && self.accepts(field) {
-            self.refuse(field, "required");
+            self.refuse(field, "This setting is required. Add it to the configuration file.");
         }
         number
     }
@@ -257,7 +270,8 @@ impl<'a> FieldReader<'a> {
         let unread = std::mem::take(&mut self.table);
         self.refuse_unknown("", unread);
         for (field, (_, source)) in std::mem::take(&mut self.overrides) {
-            self.problems.push(source.problem(&field, "no such field"));
+            self.problems
+                .push(source.problem(&field, "There is no such setting. Check the spelling, or remove it."));
         }
         self.problems.order_by(|one, other| one.field.cmp(&other.field));
         (self.problems, self.sources)
@@ -296,8 +310,14 @@ impl<'a> FieldReader<'a> {
                 Value::Table(section) if self.sections.contains(&name) => {
                     self.refuse_unknown(&format!("{name}."), section);
                 }
-                Value::Table(_) => self.problems.push(ValueSource::File.problem(&name, "no such section")),
-                _ => self.problems.push(ValueSource::File.problem(&name, "no such field")),
+                Value::Table(_) => self.problems.push(
+                    ValueSource::File
+                        .problem(&name, "There is no such section. Check the spelling, or remove it."),
+                ),
+                _ => self.problems.push(
+                    ValueSource::File
+                        .problem(&name, "There is no such setting. Check the spelling, or remove it."),
+                ),
             }
         }
     }

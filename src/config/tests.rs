@@ -88,9 +88,9 @@ fn a_quorum_timeout_shorter_than_an_election_causes_a_warning() {
         assert_eq!(warned(section, line), [""; 0], "[{section}] {line}");
     }
     for (section, line, advice) in [
-        ("recovery", "quorum_timeout_ms = 500", "set it to at least 1900"),
-        ("recovery", "quorum_timeout_ms = 1899", "set it to at least 1900"),
-        ("raft", "election_max_ms = 1000", "set it to at least 2300"),
+        ("recovery", "quorum_timeout_ms = 500", "Set it to at least 1900"),
+        ("recovery", "quorum_timeout_ms = 1899", "Set it to at least 1900"),
+        ("raft", "election_max_ms = 1000", "Set it to at least 2300"),
         ("raft", "election_max_ms = 1051", "lower raft.election_max_ms"),
     ] {
         let warnings = warned(section, line);
@@ -148,21 +148,21 @@ fn every_problem_names_its_field_and_the_expected_value() {
         ("", "node_id = -1", "node_id", "a whole number from 1"),
         ("", r#"node_id = "1""#, "node_id", r#"not "1""#),
         ("", "node_id = 1.5", "node_id", "a whole number from 1"),
-        ("", r#"data_dir = """#, "data_dir", "not empty"),
+        ("", r#"data_dir = """#, "data_dir", "must not be empty"),
         ("", r#"zone = "east wing""#, "zone", "letters, digits, dots, hyphens or underscores"),
         ("", &format!("zone = {:?}", "z".repeat(64)), "zone", "at most 63"),
-        ("", "zones = 1", "zones", "no such field"),
+        ("", "zones = 1", "zones", "no such setting"),
         ("", "listen = 7420", "listen", "a section [listen], not 7420"),
         ("listen", r#"api = "localhost:7420""#, "listen.api", "an IP address and a port"),
         ("listen", r#"api = "0.0.0.0""#, "listen.api", "an IP address and a port"),
         ("listen", r#"peer = "0.0.0.0:0""#, "listen.peer", "a port from 1"),
         ("listen", r#"admin = "127.0.0.1:70000""#, "listen.admin", "an IP address and a port"),
         ("listen", "admin = 7422", "listen.admin", "a text in quotes"),
-        ("listen", r#"peer = "0.0.0.0:7420""#, "listen.peer", "another port than listen.api"),
-        ("listen", r#"peer = "10.0.0.1:7420""#, "listen.peer", "another port than listen.api"),
-        ("listen", r#"admin = "127.0.0.1:7421""#, "listen.admin", "another port than listen.peer"),
-        ("listen", r#"admin = "[::]:7420""#, "listen.admin", "another port than listen.api"),
-        ("listen", r#"portal = "0.0.0.0:443""#, "listen.portal", "no such field"),
+        ("listen", r#"peer = "0.0.0.0:7420""#, "listen.peer", "the same port as listen.api"),
+        ("listen", r#"peer = "10.0.0.1:7420""#, "listen.peer", "the same port as listen.api"),
+        ("listen", r#"admin = "127.0.0.1:7421""#, "listen.admin", "the same port as listen.peer"),
+        ("listen", r#"admin = "[::]:7420""#, "listen.admin", "the same port as listen.api"),
+        ("listen", r#"portal = "0.0.0.0:443""#, "listen.portal", "no such setting"),
         ("advertise", r#"api = """#, "advertise.api", "host:port"),
         ("advertise", r#"api = "one.acme.example""#, "advertise.api", "host:port"),
         ("advertise", r#"api = "one.acme.example:0""#, "advertise.api", "host:port"),
@@ -173,18 +173,13 @@ fn every_problem_names_its_field_and_the_expected_value() {
         ("advertise", r#"api = "300.1.1.1:7420""#, "advertise.api", "host:port"),
         ("advertise", r#"api = "-one:7420""#, "advertise.api", "host:port"),
         ("advertise", r#"api = "https://one:7420""#, "advertise.api", "host:port"),
-        (
-            "advertise",
-            r#"peer = "one.acme.example:7420""#,
-            "advertise.peer",
-            "another address than advertise.api",
-        ),
+        ("advertise", r#"peer = "one.acme.example:7420""#, "advertise.peer", "the same as advertise.api"),
         ("limits", "drain_timeout_ms = 300001", "limits.drain_timeout_ms", "from 0 to 300000"),
         ("tls", r#"ca = """#, "tls.ca", "required"),
-        ("tls", r#"crl = """#, "tls.crl", "a path"),
-        ("tls", r#"cert_file = "x""#, "tls.cert_file", "no such field"),
+        ("tls", r#"crl = """#, "tls.crl", "The path is empty"),
+        ("tls", r#"cert_file = "x""#, "tls.cert_file", "no such setting"),
         ("identity", "command = []", "identity.command", "a program and its arguments"),
-        ("identity", "command = ['echo', 'AGE-SECRET-KEY-1X']", "identity.command", "without a key in it"),
+        ("identity", "command = ['echo', 'AGE-SECRET-KEY-1X']", "identity.command", "contains a private key"),
         ("identity", "command = 'unseal'\nnode_key = 'file'", "identity.command", "not both"),
         ("identity", "node_key = 1", "identity.node_key", "a text in quotes"),
         ("recovery", "quorum_timeout_ms = 499", "recovery.quorum_timeout_ms", "from 500 to 2400, not 499"),
@@ -263,7 +258,11 @@ fn a_node_has_all_certificate_files_or_gets_its_certificate_from_the_cluster() {
     assert!(tls.is_from_cluster() && tls.ca.ends_with("tls/ca.crt"));
     assert!(with("[tls]\nca = \"other.crt\"").unwrap().tls.is_from_cluster());
     let printed = with("[tls]\ncert = \"node.crt\"").unwrap_err().to_string();
-    assert!(printed.contains("tls.ca: required") && printed.contains("tls.key: required"), "{printed}");
+    assert!(
+        printed.contains("tls.ca: This setting is required")
+            && printed.contains("tls.key: This setting is required"),
+        "{printed}"
+    );
 }
 
 #[test]
@@ -349,22 +348,26 @@ fn problems_of_all_layers_are_reported_at_once_with_their_source() {
     let lines: Vec<&str> = printed.lines().collect();
     assert_eq!(lines.len(), 7, "{printed}");
     for (line, field, source) in [
-        (lines[0], "--set: a field and its value", ""),
-        (lines[1], "STRONGROOM_NODE__zone: no such variable", ""),
+        (lines[0], "--set: The value is not valid. Expected a setting and its value", ""),
+        (lines[1], "STRONGROOM_NODE__zone: This environment variable does not match a setting", ""),
         (
             lines[2],
-            "limits.max_in_flight: a whole number",
-            "(environment STRONGROOM_NODE__LIMITS__MAX_IN_FLIGHT)",
+            "limits.max_in_flight: The value is not valid. Expected a whole number",
+            "variable STRONGROOM_NODE__LIMITS__MAX_IN_FLIGHT.",
         ),
-        (lines[3], "listen.api: an IP address", "(environment STRONGROOM_NODE__LISTEN__API)"),
-        (lines[4], "listen.portal: no such field", "(environment STRONGROOM_NODE__LISTEN__PORTAL)"),
-        (lines[5], "lmits.x: no such field", "(--set)"),
-        (lines[6], "node_id: a whole number from 1", "(--set)"),
+        (
+            lines[3],
+            "listen.api: The value is not valid. Expected an IP address",
+            "variable STRONGROOM_NODE__LISTEN__API.",
+        ),
+        (lines[4], "listen.portal: There is no such setting", "variable STRONGROOM_NODE__LISTEN__PORTAL."),
+        (lines[5], "lmits.x: There is no such setting", "comes from --set."),
+        (lines[6], "node_id: The value is not valid. Expected a whole number from 1", "comes from --set."),
     ] {
         assert!(line.starts_with(field) && line.ends_with(source), "{line}");
     }
     let in_file = parse(&with("", "zone = 7")).unwrap_err().to_string();
-    assert!(in_file.ends_with("(file)"), "{in_file}");
+    assert!(in_file.ends_with("comes from the configuration file."), "{in_file}");
 }
 
 #[test]

@@ -128,8 +128,13 @@ impl WebSettings {
         let listen = reader.address("web.listen", SocketAddr::new(others.api.ip(), WEB_PORT));
         for (name, other) in [("api", others.api), ("peer", others.peer), ("admin", others.admin)] {
             if clash(listen, other) {
-                reader
-                    .refuse("web.listen", format!("another port than listen.{name} ({other}), not {listen}"));
+                reader.refuse(
+                    "web.listen",
+                    format!(
+                        "The address {listen} uses the same port as listen.{name} ({other}). Choose a \
+                         different port."
+                    ),
+                );
             }
         }
         let advertise = checked_text(reader, "web.advertise", check_host_and_port).unwrap_or_else(|| {
@@ -138,8 +143,15 @@ impl WebSettings {
         });
         let (cert, key) = (reader.path("web.cert"), reader.path("web.key"));
         match (&cert, &key) {
-            (Some(_), None) => reader.refuse("web.key", "required with web.cert"),
-            (None, Some(_)) => reader.refuse("web.cert", "required with web.key"),
+            (Some(_), None) => reader.refuse(
+                "web.key",
+                "This setting is required when web.cert is set. Enter the path of the certificate's private \
+                 key.",
+            ),
+            (None, Some(_)) => reader.refuse(
+                "web.cert",
+                "This setting is required when web.key is set. Enter the path of the portal's certificate.",
+            ),
             _ => {}
         }
         Self {
@@ -183,7 +195,8 @@ impl OidcSettings {
         if domains.is_empty() && default_domain.is_none() && reader.accepts("web.oidc.domains") {
             reader.refuse(
                 "web.oidc.domains",
-                r#"the domains whose users may sign in, such as ["corp.example"]"#,
+                "No domain is configured. List the domains whose users may sign in, such as \
+                 [\"corp.example\"].",
             );
         }
         let mut staff_domains = reader.texts("web.oidc.staff_domains");
@@ -197,13 +210,18 @@ impl OidcSettings {
         if api_audience.is_some() && api_audience == client_id && !is_entra {
             reader.refuse(
                 "web.oidc.api_audience",
-                "another value than client_id: ID tokens would pass for access tokens",
+                "The value must differ from client_id, or ID tokens would be accepted as access tokens. \
+                 Enter the API's own audience.",
             );
         }
         let proxy = proxies::outbound(reader, "web.oidc.proxy");
         let proxy_secret_file = reader.path("web.oidc.proxy_secret_file");
         if proxy_secret_file.is_some() && proxy.is_none() && reader.accepts("web.oidc.proxy") {
-            reader.refuse("web.oidc.proxy", "required with web.oidc.proxy_secret_file");
+            reader.refuse(
+                "web.oidc.proxy",
+                "This setting is required when web.oidc.proxy_secret_file is set. Enter the proxy as \
+                 http://HOST:PORT.",
+            );
         }
         let scopes = reader.texts("web.oidc.scopes");
         Self {
@@ -278,22 +296,31 @@ pub(super) fn roles(
         // People also write a role as it is written everywhere else.
         let values = [reader.texts(&field), reader.texts(&format!("{section}.{role}"))].concat();
         if role != Role::SelfService && values.iter().any(|value| value == "*") {
-            reader.refuse(&field, "names of roles or groups; only self_service can be given to everybody");
+            reader.refuse(
+                &field,
+                "Only the role self_service can be given to everybody with \"*\". List the names of groups \
+                 or roles instead.",
+            );
         }
         let most = usize::from(SCOPED_ROLES.contains(&role));
         if values
             .iter()
             .any(|value| value.matches(GROUP_PLACEHOLDER).count() > most || value == GROUP_PLACEHOLDER)
         {
-            let expected = "once, beside other text, and only for helpdesk and helpdesk_advanced";
-            reader.refuse(&field, format!("values that have {GROUP_PLACEHOLDER} at most {expected}"));
+            let expected = "only once in a value, together with other text, and only for helpdesk and \
+                helpdesk_advanced";
+            reader.refuse(&field, format!("The placeholder {GROUP_PLACEHOLDER} may be used {expected}."));
         }
         if !values.is_empty() {
             roles.insert(role, values);
         }
     }
     if roles.is_empty() && reader.accepts(section) {
-        reader.refuse(section, r#"at least one role, such as helpdesk = ["Service desk"]"#);
+        reader.refuse(
+            section,
+            "No role is mapped, so nobody could sign in. Add at least one, such as helpdesk = [\"Service \
+             desk\"].",
+        );
     }
     roles
 }

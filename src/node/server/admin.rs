@@ -58,28 +58,38 @@ impl Admin for AdminView {
         reasons.extend(node.check_is_original().err().map(|error| error.to_string()));
         match node.cluster() {
             Ok(Some(_)) => {}
-            Ok(None) => reasons.push("belongs to no cluster yet".to_owned()),
+            Ok(None) => reasons.push(
+                "this node belongs to no cluster yet: add it with `strongroom join` or `strongroom member \
+                 add`"
+                    .to_owned(),
+            ),
             Err(error) => reasons.push(strongroom_util::error::chain(&error)),
         }
         if let Err(error) = node.running() {
             reasons.push(error.to_string());
         }
         if let Some(why) = node.quarantine() {
-            reasons.push(format!("quarantined: {why}"));
+            reasons.push(format!("this node is quarantined: {why}"));
         }
         if let Some(why) = node.shortfall() {
-            reasons.push(format!("does not vote: {why}"));
+            reasons.push(format!("this node does not vote: {why}"));
         }
         if node.leader_in_contact().is_none() {
-            reasons.push("knows no leader".to_owned());
+            reasons.push(
+                "this node knows no leader: check that a majority of the nodes is running and reachable"
+                    .to_owned(),
+            );
         }
         if let Some(skew) = node.clock_fault() {
-            reasons.push(format!("takes no commands: {skew}"));
+            reasons.push(format!("this node accepts no changes until its clock is corrected: {skew}"));
         }
         if let Some(usage) =
             node.maintenance.disk_usage.last().filter(|usage| usage.space.free < DISK_FULL_BYTES)
         {
-            reasons.push(format!("the disk is full: {} bytes are free", usage.space.free));
+            reasons.push(format!(
+                "the disk is full: {} bytes are free. Free some space on the disk of the data directory",
+                usage.space.free
+            ));
         }
         if reasons.is_empty() { Ok(()) } else { Err(reasons) }
     }

@@ -66,7 +66,11 @@ pub(super) fn unused_list_warning(config: &Config) -> Option<String> {
 
 fn warning_if_present(unused_list: Option<PathBuf>) -> Option<String> {
     let path = unused_list.filter(|path| path.exists())?;
-    Some(format!("the revocation list {} is not in use, because tls.crl is not set", path.display()))
+    Some(format!(
+        "the certificate revocation list {} is not in use, because tls.crl is not set. Set tls.crl to this \
+         file to use it",
+        path.display()
+    ))
 }
 
 impl Checks {
@@ -139,7 +143,11 @@ impl Checks {
         let files = self.start_files.clone();
         let denied = spawn_blocking(move || files.into_iter().find(is_denied)).await.unwrap_or_default();
         lasting(denied.map(|path| {
-            format!("the service may no longer read {}, so it would not start again", path.display())
+            format!(
+                "the service can no longer read {}, so it would fail at its next start. Correct the owner \
+                 and permissions of the file",
+                path.display()
+            )
         }))
     }
 
@@ -159,14 +167,17 @@ async fn directory_import(service: &Service) -> Result<(), Failure> {
     let last = service.read_state(|view| Ok(DirectoryRun::read(view, ONLY_ROW)?)).await?;
     // The replica of a node that was down or is cut off may only lack the newest run.
     if service.node.leader_in_contact().is_none() {
-        return Err(Failure::excused("no leader is in contact"));
+        return Err(Failure::excused("this node is not in contact with a leader"));
     }
     last.and_then(|last| late_import(last.at, now())).map_or(Ok(()), |text| Err(Failure::new(text)))
 }
 
 fn late_import(last: Timestamp, now: Timestamp) -> Option<String> {
     (now.0.saturating_sub(last.0) > IMPORT_LATE_MS).then(|| {
-        format!("`import ldap` has not completed since {last}, so people who have left since then can still get keys")
+        format!(
+            "`import ldap` has not completed since {last}, so people who have left since then can still get \
+             keys. Check the scheduled import"
+        )
     })
 }
 
@@ -178,7 +189,9 @@ async fn sign_in_settings(service: &Service) -> Result<(), Failure> {
         Some(own) => Ok(Person::any_signed_in_before(view, own.admitted_at)?),
         None => Ok(false),
     });
-    let text = "domain accounts and single sign-on cannot be used, because node.toml lacks the sign-in that the cluster had";
+    let text = "users cannot sign in on this node with domain accounts or single sign-on, because its \
+        node.toml has no sign-in settings. Copy the [directory] or [web.oidc] section from another node, \
+        and restart this one";
     lasting(is_missing.await?.then(|| text.to_owned()))
 }
 

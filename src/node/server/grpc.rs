@@ -79,11 +79,13 @@ impl GrpcServices {
         // Nothing was done, and the client may try again, here or at another node.
         slots.take(agent.map(|agent| (agent, IN_FLIGHT_PER_AGENT_MAX))).map(Some).map_err(|why| match why {
             NoSlot::Full if is_routine => gate.refuse().into(),
-            NoSlot::Full => {
-                Status::unavailable(format!("this node already works on {max} requests; use another"))
-            }
+            NoSlot::Full => Status::unavailable(format!(
+                "this node is busy: it has reached its limit of {max} concurrent requests. Try again, or \
+                 use another node"
+            )),
             NoSlot::ShareUsed => Status::unavailable(format!(
-                "this machine already has {IN_FLIGHT_PER_AGENT_MAX} requests in progress"
+                "this computer already has {IN_FLIGHT_PER_AGENT_MAX} requests in progress, which is the \
+                 limit. Try again when they have finished"
             )),
         })
     }
@@ -143,7 +145,8 @@ fn within(patience: Option<Duration>, call: GrpcCall) -> GrpcCall {
         tokio::select! {
             // The deadline comes first, so that a turn that comes too late is not used.
             biased;
-            () = over => Ok(Status::deadline_exceeded("the deadline of the request has passed").into_http()),
+            () = over => Ok(Status::deadline_exceeded("the request timed out before the node could answer. \
+                Try again, or allow more time with --timeout").into_http()),
             answer = call => answer,
         }
     })
@@ -194,7 +197,7 @@ mod tests {
 
         let third = ask(&services, ESCROW).now_or_never().expect("refused at once, not queued").unwrap();
         assert_eq!(third.code(), Code::Unavailable);
-        assert!(third.message().contains("2 requests"), "{third}");
+        assert!(third.message().contains("limit of 2 concurrent requests"), "{third}");
         assert!(ask(&services, "/grpc.health.v1.Health/Check").await.is_none(), "health is exempt");
 
         drop(left);

@@ -15,8 +15,9 @@ use crate::seal::{Keyring, NodeKey, OfflineIdentity, SealError};
 
 /// What to do about a node that does not get its identity.
 #[doc(hidden)]
-pub const UNSEAL_ADVICE: &str = "bring it back, such as by unsealing the key service that holds it; if it is lost, run \
-     `strongroom restore --identity -` on this host with the offline identity";
+pub const UNSEAL_ADVICE: &str = "restore access to that key, for example by unsealing the key service that \
+    holds it. If the key is lost, run `strongroom restore --identity -` on this host and enter the offline \
+    identity (the disaster recovery key)";
 
 /// The file in the data directory with the keyring for an identity that has replaced a lost one.
 const STAND_IN_FILE: &str = "keyring.stand-in";
@@ -35,7 +36,11 @@ pub fn from_command(config: &Config) -> Result<Option<NodeKey>, SealError> {
     // The operator is about to delete this file, and would lose the identity that the keyring is sealed to.
     let file = &config.identity.node_key;
     if NodeKey::load(file).is_ok_and(|former| former.recipient() != key.recipient()) {
-        let reason = format!("it prints another identity than {}: seal that file", file.display());
+        let reason = format!(
+            "the command prints a different private key than the one in {}. Seal the key from that file, so \
+             that the command prints it",
+            file.display()
+        );
         return Err(SealError::IdentityCommand { program: program.clone(), reason });
     }
     Ok(Some(key))

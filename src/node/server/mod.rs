@@ -83,17 +83,27 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum ServerError {
-    #[error("the data directory {0} already belongs to a cluster")]
+    #[error(
+        "the data directory {0} already belongs to a cluster. Start that node with `strongroom server`, or \
+         set data_dir to an empty directory for a new cluster"
+    )]
     AlreadyInitialized(String),
     /// A backup cannot be restored.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    #[error("the certificate is for {certificate}, but the configuration says {expected}")]
+    #[error(
+        "the node's certificate was issued to {certificate}, but the configuration describes {expected}. \
+         Correct cluster and node_id, or set tls.cert to this node's certificate"
+    )]
     Identity { certificate: Identity, expected: String },
-    #[error("listening on {address} for {port}: {source}")]
+    #[error(
+        "cannot open the {port} port at {address}: {source}. Check that the address belongs to this host \
+         and that no other program uses the port"
+    )]
     Listen { port: &'static str, address: SocketAddr, source: std::io::Error },
     #[error(
-        "this node has no certificate: run `strongroom setup` or `strongroom join TOKEN`, or set tls.cert"
+        "this node has no certificate. Run `strongroom setup` to create a cluster or `strongroom join \
+         TOKEN` to join one, or set tls.cert"
     )]
     NoCertificate,
     /// Consensus failed.
@@ -103,7 +113,8 @@ pub enum ServerError {
     #[error(transparent)]
     Seal(#[from] SealError),
     #[error(
-        "`strongroom restore` was begun on this node's data of cluster {0}, and is not complete: run it again"
+        "an interrupted `strongroom restore` left this node's data of cluster {0} incomplete. Run the same \
+         command again to finish the restore"
     )]
     RecoveryUnfinished(ClusterId),
     /// Storage cannot be used.
@@ -275,7 +286,11 @@ async fn initialize_node(
     match node.propose(&command).await?.reply {
         Reply::Initialized => Ok(cluster),
         Reply::Refused(refusal) => Err(NodeError::from(refusal).into()),
-        other => Err(NodeError::Fatal(format!("unexpected answer {other:?}")).into()),
+        other => Err(NodeError::Fatal(format!(
+            "creating the cluster returned an unexpected result ({other:?}). This is a bug: report it with \
+             the log"
+        ))
+        .into()),
     }
 }
 

@@ -33,7 +33,10 @@ pub(super) fn starting(data_dir: &Path) -> Option<AbortOnDropHandle<()>> {
             // On another thread, because the disk may hang.
             let Ok(written) = spawn_blocking(move || last_written(&directory)).await else { return };
             if seen.replace(written).is_some_and(|before| before != written) {
-                notify(&[more_time(START_PATIENCE), NotifyState::Status("fetching or loading the state")]);
+                notify(&[
+                    more_time(START_PATIENCE),
+                    NotifyState::Status("downloading or loading the database"),
+                ]);
             }
             tokio::time::sleep(START_POLL).await;
         }
@@ -55,7 +58,7 @@ fn last_written(directory: &Path) -> Option<SystemTime> {
 /// Reports that `node` serves, so that units ordered after it may start. A node that waits to be added serves
 /// too: it is added through its ports.
 pub(super) fn serving(node: NodeId) {
-    notify(&[NotifyState::Ready, NotifyState::Status(&format!("node {node} serves"))]);
+    notify(&[NotifyState::Ready, NotifyState::Status(&format!("node {node} is running"))]);
 }
 
 /// Reports why the node serves no clients, for `systemctl status`.
@@ -68,7 +71,7 @@ pub(super) fn stopping(limit: Duration) {
     notify(&[
         NotifyState::Stopping,
         more_time(limit),
-        NotifyState::Status("handing over and finishing current requests"),
+        NotifyState::Status("handing over leadership and finishing current requests"),
     ]);
 }
 

@@ -54,9 +54,9 @@ pub fn preflight(config: &Config, is_known: IsKnown<'_>) -> Findings {
             findings.node_key(config, directory.is_some_and(|directory| directory.has_log));
         }
     }
-    findings
-        .warnings
-        .extend(super::checks::unused_list_warning(config).map(|text| Invalid::new("tls.crl", text)));
+    if let Some(text) = super::checks::unused_list_warning(config) {
+        findings.warn("tls.crl", sentence(&text));
+    }
     findings.addresses(config);
     findings.web(config, is_known);
     findings.backup_folder(config);
@@ -78,13 +78,22 @@ pub fn ports(config: &Config) -> impl Iterator<Item = (&'static str, SocketAddr)
 /// The ports of `config` that are in use already, maybe by this node itself. Reads the kernel's tables and
 /// opens no socket, so it can miss a port that is opened a moment later.
 pub fn ports_in_use(config: &Config) -> Vec<Invalid> {
-    ports_taken(config, |_| true, "is already in use, maybe by this node itself")
+    ports_taken(
+        config,
+        |_| true,
+        "is already in use, possibly by this node itself. If the node is stopped, find the program with `ss \
+         -ltnp`.",
+    )
 }
 
 /// As [`ports_in_use`], for the ports that a process of another user than `user` has.
 #[doc(hidden)]
 pub fn ports_of_other_users(config: &Config, user: u32) -> Vec<Invalid> {
-    ports_taken(config, |owner| owner != user, "is in use by another program: `ss -ltnp` names it")
+    ports_taken(
+        config,
+        |owner| owner != user,
+        "is in use by another program. Find it with `ss -ltnp` and stop it, or choose another port.",
+    )
 }
 
 fn ports_taken(config: &Config, by: impl Fn(u32) -> bool, text: &str) -> Vec<Invalid> {
@@ -97,7 +106,7 @@ fn ports_taken(config: &Config, by: impl Fn(u32) -> bool, text: &str) -> Vec<Inv
             .any(|(taken, owner)| by(*owner) && taken.port() == own.port() && overlaps(taken.ip(), own.ip()))
     };
     let taken = ports(config).filter(|(_, address)| is_taken(address));
-    taken.map(|(field, address)| Invalid::new(field, format!("port {} {text}", address.port()))).collect()
+    taken.map(|(field, address)| Invalid::new(field, format!("Port {} {text}", address.port()))).collect()
 }
 
 impl Findings {
@@ -117,7 +126,7 @@ impl Findings {
         let is_list = matches!(&error, TlsError::File { path, .. } | TlsError::Unusable { path, .. } if Some(path) == config.tls.crl.as_ref());
         let field = if is_list { "tls.crl" } else { "tls.ca" };
         if is_known(field) {
-            self.refuse(field, chain(&error));
+            self.refuse(field, sentence(&chain(&error)));
         }
     }
 
@@ -126,7 +135,7 @@ impl Findings {
             Ok(tls) => tls,
             Err(faults) => {
                 for (file, error) in faults.into_iter().filter(|(file, _)| is_known(field_of(*file))) {
-                    self.refuse(field_of(file), chain(&error));
+                    self.refuse(field_of(file), sentence(&chain(&error)));
                 }
                 return;
             }
@@ -135,7 +144,13 @@ impl Findings {
         let is_ours = identity.cluster == config.cluster && identity.node_id() == Some(config.node_id);
         if !is_ours && is_known("cluster") && is_known("node_id") {
             let expected = format!("spiffe://{}/{}/{}", config.cluster, Role::Node, config.node_id);
-            self.refuse("tls.cert", format!("is for {identity}, but the configuration says {expected}"));
+            self.refuse(
+                "tls.cert",
+                format!(
+                    "The certificate was issued to {identity}, but the configuration describes {expected}. \
+                     Correct cluster and node_id, or use this node's certificate."
+                ),
+            );
         }
         for expiry in tls.expiries() {
             let field = match expiry.kind {
@@ -143,13 +158,14 @@ impl Findings {
                 CertificateKind::Authority => "tls.ca",
             };
             if let Some(advice) = expiry.advice(unix_now()) {
-                self.warn(field, advice);
+                self.warn(field, sentence(&advice));
             }
         }
         if config.tls.crl.is_none() {
             self.warn(
                 "tls.crl",
-                "none is configured: this node knows only the revocations that other nodes have stored",
+                "No certificate revocation list is configured, so this node knows only the revocations that \
+                 other nodes have stored. Set tls.crl to your CA's list.",
             );
         }
     }
@@ -159,12 +175,12 @@ impl Findings {
             None => {}
             Some(Err(faults)) => {
                 for (field, error) in faults.into_iter().filter(|(field, _)| is_known(field)) {
-                    self.refuse(field, chain(&error));
+                    self.refuse(field, sentence(&chain(&error)));
                 }
             }
             Some(Ok(WebSetup { certificate: Some(certificate), .. })) => {
                 if let Some(problem) = certificate.expiry_problem() {
-                    self.warn("web.cert", problem.text);
+                    self.warn("web.cert", sentence(&problem.text));
                 }
             }
             Some(Ok(_)) => {
@@ -172,7 +188,8 @@ impl Findings {
                 if own.first().is_some_and(|own| own.dns.is_empty() && own.ips.is_empty()) {
                     self.warn(
                         "tls.cert",
-                        "names no host, so browsers refuse it: issue it with --dns, or set web.cert",
+                        "The certificate contains no host name, so browsers will reject it. Issue it again \
+                         with --dns, or set web.cert to a certificate for the portal.",
                     );
                 }
             }
@@ -197,12 +214,12 @@ impl Findings {
             // Only a warning: no change to the configuration repairs a disk. If the fault lasts, opening the
             // directory fails, and the service manager tries again.
             Err(error) if error.is_of_the_disk() => {
-                self.warn(FIELD, chain(&error));
+                self.warn(FIELD, sentence(&chain(&error)));
                 // Assume that the node has run before, so that no new identity is drawn for it.
                 Some(Inspection { storage: None, owner: None, has_log: true })
             }
             Err(error) => {
-                self.refuse(FIELD, chain(&error));
+                self.refuse(FIELD, sentence(&chain(&error)));
                 None
             }
             Ok(None) => {
@@ -216,7 +233,7 @@ impl Findings {
                 let own = Owner { cluster: config.cluster.clone(), node: config.node_id };
                 let owner = found.owner.as_ref().filter(|_| is_known("cluster") && is_known("node_id"));
                 if let Some(Err(error)) = owner.map(|owner| owner.check(&own, path)) {
-                    self.refuse(FIELD, chain(&error));
+                    self.refuse(FIELD, sentence(&chain(&error)));
                 }
                 self.must_be_writable(FIELD, path);
                 self.must_be_ours(FIELD, path);
@@ -228,9 +245,19 @@ impl Findings {
     fn must_be_writable(&mut self, field: &str, directory: &Path) {
         let shown = directory.display();
         if !directory.is_dir() {
-            self.refuse(field, format!("{shown} is not a directory"));
+            self.refuse(
+                field,
+                format!("The path {shown} is not a directory. Move the file away, or choose another path."),
+            );
         } else if let Err(error) = access(directory, Access::WRITE_OK | Access::EXEC_OK) {
-            self.refuse(field, format!("{shown} cannot be written to: {}", std::io::Error::from(error)));
+            self.refuse(
+                field,
+                format!(
+                    "The directory {shown} is not writable: {}. Give the node's user write access, or \
+                     choose another path.",
+                    std::io::Error::from(error)
+                ),
+            );
         }
     }
 
@@ -239,14 +266,19 @@ impl Findings {
     fn must_be_ours(&mut self, field: &str, directory: &Path) {
         let user = rustix::process::geteuid().as_raw();
         if let Some(owner) = fs::metadata(directory).map(|is| is.uid()).ok().filter(|owner| *owner != user) {
-            let text =
-                format!("belongs to user id {owner}, but this process is {user}: run it as the node's user");
+            let text = format!(
+                "The directory belongs to user id {owner}, but this process runs as user id {user}. Run the \
+                 command as the node's user."
+            );
             self.warn(field, text);
         }
         // Root changes the owner by itself. Any other user cannot, and the node would fail to start.
         for (theirs, owner) in others_directories(directory, user).into_iter().filter(|_| user != 0) {
             let shown = theirs.display();
-            let text = format!("{shown} belongs to user id {owner}, but this process is {user}: chown it");
+            let text = format!(
+                "The directory {shown} belongs to user id {owner}, but this process runs as user id {user}. \
+                 Change its owner with chown."
+            );
             self.refuse(field, text);
         }
     }
@@ -260,18 +292,26 @@ impl Findings {
                 if matches!(source.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
             // As for the data directory, where the key usually is.
             Err(SealError::Io { source, .. }) if is_of_the_disk(&source) => {
-                return self.warn(FIELD, format!("{}: {source}", path.display()));
+                return self
+                    .warn(FIELD, format!("Cannot read {}: {source}. Check the disk.", path.display()));
             }
             Err(error @ SealError::NodeKeyMalformedFile { .. }) if has_run => {
-                return self.refuse(FIELD, format!("{error}; {UNSEAL_ADVICE}"));
+                return self.refuse(
+                    FIELD,
+                    format!(
+                        "The node's private key is damaged: {error}. To start the node, {UNSEAL_ADVICE}."
+                    ),
+                );
             }
-            Err(error) => return self.refuse(FIELD, chain(&error)),
+            Err(error) => return self.refuse(FIELD, sentence(&chain(&error))),
         }
         if has_run {
             // The node would draw a new identity, and the keyring is not sealed to that.
-            let why = "is missing, and the data directory holds a log: without the identity the node had, it cannot \
-                       open a single key; if it is sealed, give the settings of the service; otherwise";
-            return self.refuse(FIELD, format!("{} {why} {UNSEAL_ADVICE}", path.display()));
+            let why = "is missing. The node has run before, and cannot decrypt any recovery key without its \
+                private key. If that key is sealed, run this command with the same settings as the \
+                service. Otherwise";
+            return self
+                .refuse(FIELD, format!("The private key file {} {why} {UNSEAL_ADVICE}.", path.display()));
         }
         match path.parent().map(here_if_empty) {
             Some(above) if above != config.data_dir => self.must_be_writable(FIELD, above),
@@ -285,12 +325,18 @@ impl Findings {
             ("advertise.peer", &config.advertise.peer, config.listen.peer),
         ] {
             if is_loopback(advertised) && !listen.ip().is_loopback() {
-                self.warn(field, format!("nobody on another host reaches {advertised}"));
+                self.warn(
+                    field,
+                    format!(
+                        "Other hosts cannot reach the loopback address {advertised}. Enter this host's DNS \
+                         name or IP address."
+                    ),
+                );
             }
         }
         if !config.listen.admin.ip().is_loopback() {
-            let text =
-                "is open beyond this host without TLS: it shows metrics and health, and changes nothing";
+            let text = "The admin port is reachable from other hosts without TLS. It is read-only and shows \
+                metrics and health. Limit it to your monitoring system with a firewall.";
             self.warn("listen.admin", text);
         }
     }
@@ -304,6 +350,15 @@ fn others_directories(data_dir: &Path, user: u32) -> Vec<(PathBuf, u32)> {
         Some((path, owner))
     });
     owned.filter(|(_, owner)| *owner != user).collect()
+}
+
+/// The message of another component as the text of an [`Invalid`]. A path at its start keeps its case.
+fn sentence(text: &str) -> String {
+    let mut text = format!("{}.", text.trim_end_matches('.'));
+    if text.split(' ').next().is_some_and(|word| word.bytes().all(|byte| byte.is_ascii_lowercase())) {
+        text[..1].make_ascii_uppercase();
+    }
+    text
 }
 
 fn field_of(file: CredentialFile) -> &'static str {

@@ -124,8 +124,8 @@ async fn plan_restore(
                 ),
             };
             rivals.push(format!(
-                "node {node} at {address} already serves cluster {cluster}: if it was restored, join that one ({how}); \
-                 otherwise stop it"
+                "node {node} at {address} is already running cluster {cluster}. If that node was restored, \
+                 join its cluster instead ({how}). Otherwise stop that node first"
             ));
         }
     }
@@ -220,20 +220,30 @@ fn objections(config: &Config, contents: &BackupContents) -> Result<Vec<String>,
     let mut objections = Vec::new();
     if contents.cluster.name != *cluster {
         objections.push(format!(
-            "the backup is of cluster {}, and the configuration of {cluster}",
+            "the backup is of cluster {}, but this node is configured for cluster {cluster}. Use another \
+             backup, or correct the setting `cluster`",
             contents.cluster.name
         ));
     }
     if lookup::has_departed(&contents.rows, *node_id)? {
-        objections.push(format!("node {node_id} was removed from that cluster: choose another node_id"));
+        objections.push(format!(
+            "node {node_id} was removed from the cluster in the backup, and its ID cannot be reused. Choose \
+             another node_id"
+        ));
     }
     let level = lookup::feature_level(&contents.rows)?.max(FeatureLevel::BACKUPS);
     if config.upgrade.feature_level() < level {
-        objections.push(format!("a restore needs feature level {level}: remove upgrade.hold_feature_level"));
+        objections.push(format!(
+            "this restore needs feature level {level}, but the node is held at a lower level. Remove the \
+             setting upgrade.hold_feature_level"
+        ));
     }
     let kept: [&Path; 2] = [&config.identity.node_key, &config.backup_settings().folder];
     if let Err(error) = Staging::check(data_dir, &kept) {
-        objections.push(format!("{}: move it aside, and keep it for `salvage`", chain(&error)));
+        objections.push(format!(
+            "{}. Move the existing data to another folder, and keep it for `strongroom salvage`",
+            chain(&error)
+        ));
     }
     // The remains of an earlier attempt take space that the next one frees.
     if !Staging::is_unfinished(data_dir) {

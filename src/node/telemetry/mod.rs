@@ -59,13 +59,16 @@ static STOPPING: AtomicUsize = AtomicUsize::new(0);
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum TelemetryError {
-    #[error("logs were already set up")]
+    #[error("logging was set up twice. This is a bug: please report it")]
     AlreadyInitialized(#[source] TryInitError),
     #[error(
-        "{LOG_VARIABLE}: a list of levels (error, warn, info, debug, trace, off) or target=level, not {value:?}"
+        "the environment variable {LOG_VARIABLE} has the invalid value {value:?}. Use a log level (error, \
+         warn, info, debug, trace or off), or a list of target=level"
     )]
     Filter { value: String, source: ParseError },
-    #[error("{LOG_VARIABLE} is not UTF-8")]
+    #[error(
+        "the environment variable {LOG_VARIABLE} is not valid UTF-8. Set it to a log level, such as info"
+    )]
     NotText,
 }
 

@@ -69,7 +69,7 @@ async fn metrics_page<A: Admin>(State(admin): State<A>, headers: HeaderMap) -> R
 }
 
 async fn not_found() -> (StatusCode, &'static str) {
-    (StatusCode::NOT_FOUND, "no such page: there are /livez, /readyz and /metrics\n")
+    (StatusCode::NOT_FOUND, "no such page. The admin port serves only /livez, /readyz and /metrics\n")
 }
 
 #[cfg(test)]

@@ -63,12 +63,19 @@ pub(super) fn read(path: &Path, identity: &OfflineIdentity) -> Result<Option<Rem
         );
     }
     if chosen.len() > READ_MAX {
-        return Err(refused(format!("has backups of more than {READ_MAX} histories: name one file")).into());
+        return Err(refused(format!(
+            "the folder contains backups of more than {READ_MAX} clusters or restores. Name one backup file \
+             instead"
+        ))
+        .into());
     }
     let files = chosen.into_iter().map(|(_, file)| Backup::open(file, None).map(|backup| backup.snapshot));
     match (files.collect::<Result<Vec<_>, _>>()?, unread.first()) {
         (files, None) if files.is_empty() => Ok(None),
-        (files, Some(why)) if files.is_empty() => Err(refused(format!("has no whole backup: {why}")).into()),
+        (files, Some(why)) if files.is_empty() => {
+            Err(refused(format!("the folder contains no intact backup ({why}). Try another backup or disk"))
+                .into())
+        }
         (files, _) => Ok(Some(Remains::of_snapshots(&files, unread)?)),
     }
 }

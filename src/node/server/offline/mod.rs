@@ -54,7 +54,8 @@ impl OfflineDisk {
             Ok(Err(unread)) => {
                 let unread = unread.join("; ");
                 let reason = format!(
-                    "no keyring is readable, so no key opens: keep it, and try another disk ({unread})"
+                    "no keyring can be read, so the recovery keys cannot be decrypted ({unread}). Keep this \
+                     disk, and try the disk of another node"
                 );
                 Err(StoreError::Directory { path: path.to_owned(), reason }.into())
             }

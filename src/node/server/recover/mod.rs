@@ -92,10 +92,13 @@ pub enum RecoverError {
     #[error(transparent)]
     Server(#[from] ServerError),
     /// There are objections. Nothing was changed.
-    #[error("no new history is begun: {}", .0.objections.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    #[error("the cluster cannot be recovered from this node: {}", .0.objections.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Refused(Box<RecoveryPlan>),
     /// A recovery cannot be undone, and the operator has not confirmed the cluster id. Nothing was changed.
-    #[error("nothing was changed: a new cluster in place of {cluster} has to be confirmed with that id")]
+    #[error(
+        "replacing cluster {cluster} with a new cluster must be confirmed with that cluster ID. Nothing was \
+         changed"
+    )]
     Unconfirmed { plan: Box<RecoveryPlan>, cluster: ClusterId },
 }
 
@@ -210,7 +213,10 @@ fn check_opens(storage: &Storage, identity: &OfflineIdentity) -> Result<(), Serv
 /// Opens a node that has run before. A wrong path must not become an empty data directory.
 async fn open_existing(config: &Config) -> Result<StoppedNode, ServerError> {
     if !holds_data(&config.data_dir) {
-        let reason = "holds no data of a node: there is nothing to go on from".to_owned();
+        let reason =
+            "the directory contains no node data, so there is nothing to recover from. Check data_dir, or \
+             restore a backup"
+                .to_owned();
         return Err(StoreError::Directory { path: config.data_dir.clone(), reason }.into());
     }
     let Claimed { tls, directory, key, options, storage } = claim(config)?;
