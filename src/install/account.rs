@@ -74,5 +74,9 @@ fn entry(root: &Path, database: &str) -> io::Result<Option<String>> {
 
 fn id(entry: &str, field: usize) -> io::Result<u32> {
     let id = entry.split(':').nth(field).and_then(|id| id.parse().ok());
-    id.ok_or_else(|| io::Error::other(format!("the entry of {NAME} has no numeric id")))
+    id.ok_or_else(|| {
+        io::Error::other(format!(
+            "the user account {NAME} has no numeric user or group ID. Correct its entry in /etc/passwd"
+        ))
+    })
 }

@@ -34,10 +34,14 @@ pub(super) fn run(
     if let Err(reason) = apply(root, steps, content) {
         return Err(match undo(root, steps) {
             Ok(()) => InstallError::Undone(reason),
-            Err(error) => InstallError::Unfinished(format!("{reason}; undoing failed too: {error}")),
+            Err(error) => InstallError::Unfinished(format!(
+                "{reason}. The changes could not be rolled back either: {error}"
+            )),
         });
     }
-    Ok(finish(root, steps).err().map(|error| format!("Old files stay until the next run: {error}.")))
+    Ok(finish(root, steps)
+        .err()
+        .map(|error| format!("Some old files could not be deleted ({error}). The next run deletes them.")))
 }
 
 /// Whether an earlier run ended before its commit.
@@ -56,19 +60,24 @@ pub(super) fn recover(root: &Path) -> Result<(), InstallError> {
         finish(root, &read(&root.join(COMMITTED))?)?;
         undo(root, &read(&root.join(PENDING))?)
     };
-    recover().map_err(|error| InstallError::Unfinished(format!("cannot clean up an earlier run: {error}")))
+    recover().map_err(|error| {
+        InstallError::Unfinished(format!("cannot clean up after an interrupted installation: {error}"))
+    })
 }
 
 fn apply(root: &Path, steps: &[InstallStep], content: &OpenContent<'_>) -> Result<(), String> {
     let pending = root.join(PENDING);
     begin(&pending, steps).map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => format!("cannot write to {}: run this as root", root.display()),
-        _ => format!("cannot write /{PENDING}: {error}"),
+        io::ErrorKind::PermissionDenied => {
+            format!("no permission to write to {}. Run this command as root", root.display())
+        }
+        _ => format!("cannot write the installation journal /{PENDING}: {error}"),
     })?;
     for step in steps {
         step.apply(root, content).map_err(|error| format!("cannot {step}: {error}"))?;
     }
-    fs::rename(pending, root.join(COMMITTED)).map_err(|error| format!("cannot write /{COMMITTED}: {error}"))
+    fs::rename(pending, root.join(COMMITTED))
+        .map_err(|error| format!("cannot write the installation journal /{COMMITTED}: {error}"))
 }
 
 fn begin(pending: &Path, steps: &[InstallStep]) -> io::Result<()> {
@@ -83,7 +92,9 @@ fn undo(root: &Path, steps: &[InstallStep]) -> io::Result<()> {
     let pass = || {
         let mut outcome = step::remove(&step::staged(&pending));
         for step in steps.iter().rev() {
-            let undone = step.undo(root).map_err(|error| io::Error::other(format!("{step}: {error}")));
+            let undone = step
+                .undo(root)
+                .map_err(|error| io::Error::other(format!("cannot undo the step \"{step}\": {error}")));
             outcome = outcome.and(undone);
         }
         outcome
@@ -109,7 +120,10 @@ fn read(journal: &Path) -> io::Result<Vec<InstallStep>> {
     }
     match serde_json::from_slice(&fs::read(journal)?) {
         Ok(InstallJournal::V1(steps)) => Ok(steps),
-        Err(_) => Err(io::Error::other(format!("{} is damaged, or from a newer release", journal.display()))),
+        Err(_) => Err(io::Error::other(format!(
+            "the installation journal {} is damaged, or was written by a newer version of Strongroom",
+            journal.display()
+        ))),
     }
 }
 

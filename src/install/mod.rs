@@ -31,19 +31,19 @@ const RPM_MARK: &str = "/usr/share/strongroom/from-rpm";
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
     /// The root is not a folder that can be opened.
-    #[error("root: {0}")]
+    #[error("cannot open the directory given with --root: {0}")]
     Root(io::Error),
     /// Another installer is at work on the same root.
-    #[error("another installer is running; try again when it has finished")]
+    #[error("another installer is running. Try again when it has finished")]
     Busy,
     /// The state of the machine forbids the change.
-    #[error("{0}; nothing was changed")]
+    #[error("{0}. Nothing was changed")]
     Refused(String),
     /// A step failed, and all steps were taken back.
-    #[error("{0}; the host is as it was before")]
+    #[error("{0}. All changes were rolled back")]
     Undone(String),
     /// Steps could not be taken back. The journal stays for the next run.
-    #[error("{0}; remove the cause and run the command again")]
+    #[error("{0}. Fix this problem, then run the command again")]
     Unfinished(String),
 }
 
@@ -78,11 +78,13 @@ impl Installer {
         })?;
         let lists = PACKAGE_LISTS.map(|list| fs::read_to_string(under(&root, list)).unwrap_or_default());
         if lists.iter().flat_map(|list| list.lines()).any(|path| path == files::PROGRAM) {
-            let reason = "the Debian package manages this installation: use apt or dpkg";
+            let reason = "the Debian package manages this installation. Use apt or dpkg to upgrade or \
+                remove Strongroom";
             return Err(InstallError::Refused(reason.to_owned()));
         }
         if under(&root, RPM_MARK).exists() {
-            let reason = "the RPM package manages this installation: use dnf or rpm";
+            let reason =
+                "the RPM package manages this installation. Use dnf or rpm to upgrade or remove Strongroom";
             return Err(InstallError::Refused(reason.to_owned()));
         }
         Ok(Self { root, _lock: lock })
@@ -92,7 +94,9 @@ impl Installer {
     pub fn plan(&self, program: &ProgramFiles) -> Result<InstallReport, InstallError> {
         let mut notes = Vec::new();
         if journal::is_interrupted(&self.root) {
-            notes.push("An interrupted run will be taken back first, which may add steps.".to_owned());
+            notes.push(
+                "An interrupted installation will be rolled back first, which may add steps.".to_owned(),
+            );
         }
         Ok(InstallReport { steps: plan::install(&self.root, program)?, notes })
     }
@@ -103,7 +107,10 @@ impl Installer {
         let steps = plan::install(&self.root, program)?;
         notes.extend(journal::run(&self.root, &steps, &|path| program.open(path))?);
         if !account::has_database(&self.root) {
-            notes.push(format!("The root has no /etc/passwd, so it got no user and no {}.", files::BACKUPS));
+            notes.push(format!(
+                "The --root directory has no /etc/passwd, so the service user and {} were not created.",
+                files::BACKUPS
+            ));
         }
         if !steps.is_empty() {
             notes.extend(services::reload(&self.root));
@@ -115,7 +122,10 @@ impl Installer {
     /// Removes the installed files, unless a service is running or enabled.
     pub fn uninstall(&self) -> Result<InstallReport, InstallError> {
         if let Some(unit) = services::in_use(&self.root) {
-            let reason = format!("{unit} is running or enabled: run `systemctl disable --now {unit}` first");
+            let reason = format!(
+                "the service {unit} is running or enabled. Run `systemctl disable --now {unit}`, then \
+                 uninstall again"
+            );
             return Err(InstallError::Refused(reason));
         }
         let mut notes = self.recover()?;
@@ -138,7 +148,9 @@ impl Installer {
     fn recover(&self) -> Result<Vec<String>, InstallError> {
         let was_interrupted = journal::is_interrupted(&self.root);
         journal::recover(&self.root)?;
-        Ok(Vec::from_iter(was_interrupted.then(|| "An interrupted run was taken back first.".to_owned())))
+        Ok(Vec::from_iter(
+            was_interrupted.then(|| "An interrupted installation was rolled back first.".to_owned()),
+        ))
     }
 }
 

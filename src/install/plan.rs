@@ -28,7 +28,8 @@ pub(super) fn install(root: &Path, program: &ProgramFiles) -> Result<Vec<Install
         }
     }
     if account::has_database(root) {
-        let unreadable = |error| InstallError::Refused(format!("cannot look up the service user: {error}"));
+        let unreadable =
+            |error| InstallError::Refused(format!("cannot look up the service user strongroom: {error}"));
         if account::user(root).map_err(unreadable)?.is_none() {
             steps.push(InstallStep::CreateUser { existing_group: account::group(root).map_err(unreadable)? });
         }
@@ -68,9 +69,16 @@ pub(super) fn has_folder(root: &Path, path: &Path) -> Result<bool, InstallError>
     }
     match under(root, path).canonicalize() {
         // An absolute link in an image points into the machine that runs the installer.
-        Ok(real) if !real.starts_with(root) => Err(refused(path, "a link leads out of the root")),
+        Ok(real) if !real.starts_with(root) => Err(refused(
+            path,
+            "this symbolic link points outside the --root directory. Replace it with a folder or a relative \
+             link",
+        )),
         Ok(real) if real.is_dir() => Ok(true),
-        _ => Err(refused(path, "not a folder, so move it away")),
+        _ => Err(refused(
+            path,
+            "the installer needs a folder here, but found something else. Move it away and try again",
+        )),
     }
 }
 
@@ -93,10 +101,16 @@ fn regular_file(root: &Path, path: &Path) -> Result<Option<Metadata>, InstallErr
     // Undoing would mistake it for the file that this run has saved.
     let saved = step::saved(path);
     if under(root, &saved).is_file() && !super::journal::exists(root) {
-        return Err(refused(&saved, "left by an earlier run, so move it away"));
+        return Err(refused(
+            &saved,
+            "this file was left by an earlier installation. Move it away and try again",
+        ));
     }
     match metadata(root, path)? {
-        Some(found) if !found.is_file() => Err(refused(path, "not a regular file, so move it away")),
+        Some(found) if !found.is_file() => Err(refused(
+            path,
+            "the installer needs a regular file here, but found something else. Move it away and try again",
+        )),
         found => Ok(found),
     }
 }

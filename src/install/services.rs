@@ -24,7 +24,7 @@ pub(super) fn in_use(root: &Path) -> Option<&'static str> {
 /// Has systemd read the units again. A failure is only a note, because the next boot reads them too.
 pub(super) fn reload(root: &Path) -> Option<String> {
     let error = has_systemd(root).then(|| systemctl(&["daemon-reload"]))?.err()?;
-    Some(format!("Run `systemctl daemon-reload`; it failed here: {error}"))
+    Some(format!("Reloading systemd failed ({error}). Run `systemctl daemon-reload`."))
 }
 
 /// What the operator has to do after an installation.

@@ -178,8 +178,9 @@ fn create_folder(root: &Path, place: &Path, private: bool) -> io::Result<()> {
     DirBuilder::new().mode(mode).create(place)?;
     fs::set_permissions(place, Permissions::from_mode(mode))?;
     if private {
-        let (user, group) =
-            account::user(root)?.ok_or_else(|| io::Error::other("its user does not exist"))?;
+        let (user, group) = account::user(root)?.ok_or_else(|| {
+            io::Error::other("the user strongroom, who must own this folder, does not exist")
+        })?;
         chown(place, Some(user), Some(group))?;
     }
     File::open(place)?.sync_all()

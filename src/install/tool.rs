@@ -16,7 +16,7 @@ pub(crate) fn command(name: &str) -> Command {
 /// Returns the tool's output. The error has the tool's own message, in one line.
 pub(crate) fn run(command: &mut Command) -> io::Result<String> {
     let name = command.get_program().display().to_string();
-    let output = command.output().map_err(|error| io::Error::other(format!("running {name}: {error}")))?;
+    let output = command.output().map_err(|error| io::Error::other(format!("cannot run {name}: {error}")))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }

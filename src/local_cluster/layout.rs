@@ -195,7 +195,13 @@ impl Layout {
     /// [`LocalClusterError::Invalid`] if there is no such node.
     pub fn node(&self, id: NodeId) -> Result<&NodePlan, LocalClusterError> {
         let node = self.nodes.iter().find(|node| node.id == id);
-        node.ok_or_else(|| Invalid::new("node", format!("no node {id} in this cluster")).into())
+        node.ok_or_else(|| {
+            Invalid::new(
+                "node",
+                format!("There is no node {id} in this local cluster. Check the node number."),
+            )
+            .into()
+        })
     }
 
     /// The directory of all profiles.
@@ -297,16 +303,21 @@ fn members(plan: &ClusterPlan) -> Result<u64, LocalClusterError> {
     if (1..=plan.nodes).contains(&plan.members) {
         return Ok(plan.members);
     }
-    Err(Invalid::new("members", format!("1 to {}, which is how many nodes there are", plan.nodes)).into())
+    Err(Invalid::new("members", format!("a number from 1 to {}, the number of nodes", plan.nodes)).into())
 }
 
 /// Chooses ports for the nodes of `plan`, and reserves them.
 fn choose_ports(plan: &ClusterPlan) -> Result<(Vec<Ports>, Vec<UdpSocket>), LocalClusterError> {
     if !(1..=NODES_MAX).contains(&plan.nodes) {
-        return Err(Invalid::new("nodes", format!("1 to {NODES_MAX}")).into());
+        return Err(Invalid::new("nodes", format!("a number from 1 to {NODES_MAX}")).into());
     }
     if let Some(base) = plan.base_port {
-        let too_high = || Invalid::new("base_port", "a port that leaves ten for each node below 65536");
+        let too_high = || {
+            Invalid::new(
+                "base_port",
+                "The port is too high. Each node needs ten ports from this one up, all below 65536.",
+            )
+        };
         let ports = ports_from(base, plan.nodes).ok_or_else(too_high)?;
         let reservation = reserve(&ports).unwrap_or_default();
         return Ok((ports, reservation));

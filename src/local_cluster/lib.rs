@@ -46,28 +46,31 @@ pub enum LocalClusterError {
     #[error("{0}")]
     Client(#[from] ClientError),
     /// The given directory cannot be used.
-    #[error("dir: {}: {source}", path.display())]
+    #[error("cannot use the directory {} for the local cluster: {source}", path.display())]
     Directory { path: PathBuf, source: io::Error },
     /// A file or directory could not be used.
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
     /// The given directory has contents and is no local cluster. Nothing was changed.
-    #[error("dir: {} is neither empty nor a local cluster", .0.display())]
+    #[error("the directory {} is not empty and does not contain a local cluster", .0.display())]
     Foreign(PathBuf),
-    #[error("dir: the cluster in {} is run by another process", .0.display())]
+    #[error("another process is already running the local cluster in {}", .0.display())]
     InUse(PathBuf),
     /// The plan is invalid.
     #[error("{0}")]
     Invalid(#[from] Invalid),
-    #[error("{what} did not happen within {} s", within.as_secs())]
+    #[error("the local cluster timed out after {} seconds while waiting for {what}. Check the log files of \
+        its nodes, and try again", within.as_secs())]
     Late { what: String, within: Duration },
-    #[error("no free ports were found on the loopback interface")]
+    #[error(
+        "no free ports were found on 127.0.0.1. Stop other local clusters, or choose ports with --base-port"
+    )]
     NoPorts,
-    #[error("node {node} ended ({how}); the end of its log, {}:\n{tail}", log.display())]
+    #[error("node {node} exited unexpectedly ({how}). Its log, {}, ends with:\n{tail}", log.display())]
     NodeEnded { node: NodeId, how: String, log: PathBuf, tail: String },
-    #[error("{} is not a plan of a local cluster: {source}", path.display())]
+    #[error("the local cluster's file {} is damaged ({source}). Use a new, empty directory", path.display())]
     Plan { path: PathBuf, source: serde_json::Error },
-    #[error("port {0} of the loopback interface is taken by another process")]
+    #[error("port {0} on 127.0.0.1 is in use by another process")]
     PortTaken(u16),
     /// Certificates could not be made or read.
     #[error("{0}")]
@@ -352,9 +355,13 @@ impl LocalCluster {
 
     fn slot(&mut self, id: NodeId) -> Result<&mut Option<NodeProcess>, LocalClusterError> {
         let position = self.layout.nodes.iter().position(|node| node.id == id);
-        position
-            .and_then(|position| self.nodes.get_mut(position))
-            .ok_or_else(|| Invalid::new("node", format!("no node {id} in this cluster")).into())
+        position.and_then(|position| self.nodes.get_mut(position)).ok_or_else(|| {
+            Invalid::new(
+                "node",
+                format!("There is no node {id} in this local cluster. Check the node number."),
+            )
+            .into()
+        })
     }
 }
 

@@ -39,7 +39,8 @@ pub(super) fn node_credentials(_config: PathBuf) -> Result<Tls, Failure> {
 }
 
 fn no_node() -> Failure {
-    Failure::new(Exit::Invalid, "no node runs on Windows").with_hint("run this as root on the host of a node")
+    Failure::new(Exit::Invalid, "this command is for cluster nodes, which do not run on Windows")
+        .with_hint("run it as root on the Linux host of a node")
 }
 
 /// No node runs here that could lack its identity.

@@ -119,7 +119,9 @@ async fn measure(run: &Arc<BenchRun>, global: &Global, printer: Printer) -> Resu
     }
     let mut total = Samples::new()?;
     while let Some(samples) = running.join_next().await {
-        total.add(samples.map_err(|error| Failure::failed(format!("a client ended: {error}")))??)?;
+        total.add(samples.map_err(|error| {
+            Failure::failed(format!("a benchmark client crashed: {error}. This is a bug: please report it"))
+        })??)?;
     }
     let seconds = started.elapsed().as_secs_f64();
     let operations = total.latencies.len();
@@ -153,7 +155,9 @@ async fn connect(count: u32, run: &Arc<BenchRun>, global: &Global) -> Result<Vec
         connecting.spawn(async move { run.send(&client, number, 0).await });
     }
     while let Some(connected) = connecting.join_next().await {
-        connected.map_err(|error| Failure::failed(format!("a client ended: {error}")))??;
+        connected.map_err(|error| {
+            Failure::failed(format!("a benchmark client crashed: {error}. This is a bug: please report it"))
+        })??;
     }
     Ok(clients)
 }
@@ -183,8 +187,11 @@ impl BenchRun {
         match &self.command {
             BenchCommand::Escrow(_) => {
                 let kind = SecretKind::BitlockerPassword;
-                let secret =
-                    sample::secret(kind).map_err(|_| Failure::failed("the system gives no randomness"))?;
+                let secret = sample::secret(kind).map_err(|_| {
+                    Failure::failed(
+                        "the operating system's random number generator failed. Try again, or check the host",
+                    )
+                })?;
                 let machine = format!("bench-{}-{number}-{count}", self.id).parse()?;
                 let (volume, key_id) = ("C:".parse()?, Some(KeyId(Uuid::new_v4())));
                 let deposit = Deposit {
@@ -203,7 +210,13 @@ impl BenchRun {
                 let key_id = next_key(key_ids, number, count);
                 let request = FindRequest { key_id_prefix: key_id.to_string(), ..FindRequest::default() };
                 if client.find(&request).await?.keys.is_empty() {
-                    return Err(Failure::new(Exit::NotFound, format!("no key {key_id} is kept")));
+                    return Err(Failure::new(
+                        Exit::NotFound,
+                        format!(
+                            "key {key_id} was not found. Give the ID of an escrowed key, as `strongroom \
+                             find` lists it"
+                        ),
+                    ));
                 }
             }
             BenchCommand::Reveal(KeysArgs { key_ids, .. }) => {
@@ -228,8 +241,12 @@ struct Samples {
 
 impl Samples {
     fn new() -> Result<Self, Failure> {
-        let latencies = Histogram::new_with_max(LATENCY_MAX_MICROSECONDS, LATENCY_DIGITS)
-            .map_err(|error| Failure::failed(format!("setting up the measurement: {error}")))?;
+        let latencies =
+            Histogram::new_with_max(LATENCY_MAX_MICROSECONDS, LATENCY_DIGITS).map_err(|error| {
+                Failure::failed(format!(
+                    "cannot set up the latency measurement: {error}. This is a bug: please report it"
+                ))
+            })?;
         Ok(Self { latencies, errors: 0, first_error: None })
     }
 
@@ -245,9 +262,11 @@ impl Samples {
     fn add(&mut self, other: Self) -> Result<(), Failure> {
         self.errors += other.errors;
         self.first_error = self.first_error.take().or(other.first_error);
-        self.latencies
-            .add(&other.latencies)
-            .map_err(|error| Failure::failed(format!("adding measurements up: {error}")))
+        self.latencies.add(&other.latencies).map_err(|error| {
+            Failure::failed(format!(
+                "cannot add up the latency measurements: {error}. This is a bug: please report it"
+            ))
+        })
     }
 }
 

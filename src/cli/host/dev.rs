@@ -91,8 +91,12 @@ fn restart(config: &Path) -> String {
 
 /// The path of this program, to start nodes with.
 pub(super) fn own_program() -> Result<PathBuf, Failure> {
-    std::env::current_exe()
-        .map_err(|error| Failure::failed(format!("finding this program's own file: {error}")))
+    std::env::current_exe().map_err(|error| {
+        Failure::failed(format!(
+            "cannot find the strongroom executable to start the nodes with: {error}. Check that it was not \
+             moved or deleted"
+        ))
+    })
 }
 
 fn introduction(cluster: &LocalCluster, invitation: &str) -> String {

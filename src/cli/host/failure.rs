@@ -18,12 +18,14 @@ impl From<BackupError> for Failure {
         let failure = Self::failed(chain(&error));
         match error {
             BackupError::Io { path, source } => {
-                Self::new(Exit::Invalid, format!("file: {}: {source}", shown_path(&path)))
+                Self::new(Exit::Invalid, format!("cannot access the backup {}: {source}", shown_path(&path)))
             }
-            BackupError::NotABackup => failure.with_hint("if it is compressed or encrypted, unpack it first"),
-            BackupError::Signature(_) => {
-                failure.with_hint("if the CA has changed since, give the old one with --ca FILE")
-            }
+            BackupError::NotABackup => failure
+                .with_hint("check the file name. If the backup is compressed or encrypted, unpack it first"),
+            BackupError::Signature(_) => failure.with_hint(
+                "if the cluster's CA has changed since the backup, give the old CA certificate with --ca \
+                 FILE",
+            ),
             _ => failure,
         }
     }
@@ -50,12 +52,12 @@ impl From<LocalClusterError> for Failure {
             LocalClusterError::Tls(error) => error.into(),
             LocalClusterError::Directory { .. } => Self::new(Exit::Invalid, error.to_string()),
             LocalClusterError::Foreign(_) => Self::new(Exit::Invalid, error.to_string())
-                .with_hint("name a new or empty directory, or one that an earlier run made"),
+                .with_hint("give a new or empty directory, or one that an earlier run created"),
             LocalClusterError::InUse(_) => Self::new(Exit::Conflict, error.to_string())
-                .with_hint("use that one, stop it, or name another directory"),
+                .with_hint("use the running cluster, stop it, or give another directory"),
             LocalClusterError::PortTaken(_) => Self::new(Exit::Failed, error.to_string()).with_hint(
-                "perhaps a node that was started by hand still runs: stop it; a new cluster takes free ports if \
-                 no --base-port is given",
+                "stop that process, which may be a node that was started by hand. Without --base-port, a \
+                 new cluster chooses free ports",
             ),
             other => Self::new(Exit::Failed, chain(&other)),
         }
@@ -76,7 +78,7 @@ impl From<ServerError> for Failure {
             | ServerError::Store(_) => Exit::Failed,
         };
         let is_sealed = matches!(error, ServerError::Seal(SealError::IdentityCommand { .. }));
-        let hint = is_sealed.then(|| format!("if the node has lost its identity, {UNSEAL_ADVICE}"));
+        let hint = is_sealed.then(|| format!("if the node cannot load its private key, {UNSEAL_ADVICE}"));
         Self { hint, ..Self::new(exit, chain(&error)) }
     }
 }

@@ -66,7 +66,12 @@ pub(super) fn ask(admin: SocketAddr) -> io::Result<Vec<String>> {
     stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.take(ANSWER_MAX_BYTES).read_to_string(&mut answer)?;
-    reasons(&answer).ok_or_else(|| io::Error::other("what answers is no admin port of a node"))
+    reasons(&answer).ok_or_else(|| {
+        io::Error::other(
+            "the service at this address is not the admin port of a Strongroom node. Use the address in the \
+             node's setting listen.admin",
+        )
+    })
 }
 
 /// Parses a response of `/readyz`: 200, or 503 with `not ready` and a reason on each line.

@@ -21,8 +21,13 @@ pub(super) fn load_identity(path: &Path) -> Result<OfflineIdentity, Failure> {
     let text = if path != Path::new("-") {
         from_file(path)?
     } else if let Some(terminal) = Terminal::open().filter(|_| io::stdin().is_terminal()) {
-        let typed = terminal.ask_hidden("Offline identity (it is not shown): ", OfflineIdentity::is_comment);
-        typed.map_err(|error| Failure::new(Exit::Invalid, format!("identity: {error}")))?
+        let typed = terminal.ask_hidden("Offline identity (input is hidden): ", OfflineIdentity::is_comment);
+        typed.map_err(|error| {
+            Failure::new(
+                Exit::Invalid,
+                format!("cannot read the offline identity from the terminal: {error}"),
+            )
+        })?
     } else {
         read("identity", "standard input", stdin_unbuffered().map(Utf8::new))?
     };
@@ -31,7 +36,7 @@ pub(super) fn load_identity(path: &Path) -> Result<OfflineIdentity, Failure> {
 
 /// The failure of an identity that cannot be read, or does not open a keyring.
 pub(super) fn wrong_identity(error: SealError) -> Failure {
-    Failure::new(Exit::Invalid, format!("identity: {}", chain(&error)))
+    Failure::new(Exit::Invalid, format!("cannot use --identity: {}", chain(&error)))
 }
 
 fn from_file(path: &Path) -> Result<Secret, Failure> {
@@ -41,9 +46,12 @@ fn from_file(path: &Path) -> Result<Secret, Failure> {
     if is_identity && file.is_err() {
         return Err(Failure::new(
             Exit::Invalid,
-            "identity: no such file; an identity itself must not be an argument",
+            "--identity takes the path of a file, but the value looks like the private key itself",
         )
-        .with_hint("give --identity - and type it; if it was an argument, clear the history of your shell"));
+        .with_hint(
+            "use --identity - and type the key at the prompt. Clear your shell history, which may now \
+             contain the key",
+        ));
     }
     let metadata = file.as_ref().ok().and_then(|file| file.metadata().ok()).filter(|file| file.is_file());
     if let Some(mode) = metadata.and_then(|file| PermissionRule::this_process().exposed(path, &file)) {

@@ -40,11 +40,12 @@ impl InitCommand {
         let cluster = created.map_err(|error| match (error, &self.offline_identity_out) {
             // The first entry may have been written. Then this key is the only one that opens everything.
             (error @ ServerError::Node(_), Some(path)) => Failure::from(error).with_hint(format!(
-                "{} is kept: it may belong to a cluster that was made all the same; start the server to see",
+                "the offline identity in {} was kept, because the cluster may have been created despite \
+                 this error. Start the node to check",
                 path.display()
             )),
             (ServerError::Seal(cause @ (SealError::Recipient { .. } | SealError::Plugin { .. })), None) => {
-                Failure::new(Exit::Invalid, format!("offline_recipient: {cause}"))
+                Failure::new(Exit::Invalid, format!("cannot use --offline-recipient: {cause}"))
             }
             (error, path) => {
                 if let Some(path) = path {
@@ -69,7 +70,14 @@ impl InitCommand {
 fn create_offline_identity(path: &Path) -> Result<String, Failure> {
     let (identity, recipient) = offline_identity();
     let failed = |error: std::io::Error| {
-        Failure::new(Exit::Invalid, format!("offline-identity-out: {}: {error}", path.display()))
+        Failure::new(
+            Exit::Invalid,
+            format!(
+                "cannot create the file {} for --offline-identity-out: {error}. Give a new file in a \
+                 writable folder",
+                path.display()
+            ),
+        )
     };
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
     file.write_all(identity.expose()).and_then(|()| file.write_all(b"\n")).map_err(failed)?;

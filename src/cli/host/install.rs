@@ -40,10 +40,16 @@ impl InstallCommand {
     pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
         let installer = Installer::open(&self.root)?;
         let program = ProgramFiles {
-            program: std::env::current_exe()
-                .map_err(|error| Failure::failed(format!("finding this program in /proc: {error}")))?,
-            manual: manual::page()
-                .map_err(|error| Failure::failed(format!("writing the manual page: {error}")))?,
+            program: std::env::current_exe().map_err(|error| {
+                Failure::failed(format!(
+                    "cannot find the strongroom executable to install: {error}. Check that /proc is mounted"
+                ))
+            })?,
+            manual: manual::page().map_err(|error| {
+                Failure::failed(format!(
+                    "cannot generate the manual page: {error}. This is a bug: please report it"
+                ))
+            })?,
             bash: manual::completions(Shell::Bash),
             fish: manual::completions(Shell::Fish),
             zsh: manual::completions(Shell::Zsh),
@@ -66,7 +72,9 @@ impl InstallCommand {
         }
         if path != Path::new(SEALED_IDENTITY) {
             return Some(
-                "Run `strongroom keyring reseal-identity` on that host: it needs its own TPM.".into(),
+                "Run `strongroom keyring reseal-identity` on the target host, because it needs that host's \
+                 TPM."
+                    .into(),
             );
         }
         match tpm::reseal(&path, self.dry_run) {
@@ -93,7 +101,11 @@ fn ignore_signals() -> Result<(), Failure> {
     [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()]
         .into_iter()
         .try_for_each(|kind| signal(kind).map(drop))
-        .map_err(|error| Failure::failed(format!("listening for signals: {error}")))
+        .map_err(|error| {
+            Failure::failed(format!(
+                "cannot install the signal handlers: {error}. Check the limit on open files, and try again"
+            ))
+        })
 }
 
 /// `done` is the summary of steps that were taken; a plan has none.

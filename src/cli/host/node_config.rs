@@ -119,7 +119,10 @@ impl NodeConfig {
         let unsealed =
             ServiceUser::of(&loaded.config).map_or_else(unseal, |user| user.run_identity_command(unseal));
         if let Err(SealError::IdentityCommand { program, reason }) = unsealed {
-            let problem = Invalid::new("identity.command", format!("{program}: {reason}"));
+            let problem = Invalid::new(
+                "identity.command",
+                format!("The command {program} did not provide the node's private key: {reason}."),
+            );
             return Err(refused(&self.config, ConfigError::Invalid(vec![sourced(&loaded, &problem)])));
         }
         let taken = ports_in_use(&loaded.config);
@@ -149,7 +152,11 @@ impl NodeConfig {
                 printer.note(&format!("warning: {warning}"));
             }
         }
-        let ports = if seems_to_run { "; its ports are in use, as they are while the node runs" } else { "" };
+        let ports = if seems_to_run {
+            "; its ports are in use, which is normal while the node is running"
+        } else {
+            ""
+        };
         printer.note(&format!("the configuration is valid{ports}"));
         Ok(())
     }
@@ -192,7 +199,8 @@ fn directory_problem(loaded: &Loaded) -> Option<Invalid> {
     let settings = loaded.directory().filter(|settings| !settings.roles.is_empty())?;
     let error = Directory::new(settings).err()?;
     let is_ca = matches!(&error, TlsError::File { path, .. } | TlsError::Unusable { path, .. } if Some(path) == settings.ca.as_ref());
-    Some(Invalid::new(if is_ca { "directory.ca" } else { "directory.password_file" }, error.to_string()))
+    let field = if is_ca { "directory.ca" } else { "directory.password_file" };
+    Some(Invalid::new(field, format!("The file cannot be used: {error}.")))
 }
 
 /// The installed node must run as its own user, so systemd starts it.

@@ -42,10 +42,14 @@ impl CheckCommand {
     async fn run(self, printer: Printer) -> Result<(), Failure> {
         let loaded = self.node.load_with_directory()?;
         let Some(settings) = loaded.directory() else {
-            let message = format!("{} has no section [directory]", self.node.config.display());
-            return Err(
-                Failure::new(Exit::Invalid, message).with_hint("docs/start/sign-in.md has an example")
+            let message = format!(
+                "sign-in with domain accounts is not configured: {} has no [directory] section",
+                self.node.config.display()
             );
+            return Err(Failure::new(Exit::Invalid, message).with_hint(
+                "add a [directory] section with controllers, user and password_file, and map groups to \
+                 roles in [directory.roles]",
+            ));
         };
         let directory = Directory::new(settings).map_err(|error| failure(&error.into()))?;
         let (working, problems) = directory.check().await;
@@ -56,14 +60,16 @@ impl CheckCommand {
         let mut connection = directory.connect().await.map_err(|error| failure(&error))?;
         let found = connection.member(&self.name, &settings.roles).await.map_err(|error| failure(&error))?;
         let Some(member) = found else {
-            let message =
-                format!("{} has no single account of a person with this name", connection.domain.dns_name);
+            let message = format!(
+                "the domain {} has no user account with this name, or more than one. Check the name, or \
+                 give it as user@domain",
+                connection.domain.dns_name
+            );
             return Err(Failure::new(Exit::NotFound, message));
         };
-        let unknown = member
-            .unknown_groups
-            .iter()
-            .map(|group| format!("directory.roles: the domain has no group {group}"));
+        let unknown = member.unknown_groups.iter().map(|group| {
+            format!("the group {group} in directory.roles was not found in the domain. Check its name")
+        });
         let warnings: Vec<String> = down.into_iter().chain(unknown).collect();
         for warning in &warnings {
             printer.note(&format!("warning: {warning}"));
@@ -97,13 +103,13 @@ impl CheckCommand {
 /// Why the portal would refuse even the right password.
 fn obstacle(member: &Member, is_near_lockout: bool, cluster: &ClusterName) -> Option<String> {
     let why = match member.state {
-        AccountState::Disabled => "the account is disabled",
-        AccountState::Expired => "the account has expired",
+        AccountState::Disabled => "the account is disabled. Enable it in Active Directory",
+        AccountState::Expired => "the account has expired. Extend it in Active Directory",
         AccountState::Enabled if member.roles.is_empty() => {
-            "the account is in no security group that directory.roles names"
+            "the account is in no security group that directory.roles lists. Add it to one of these groups"
         }
         AccountState::Enabled if is_near_lockout => {
-            "it had too many wrong passwords: wait, or unlock it in the domain"
+            "the account had too many wrong passwords. Wait, or unlock it in Active Directory"
         }
         AccountState::Enabled => {
             let unusable = Identity::new(
@@ -112,7 +118,9 @@ fn obstacle(member: &Member, is_near_lockout: bool, cluster: &ClusterName) -> Op
                 &Identity::usable_name(&lower(member.name.name())),
             )
             .err();
-            return unusable.map(|why| format!("its name must be {}", why.expected));
+            return unusable.map(|why| {
+                format!("Strongroom cannot use the account's name, which must be {}", why.expected)
+            });
         }
     };
     Some(why.to_owned())

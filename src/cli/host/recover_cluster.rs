@@ -85,7 +85,8 @@ impl RecoverClusterCommand {
             // The first Ctrl-C is ignored: the trial is short, and its files are handed over only after it has closed them.
             let stop = stop_signals()?.now;
             let plan = stop.run_until_cancelled(recover::plan(&config, &allowed)).await;
-            let plan = plan.ok_or_else(|| Failure::failed("interrupted; the cluster was not changed"))?;
+            let plan = plan
+                .ok_or_else(|| Failure::failed("the dry run was interrupted. The cluster was not changed"))?;
             return self.show(&plan.map_err(failure_of)?, printer);
         }
         let request = RecoveryOrder { allowed, confirmed: self.confirm.map(ClusterId) };
@@ -100,13 +101,16 @@ impl RecoverClusterCommand {
             Err(RecoverError::Unconfirmed { plan, cluster }) => {
                 self.show(&plan, printer)?;
                 let message = match self.confirm {
-                    None => {
-                        "confirm: beginning a new cluster cannot be undone; nothing was changed".to_owned()
-                    }
-                    Some(_) => format!("confirm: the cluster of this node is {cluster}; nothing was changed"),
+                    None => "starting a new cluster cannot be undone, so it needs --confirm. Nothing was \
+                        changed"
+                        .to_owned(),
+                    Some(_) => format!(
+                        "--confirm does not match this node's cluster ID, which is {cluster}. Nothing was \
+                         changed"
+                    ),
                 };
                 Err(Failure::new(Exit::Invalid, message)
-                    .with_hint(format!("if this is what you want, add --confirm {cluster}")))
+                    .with_hint(format!("to continue, give --confirm {cluster}")))
             }
         }
     }
@@ -118,7 +122,7 @@ impl RecoverClusterCommand {
 
     fn done(&self, recovered: &RecoveredCluster, config: &Config, printer: Printer) -> Result<(), Failure> {
         let RecoveredCluster { survivor, lost, previous, cluster, unread } = recovered;
-        unread.iter().for_each(|what| printer.note(&format!("warning: not read: {what}")));
+        unread.iter().for_each(|what| printer.note(&format!("warning: could not be read: {what}")));
         let next = self.next_steps(config);
         let document = json!({
             "cluster": cluster,
@@ -130,7 +134,7 @@ impl RecoverClusterCommand {
         printer.result(&document, || {
             let steps = next.iter().zip(1..).map(|(step, n)| format!("  {n}. {step}"));
             format!(
-                "node {survivor} of cluster {previous} goes on as cluster {cluster}\nnext:\n{}",
+                "node {survivor} of cluster {previous} continues as cluster {cluster}\nnext:\n{}",
                 steps.collect::<Vec<_>>().join("\n")
             )
         })
@@ -157,10 +161,11 @@ pub(super) fn failure_of(error: ServerError) -> Failure {
         ServerError::Store(StoreError::Locked(_)) => {
             Failure::from(error).with_hint("stop the node on this host first")
         }
-        ServerError::Store(StoreError::Log(_) | StoreError::Unrecoverable { .. }) => Failure::from(error).with_hint(
-            "recover on another survivor, or restore a backup; keep this disk, because `strongroom salvage` and \
-             `strongroom key show` still read keys from it",
-        ),
+        ServerError::Store(StoreError::Log(_) | StoreError::Unrecoverable { .. }) => Failure::from(error)
+            .with_hint(
+                "run the recovery on another surviving node, or restore a backup. Keep this disk, because \
+                 `strongroom salvage` and `strongroom key show` can still read keys from it",
+            ),
         error => error.into(),
     }
 }
@@ -215,13 +220,15 @@ impl<'a> PlanReport<'a> {
         let left = survivors.keys().filter(|id| voters.contains(id)).count();
         let known = format!("{left} of {} voters survive", voters.len());
         let (may_lose_after, loss) = match survey.loss(survey.node) {
-            Loss::Nothing => (None, format!("nothing acknowledged is lost, because {known}")),
+            Loss::Nothing => (None, format!("no acknowledged change is lost, because {known}")),
             Loss::After(index) => {
                 let time =
                     survey.local.last_write.map_or("this node's last entry".to_owned(), |at| at.to_string());
                 (
                     Some(index),
-                    format!("keys stored after {time} (log index {index}) may be lost, because only {known}"),
+                    format!(
+                        "keys escrowed after {time} (log index {index}) may be lost, because only {known}"
+                    ),
                 )
             }
         };
@@ -256,7 +263,7 @@ impl<'a> PlanReport<'a> {
             (Some(previous), _) => {
                 format!("next: run the same command with --apply and --confirm {previous}")
             }
-            (None, true) => "nothing speaks against --apply on this node".to_owned(),
+            (None, true) => "this node can be recovered with --apply".to_owned(),
             (None, false) => {
                 format!("--apply on this node would be refused:\n  - {}", self.objections.join("\n  - "))
             }
@@ -267,18 +274,21 @@ impl<'a> PlanReport<'a> {
     /// The survivors and what may be lost, for a person.
     pub(super) fn findings(&self) -> String {
         if let Some(begun) = self.begun {
-            return format!("a new cluster, {begun}, was begun on this node and is not complete");
+            return format!(
+                "the recovery as new cluster {begun} was started on this node and is not complete"
+            );
         }
         let cluster = self.cluster.map_or_else(|| "no cluster".to_owned(), |id| format!("cluster {id}"));
         let mut lines = vec![
-            format!("{cluster}, as node {} has it\n\n{}\n", self.node, members_text(&self.members)),
-            format!("most of the log: node {}", self.most),
+            format!("{cluster}, as seen by node {}\n\n{}\n", self.node, members_text(&self.members)),
+            format!("most complete log: node {}", self.most),
             self.loss.clone(),
         ];
         lines.extend(self.kept_uncertain.iter().map(|entries| format!("what is kept: {entries}")));
         lines.extend(self.unread.iter().map(|what| format!("not read: {what}")));
         lines.push(
-            "nodes that do not answer count as lost for ever: if one of them can come back, start it instead"
+            "nodes that do not answer are treated as permanently lost: if one of them can be repaired, \
+             start it instead"
                 .to_owned(),
         );
         lines.join("\n")
@@ -302,7 +312,7 @@ fn members(survey: &Survey) -> Vec<MemberReport<'_>> {
                 Some(other) => format!("belongs to cluster {other}"),
                 None => "belongs to no cluster".to_owned(),
             },
-            Ok(_) if !survives => "another disk than the cluster knows".to_owned(),
+            Ok(_) if !survives => "its disk was replaced".to_owned(),
             Ok(_) => String::new(),
         };
         MemberReport {

@@ -27,14 +27,15 @@ use crate::cli::find::key_table;
 use crate::cli::output::minute_of;
 use crate::cli::{Exit, Failure, Global, Printer};
 
-const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to give them back";
-const ONLY_KEYS: &str = "warning: below feature level 13 only keys come back, and no revocations: finish the upgrade, and run \
-                         this again";
-const NEEDS_UPGRADE: &str = "below feature level 12 the cluster cannot withhold this key from later users of its \
-                             computer: finish the upgrade, and run this again; until then `key show` shows the key";
+const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to restore them";
+const ONLY_KEYS: &str = "warning: below feature level 13, only keys are restored, not revocations. Upgrade \
+    all nodes, and run this command again";
+const NEEDS_UPGRADE: &str = "below feature level 12, the cluster cannot withhold this key from later users \
+    of its computer. Upgrade all nodes, and run this command again. Until then, `strongroom key show` can \
+    show the key";
 /// The steps for the nodes that a restore or a recovery has left behind. Their disks may have the only copy of a key.
 pub(super) const START_OLD_NODES: &str =
-    "start old nodes whose disks are whole; stop each when `status` says that it has handed over";
+    "start old nodes whose disks are intact; stop each when `status` says that it has handed over";
 pub(super) const SALVAGE_OLD_DISKS: &str =
     "strongroom salvage DIR --identity FILE --apply, for each old disk";
 pub(super) const KEEP_OLD_DISKS: &str =
@@ -118,8 +119,14 @@ impl SalvageCommand {
             (report.lacking.iter().filter(|key| key.reason.is_some()).count(), report.lacking.len());
         let why = match (left, report.changes.iter().filter(|one| one.outcome == Outcome::Refused).count()) {
             (0, 0) => return Ok(()),
-            (0, refused) => format!("{refused} lacking changes cannot be given back"),
-            _ => format!("{left} of {of} lacking keys cannot be given back"),
+            (0, refused) => format!(
+                "{refused} changes that the cluster is missing could not be restored. The output gives the \
+                 reason for each"
+            ),
+            _ => format!(
+                "{left} of the {of} keys that the cluster is missing could not be restored. The output \
+                 gives the reason for each"
+            ),
         };
         Err(Failure::failed(why).with_hint(KEEP_DISK))
     }
@@ -132,10 +139,17 @@ async fn proof_of_identity(
     identity: &OfflineIdentity,
 ) -> Result<[u8; 32], Failure> {
     let keyring = Keyring::open(&client.sealed_keyring().await?, identity).map_err(|error| {
-        wrong_identity(error).with_hint("without a profile, the identity must also open the running cluster")
+        wrong_identity(error).with_hint(
+            "use an offline identity that the running cluster also accepts, or run the command with an \
+             officer's profile",
+        )
     })?;
     if keyring.mark() != source.mark() {
-        return Err(Failure::new(Exit::Conflict, "the keys are of another cluster"));
+        return Err(Failure::new(
+            Exit::Conflict,
+            "the keys on this disk or backup belong to another cluster. Check the path, and the cluster \
+             that --endpoints points to",
+        ));
     }
     Ok(keyring.salvage_proof())
 }
@@ -236,7 +250,10 @@ impl DiskSearch {
     ) {
         for (need, answer) in needs.filter(|(_, answer)| answer.outcome() == ChangeOutcome::Refused) {
             for lost in keys.extract_if(.., |lost| need.is_need_of(&lost.found.key)) {
-                let why = format!("the cluster refuses its need for approval: {}", answer.reason);
+                let why = format!(
+                    "this key requires approval, and the cluster refused to restore that requirement: {}",
+                    answer.reason
+                );
                 self.record(&lost.found.key, LostKeyOutcome::Refused, None, Some(why));
             }
         }
@@ -295,12 +312,15 @@ impl DiskSearch {
     /// Adds to `failure` what was done so far.
     fn with_progress(&self, failure: Failure, cluster: Option<&ClusterRecord>) -> Failure {
         if let Some(cluster) = cluster.filter(|_| failure.exit == Exit::Conflict) {
-            return failure.with_hint(format!("the disk is of cluster {} ({})", cluster.name, cluster.id));
+            return failure.with_hint(format!(
+                "the disk or backup belongs to cluster {} ({})",
+                cluster.name, cluster.id
+            ));
         }
         match kept(self.lacking.values()) {
             0 => failure,
             kept => {
-                let message = format!("{}; so far {kept} keys were given back", failure.message);
+                let message = format!("{}. Before this error, {kept} keys were restored", failure.message);
                 Failure { message, ..failure }
             }
         }
@@ -316,10 +336,10 @@ impl SalvageReport {
         let (changes, keys) = (salvage_changes::text(&self.changes), self.text_of_keys());
         match (self.changes.len(), self.applied) {
             (0, _) => keys,
-            (count, true) => format!("{changes}{keys}\nit lacked the {count} changes above"),
+            (count, true) => format!("{changes}{keys}\nthe cluster was missing the {count} changes above"),
             (count, false) => {
                 let keys = keys.trim_end_matches(NOT_APPLIED).trim_end();
-                format!("{changes}{keys}\nit lacks the {count} changes above\n{NOT_APPLIED}")
+                format!("{changes}{keys}\nthe cluster is missing the {count} changes above\n{NOT_APPLIED}")
             }
         }
     }
@@ -344,16 +364,23 @@ impl SalvageReport {
             }
         }
         if self.lacking.iter().any(|key| key.new_id().is_some()) {
-            text.push_str("\n\na key gets a new id if the cluster has another secret under its own");
+            text.push_str(
+                "\n\na key gets a new ID if the cluster already has a different key with the same ID",
+            );
         }
         if self.lacking.iter().any(|key| key.state == KeyState::Disputed) {
-            text.push_str("\n\nno user gets a disputed key until an officer runs `strongroom key accept`");
+            text.push_str(
+                "\n\nusers cannot get a disputed (conflicting) key until an officer runs `strongroom key \
+                 accept`",
+            );
         }
         if self.applied {
             let kept = kept(self.lacking.iter());
-            text + &format!("\n\n{cluster} lacked {count} of {of} keys of this disk\n{kept} were given back")
+            text + &format!(
+                "\n\n{cluster} was missing {count} of {of} keys of this disk\n{kept} were restored"
+            )
         } else {
-            text + &format!("\n\n{cluster} lacks {count} of {of} keys of this disk\n{NOT_APPLIED}")
+            text + &format!("\n\n{cluster} is missing {count} of {of} keys of this disk\n{NOT_APPLIED}")
         }
     }
 }
@@ -366,9 +393,9 @@ impl LackingKey {
 
     fn cells(&self) -> Vec<String> {
         let mut remark = match self.outcome {
-            LostKeyOutcome::CannotOpen => "cannot be opened, see below",
-            LostKeyOutcome::Kept => "given back",
-            LostKeyOutcome::Known => "given back meanwhile",
+            LostKeyOutcome::CannotOpen => "cannot be decrypted, see below",
+            LostKeyOutcome::Kept => "restored",
+            LostKeyOutcome::Known => "already restored",
             LostKeyOutcome::Lacking => "lacking",
             LostKeyOutcome::Refused => "refused, see below",
         }

@@ -81,7 +81,11 @@ impl ServerCommand {
 /// Signals that the first SIGTERM or SIGINT sets to stop gently, and the second to stop at once. Neither ends
 /// the process any more.
 pub(super) fn stop_signals() -> Result<StopSignals, Failure> {
-    let failed = |error: std::io::Error| Failure::failed(format!("listening for signals: {error}"));
+    let failed = |error: std::io::Error| {
+        Failure::failed(format!(
+            "cannot install the signal handlers: {error}. Check the limit on open files, and try again"
+        ))
+    };
     let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
     let stop = StopSignals::default();

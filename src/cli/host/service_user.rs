@@ -34,7 +34,7 @@ pub(super) struct ServiceUser {
 
 /// Whether `warning` only says that root is not the owner of the data directory.
 pub(super) fn is_about_root(warning: &Invalid) -> bool {
-    warning.expected.starts_with("belongs to user id ") && rustix::process::geteuid().is_root()
+    warning.expected.starts_with("The directory belongs to user id ") && rustix::process::geteuid().is_root()
 }
 
 impl ServiceUser {
@@ -54,8 +54,10 @@ impl ServiceUser {
             let mut found = examine();
             found.problems.iter_mut().for_each(|problem| advise_on_permissions(problem, &files));
             if path == Path::new(INSTALLED_CONFIG) && access(path, Access::READ_OK).is_err() {
-                let text =
-                    format!("the user strongroom cannot read this file: run `chmod 644 {INSTALLED_CONFIG}`");
+                let text = format!(
+                    "The service user strongroom cannot read the configuration file. Run `chmod 644 \
+                     {INSTALLED_CONFIG}`."
+                );
                 found.problems.push(Invalid::new("config", text));
             }
             found
@@ -142,21 +144,21 @@ fn advise_on_permissions(problem: &mut Invalid, files: &[(String, PathBuf)]) {
     let file = shell_word(path);
     let is_reachable = access(path, Access::EXISTS).is_ok();
     let remedy = if is_reachable {
-        format!("run `chown strongroom {file} && chmod 600 {file}`")
+        format!("Run `chown strongroom {file} && chmod 600 {file}`.")
     } else {
         copy_advice(path)
     };
     let fault = if problem.expected.contains(" has mode ") {
-        "others than the user strongroom can"
+        "Users other than the service user strongroom can"
     } else {
-        "the user strongroom cannot"
+        "The service user strongroom cannot"
     };
-    *problem = Invalid::new(field, format!("{fault} read {}: {remedy}", path.display()));
+    *problem = Invalid::new(field, format!("{fault} read {}. {remedy}", path.display()));
 }
 
 fn copy_advice(path: &Path) -> String {
     format!(
-        "run `install -o strongroom -m 600 {} /etc/strongroom/`, and name that copy in the setting",
+        "Run `install -o strongroom -m 600 {} /etc/strongroom/`, and change the setting to that copy.",
         shell_word(path)
     )
 }
@@ -169,7 +171,7 @@ fn hidden_file((field, path): &(String, PathBuf)) -> Option<Invalid> {
         .iter()
         .find(|(property, folders)| hides(folders) && unit_property(property).as_deref() == Some("yes"))?;
     let text = format!(
-        "the service does not see {} because of {property}=yes: {}",
+        "The service cannot see {}, because its systemd unit has {property}=yes. {}",
         path.display(),
         copy_advice(path)
     );
@@ -182,7 +184,8 @@ fn privileged_port((field, address): (&str, SocketAddr)) -> Option<Invalid> {
         std::fs::read_to_string(setting).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(default);
     let port = Some(address.port()).filter(|port| (1..first).contains(port))?;
     let text = format!(
-        "the service may not listen on port {port}: choose one from {first} up, or put a proxy in front"
+        "The service is not allowed to listen on port {port}. Choose port {first} or higher, or put a \
+         reverse proxy in front of it."
     );
     (!unit_property("AmbientCapabilities")?.contains("cap_net_bind_service"))
         .then(|| Invalid::new(field, text))

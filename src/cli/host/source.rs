@@ -51,16 +51,16 @@ impl Source {
         }
         let mut passed_over = Vec::new();
         let newest = newest_of_each_cluster(path, open, &mut passed_over);
-        passed_over.iter().take(NAMED_MAX).for_each(|what| printer.note(&format!("passed over {what}")));
+        passed_over.iter().take(NAMED_MAX).for_each(|what| printer.note(&format!("skipped {what}")));
         if passed_over.len() > NAMED_MAX {
-            printer.note(&format!("passed over {} more files", passed_over.len() - NAMED_MAX));
+            printer.note(&format!("skipped {} more files", passed_over.len() - NAMED_MAX));
         }
         let newest = newest?;
         let Candidate { path: chosen, manifest, .. } = &choose(path, &newest)?.file;
         let older =
             if newest.len() > 1 { ", which has replaced the other clusters in the folder" } else { "" };
         printer.note(&format!(
-            "chose {}: of the backups that verify, it has the latest entry ({}) of cluster {}{older}",
+            "chose {}: of the valid backups, it has the latest log entry ({}) of cluster {}{older}",
             chosen.display(),
             manifest.index,
             manifest.cluster
@@ -81,7 +81,9 @@ fn newest_of_each_cluster(
     passed_over: &mut Vec<String>,
 ) -> Result<Vec<Newest>, Failure> {
     let mut clusters = BTreeMap::<ClusterId, Vec<Candidate>>::new();
-    let invalid = |error| Failure::new(Exit::Invalid, format!("source: {}: {error}", shown_path(folder)));
+    let invalid = |error| {
+        Failure::new(Exit::Invalid, format!("cannot read the backup folder {}: {error}", shown_path(folder)))
+    };
     for path in files_in(folder).map_err(invalid)? {
         match open(&path) {
             Ok(Backup { manifest, snapshot }) => {
@@ -105,7 +107,10 @@ fn newest_of_each_cluster(
                     let ahead = files.iter().filter(|other| other.manifest.index > file.manifest.index);
                     passed_over.extend(ahead.map(|other| {
                         let path = shell_word(&other.path);
-                        format!("{path}: it is older, but may have more keys; run `strongroom salvage {path}` later")
+                        format!(
+                            "{path}: this backup is older, but may have more keys. Run `strongroom salvage \
+                             {path}` after the restore"
+                        )
                     }));
                     newest.push(Newest { file, forks });
                     break;
@@ -128,8 +133,8 @@ fn choose<'a>(folder: &Path, newest: &'a [Newest]) -> Result<&'a Newest, Failure
         newest.iter().filter(|one| !newest.iter().any(|other| includes(other, one))).collect();
     let folder = folder.display();
     match rivals[..] {
-        [] => Err(Failure::new(Exit::NotFound, format!("source: {folder} holds no backup that verifies"))
-            .with_hint("name a backup, a folder of backups, or the data directory of a node")),
+        [] => Err(Failure::new(Exit::NotFound, format!("the folder {folder} contains no valid backup"))
+            .with_hint("give a backup file, a folder of backups, or the data directory of a node")),
         [only] => Ok(only),
         _ => {
             let line = |Newest { file: Candidate { path, manifest, .. }, forks }: &&Newest| {
@@ -141,10 +146,13 @@ fn choose<'a>(folder: &Path, newest: &'a [Newest]) -> Result<&'a Newest, Failure
                 format!("\n  {path}\n    cluster {name} ({cluster}), entry {index}, dated {at}{origin}")
             };
             let lines: String = rivals.iter().map(line).collect();
-            let message =
-                format!("{folder} holds backups of several clusters, and none has all the data:{lines}");
+            let message = format!(
+                "the folder {folder} contains backups of several clusters, and none of them has all the \
+                 data:{lines}"
+            );
             Err(Failure::new(Exit::Conflict, message).with_hint(
-                "name the file that you mean; `strongroom salvage` can add a related one afterwards",
+                "give the backup file to use. `strongroom salvage` can add the keys of a related backup \
+                 afterwards",
             ))
         }
     }

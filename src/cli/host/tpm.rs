@@ -58,7 +58,9 @@ pub(super) fn seal(identity: &NodeKey, folder: &Path) -> io::Result<Vec<u8>> {
         let mut file = private_file::temporary_file(folder, 0o600)?;
         file.write_all(&sealed)?;
         if open(file.path())?.recipient() != identity.recipient() {
-            return Err(io::Error::other("the new credential holds another identity"));
+            return Err(io::Error::other(
+                "the newly sealed key did not match the original when it was read back",
+            ));
         }
         Ok(sealed)
     };
@@ -68,26 +70,39 @@ pub(super) fn seal(identity: &NodeKey, folder: &Path) -> io::Result<Vec<u8>> {
 /// Frees the credential at `path` from PCR 7. At every moment, the file is either the old credential or one that has opened.
 pub(super) fn reseal(path: &Path, is_dry_run: bool) -> Result<Sealing, Failure> {
     let shown = path.display();
-    let text =
-        fs::read(path).map_err(|error| Failure::new(Exit::Invalid, format!("file: {shown}: {error}")))?;
+    let text = fs::read(path).map_err(|error| {
+        Failure::new(Exit::Invalid, format!("cannot read the sealed key file {shown}: {error}"))
+    })?;
     let old = Header::parse(&text).ok_or_else(|| {
-        Failure::new(Exit::Invalid, format!("file: {shown} is not a credential of systemd"))
+        Failure::new(
+            Exit::Invalid,
+            format!(
+                "the file {shown} is not an encrypted systemd credential. Give the node's sealed key, \
+                 usually /etc/strongroom/identity.cred"
+            ),
+        )
     })?;
     let is_current = [0, 1 << UNUSED_PCR].contains(&old.pcrs);
     if !is_current && (old.pcrs != PCR_7 || path.with_extension(KEEP_EXTENSION).exists()) {
         return Ok(Sealing::Custom);
     }
     let identity = open(path).map_err(|error| {
-        Failure::failed(format!("the TPM does not open {shown}: {error}")).with_hint(
-            "do not restart the node; run `strongroom restore --identity -` on this host with the offline identity",
-        )
+        Failure::failed(format!("the TPM cannot decrypt the node's private key in {shown}: {error}"))
+            .with_hint(
+                "do not restart the node. Run `strongroom restore --identity -` on this host and enter the \
+                 offline identity (the disaster recovery key)",
+            )
     })?;
     if is_current {
         return Ok(Sealing::Current);
     }
     let failed = |error: io::Error| {
-        Failure::failed(format!("sealing {shown} without PCR 7: {error}")).with_hint(
-            "remove the cause, and run `strongroom keyring reseal-identity` before the next update of Secure Boot",
+        Failure::failed(format!(
+            "cannot reseal {shown} so that it no longer depends on Secure Boot (PCR 7): {error}"
+        ))
+        .with_hint(
+            "fix this problem, and run `strongroom keyring reseal-identity` before the next Secure Boot \
+             update",
         )
     };
     let sealed = seal(&identity, private_file::directory_of(path)).map_err(failed)?;
@@ -116,7 +131,8 @@ impl Sealing {
         let state = match self {
             Self::Current => "does not depend on Secure Boot, and needs no change",
             Self::Custom => {
-                "is sealed in a way of your own, and stays so. If it is bound to a PCR, an update can stop this node"
+                "is sealed with custom settings, and was not changed. If it is bound to a PCR, an update \
+                 can stop this node"
             }
             Self::Outdated => "is bound to PCR 7, and would be sealed again without it",
             Self::Resealed => {

@@ -61,10 +61,16 @@ pub(super) fn why_down(path: &Path) -> Option<String> {
     }
     let (node, data_dir) = (config.node_id, config.data_dir.display());
     if let Some(why) = why_sealed(&config) {
-        return Some(format!("node {node} on this host does not get its identity ({why}): {UNSEAL_ADVICE}"));
+        return Some(format!(
+            "node {node} on this host cannot load its private key ({why}). To start the node, \
+             {UNSEAL_ADVICE}"
+        ));
     }
     Space::of(&config.data_dir).is_ok_and(|space| space.free < DISK_FULL_BYTES).then(|| {
-        format!("node {node} on this host is down, and the disk of {data_dir} is full: free some space, and it starts by itself")
+        format!(
+            "node {node} on this host is down, and the disk of {data_dir} is full. Free some space, and the \
+             node will start automatically"
+        )
     })
 }
 
@@ -78,7 +84,8 @@ pub(in crate::cli) fn warn_if_sealed(printer: Printer) {
         printer.note(&format!("warning: {why}"));
     } else if tpm::is_outdated(Path::new(tpm::SEALED_IDENTITY)) {
         printer.note(
-            "warning: an update of Secure Boot would stop the node on this host: run `strongroom keyring reseal-identity`",
+            "warning: a Secure Boot update would stop the node on this host, because its key is sealed to \
+             the current boot state. Run `strongroom keyring reseal-identity` to prevent that",
         );
     }
 }
@@ -92,25 +99,29 @@ impl NewIdentity {
         is_plain: bool,
     ) -> Result<Self, Failure> {
         let command = &config.identity.command;
-        let or_plain = "or give --no-tpm to keep the identity in a plain file";
+        let or_plain = "or give --no-tpm to store the node's key in an unencrypted file";
         let place = if command.is_empty() {
             Place::File
         } else if is_plain {
             let text =
                 fs::read_to_string(path).ok().and_then(|text| without_command(&text, directory_of(path)));
             Place::FileInstead(text.ok_or_else(|| {
-                Failure::failed(format!("identity.command cannot be turned off in {}", path.display()))
-                    .with_hint("remove that setting yourself, and run this again")
+                Failure::failed(format!(
+                    "cannot remove the setting identity.command from {} automatically",
+                    path.display()
+                ))
+                .with_hint("remove that setting by hand, and run this command again")
             })?)
         } else if let Some(credential) = credential_in(command) {
             let sealed = tpm::seal(&key, directory_of(&credential)).map_err(|error| {
-                Failure::failed(format!("sealing the node's identity to the TPM: {error}"))
-                    .with_hint(format!("switch the TPM on, {or_plain}"))
+                Failure::failed(format!("cannot seal the node's private key to the TPM: {error}"))
+                    .with_hint(format!("enable the TPM, {or_plain}"))
             })?;
             Place::Tpm { credential, sealed }
         } else {
             return Err(Failure::failed(
-                "identity.command fails, and only you can seal an identity for that program",
+                "the program in identity.command does not provide the node's private key, and Strongroom \
+                 cannot seal a new key for a custom program",
             )
             .with_hint(format!("repair the program, {or_plain}")));
         };
@@ -140,7 +151,12 @@ impl NewIdentity {
             systemd::sealing_files().filter(|_| is_service).try_for_each(|file| rename_as_old(&file))?;
             tpm::replace(path, text.as_bytes())
         };
-        work().map_err(|error| Failure::failed(format!("storing the node's identity: {error}")))
+        work().map_err(|error| {
+            Failure::failed(format!(
+                "cannot store the node's new private key: {error}. Check the disk and the permissions, and \
+                 run the command again"
+            ))
+        })
     }
 }
 

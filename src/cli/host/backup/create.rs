@@ -50,7 +50,7 @@ impl CreateBackupCommand {
             match receive(begin(global).await?, syncing(file.unfinished().as_file()), printer).await {
                 Ok(_) => break file,
                 Err(failure) if failure.exit == Exit::Unavailable && attempts.next().is_some() => {
-                    printer.note(&format!("{failure}; beginning again"));
+                    printer.note(&format!("{failure}. Starting the backup again"));
                 }
                 Err(failure) => return Err(failure),
             }
@@ -89,9 +89,13 @@ async fn begin(global: &Global) -> Result<BackupDownload, Failure> {
 fn check_is_not_behind(new: &Manifest, path: &Path) -> Result<(), Failure> {
     match Backup::open(path, None).map(|old| old.manifest) {
         Ok(old) if old.cluster == new.cluster && old.index > new.index => {
-            let why =
-                format!("file: it goes up to entry {}, and the new backup only to {}", old.index, new.index);
-            Err(Failure::new(Exit::Conflict, why).with_hint("keep it, and name a new file"))
+            let why = format!(
+                "the existing file is a more recent backup than the new one (log entry {} against {}), so \
+                 it was not overwritten",
+                old.index, new.index
+            );
+            Err(Failure::new(Exit::Conflict, why)
+                .with_hint("keep the existing file, and give a new file name"))
         }
         _ => Ok(()),
     }
@@ -99,8 +103,11 @@ fn check_is_not_behind(new: &Manifest, path: &Path) -> Result<(), Failure> {
 
 async fn to_standard_output(global: &Global, printer: Printer) -> Result<(), Failure> {
     if io::stdout().is_terminal() {
-        return Err(Failure::new(Exit::Invalid, "file: standard output is a terminal")
-            .with_hint("name a file, or use a pipe"));
+        return Err(Failure::new(
+            Exit::Invalid,
+            "a backup is binary data and cannot be written to the terminal",
+        )
+        .with_hint("give a file name, or redirect the output to a file or a pipe"));
     }
     let manifest = receive(begin(global).await?, |bytes| io::stdout().write_all(bytes), printer).await?;
     io::stdout().flush().map_err(unwritten)?;
@@ -130,7 +137,10 @@ async fn receive(
 ) -> Result<Signed<Manifest>, Failure> {
     let manifest = Backup::manifest_in(&download.heading)?;
     if !manifest.quorum {
-        printer.note("warning: no quorum confirms this backup: it may lack acknowledged writes");
+        printer.note(
+            "warning: the node could not reach a majority of the cluster, so this backup may lack the \
+             latest changes. Make another when the cluster is healthy",
+        );
     }
     let bar = printer.progress_bar(Some(manifest.bytes), "{wide_bar} {bytes} of {total_bytes}");
     let mut hash = SnapshotHash::new(manifest.bytes);
@@ -141,13 +151,16 @@ async fn receive(
         bar.inc(chunk.len() as u64);
     }
     if !hash.is(&manifest.sha256) {
-        return Err(Failure::failed(format!("{} has sent a damaged backup", manifest.node))
-            .with_hint("ask another node"));
+        return Err(Failure::failed(format!(
+            "the backup that {} sent is damaged: its checksum does not match",
+            manifest.node
+        ))
+        .with_hint("try again, or choose another node with --endpoints"));
     }
     Ok(manifest)
 }
 
 /// A reader that closes the pipe early is an error too: it has no backup.
 fn unwritten(error: io::Error) -> Failure {
-    Failure::failed(format!("writing the backup: {error}"))
+    Failure::failed(format!("cannot write the backup: {error}"))
 }

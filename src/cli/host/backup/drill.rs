@@ -14,17 +14,23 @@ pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure
         if fault.is_empty() {
             pairs.push((
                 "restored",
-                format!("up to entry {backup_index}; the cluster was at {cluster_index}"),
+                format!("up to log entry {backup_index}; the cluster was at {cluster_index}"),
             ));
-            pairs.push(("keys", format!("{keys_opened} opened, and the same as in the cluster")));
+            pairs.push(("keys", format!("{keys_opened} decrypted, and identical to those in the cluster")));
         }
         pairs.push((
             "drill",
-            format!("{}; it is in the audit trail", if fault.is_empty() { "passed" } else { "FAILED" }),
+            format!("{}; recorded in the audit trail", if fault.is_empty() { "passed" } else { "FAILED" }),
         ));
         facts(&pairs)
     })?;
-    if fault.is_empty() { Ok(()) } else { Err(Failure::failed(format!("the drill failed: {fault}"))) }
+    if fault.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::failed(format!(
+            "the restore test failed: {fault}. Do not rely on this backup. Make a new one, and test again"
+        )))
+    }
 }
 
 async fn at_first_node_with_a_backup(global: &Global) -> Result<DrillResponse, Failure> {

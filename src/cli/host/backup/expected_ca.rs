@@ -46,7 +46,8 @@ impl ExpectedCa {
         let (backup, found) = open_under_carried(path)?;
         if found != *expected {
             return Err(Failure::failed(format!(
-                "the signature of the backup: it is made under the fingerprint {found}, not the one that was given"
+                "the backup was signed under a CA with the fingerprint {found}, which differs from \
+                 --fingerprint. Check the fingerprint that you entered, and that this is the right backup"
             )));
         }
         Ok(backup)
@@ -72,18 +73,21 @@ impl ExpectedCa {
         }
         let (backup, found) = open_under_carried(path)?;
         printer.note(&unknown_signer(&backup.manifest, &found));
-        let answer = Terminal::open().and_then(|terminal| terminal.ask("Is it the same? Type yes: ").ok());
+        let answer =
+            Terminal::open().and_then(|terminal| terminal.ask("Do the fingerprints match? Type yes: ").ok());
         if answer.is_some_and(|answer| answer.eq_ignore_ascii_case("yes")) {
             return Ok(backup);
         }
         Err(Failure::new(
             Exit::Failed,
             format!(
-                "the signature of the backup: the fingerprint {found} is not confirmed; nothing was changed"
+                "the backup was signed under an unknown CA, whose fingerprint {found} was not confirmed. \
+                 Nothing was changed"
             ),
         )
         .with_hint(
-            "give the fingerprint from your safe with --fingerprint SHA256, or the old CA with --ca FILE",
+            "give the CA fingerprint from your safe with --fingerprint SHA256, or the old CA certificate \
+             with --ca FILE",
         ))
     }
 }
@@ -122,8 +126,9 @@ fn unknown_signer(manifest: &Signed<Manifest>, found: &str) -> String {
         ("fingerprint", found.to_owned()),
     ];
     let warning = format!(
-        "No CA that this host knows has signed the backup. A forged backup can have the same names, and gives its maker \
-         every key that is escrowed afterwards. Compare the fingerprint with {compare}."
+        "The backup was not signed by a CA that this host knows. A forged backup can show the same names, \
+         and would give the forger every key that is escrowed afterwards. Compare the fingerprint with \
+         {compare}."
     );
     format!("{}\n\n{}", facts(&pairs), wrapped("", &warning))
 }
@@ -136,7 +141,7 @@ fn parse_fingerprint(text: &str) -> Result<String, String> {
     if digits.len() == FINGERPRINT_DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Ok(digits);
     }
-    Err(format!("the {FINGERPRINT_DIGITS} hexadecimal digits of a SHA-256 fingerprint"))
+    Err(format!("expected the {FINGERPRINT_DIGITS} hexadecimal digits of a SHA-256 fingerprint"))
 }
 
 #[cfg(test)]

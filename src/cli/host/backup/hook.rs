@@ -46,7 +46,14 @@ impl HookCommand {
     pub(super) async fn run(self, global: &Global, printer: Printer) -> Result<(), Failure> {
         let timeout = Duration::from_secs(global.timeout);
         let late = |_| {
-            Failure::new(Exit::Unavailable, format!("the node did not answer within {} s", global.timeout))
+            Failure::new(
+                Exit::Unavailable,
+                format!(
+                    "the node on this host did not answer within {} seconds. Check it with `strongroom \
+                     status`, or allow more time with --timeout",
+                    global.timeout
+                ),
+            )
         };
         tokio::time::timeout(timeout + GRACE, self.call(timeout, printer)).await.map_err(late)?
     }
@@ -58,7 +65,7 @@ impl HookCommand {
         let advised: String = advice.iter().map(|text| format!("\n{}", wrapped("advice: ", text))).collect();
         let Some(client) = Self::connect(&config, timeout).await? else {
             let report = json!({ "running": false, "advice": advice });
-            return printer.result(&report, || format!("no node runs here{advised}"));
+            return printer.result(&report, || format!("no node is running on this host{advised}"));
         };
         if self.step == HookStep::Thaw {
             client.thaw().await?;
@@ -66,14 +73,14 @@ impl HookCommand {
         }
         let frozen = client.freeze(timeout.as_secs() * 1_000).await?;
         if !frozen.fault.is_empty() {
-            return Err(Failure::failed(format!("the backup failed: {}", frozen.fault)));
+            return Err(Failure::failed(format!("the node could not write its backup: {}", frozen.fault)));
         }
         let file = Some(&frozen.file).filter(|file| !file.is_empty());
         let report = json!({ "running": true, "file": file, "remarks": frozen.remarks, "advice": advice });
         printer.result(&report, || {
             let lines = file.map(|file| format!("wrote {file}")).into_iter().chain(frozen.remarks.clone());
             lines
-                .chain([format!("frozen for {} s at most{advised}", FREEZE_MAX.as_secs())])
+                .chain([format!("frozen for at most {} seconds{advised}", FREEZE_MAX.as_secs())])
                 .collect::<Vec<_>>()
                 .join("\n")
         })

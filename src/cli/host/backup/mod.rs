@@ -107,8 +107,11 @@ impl BackupReport {
     }
 
     fn facts(&self) -> Vec<(&'static str, String)> {
-        let quorum =
-            if self.quorum { "" } else { "\nWITHOUT A QUORUM: it may lack writes from before that time" };
+        let quorum = if self.quorum {
+            ""
+        } else {
+            "\nMADE WITHOUT A QUORUM: it may lack changes from before that time"
+        };
         let mut facts = vec![
             ("cluster", format!("{} ({})", self.cluster_name, self.cluster)),
             (
@@ -124,7 +127,13 @@ impl BackupReport {
         if let Some(BackupCounts { keys, machines, compliance_reports, audit_records, offline_recipients }) =
             &self.counts
         {
-            facts.push(("holds", format!("keys: {keys}, machines: {machines}\ncompliance reports: {compliance_reports}, audit records: {audit_records}")));
+            facts.push((
+                "holds",
+                format!(
+                    "keys: {keys}, computers: {machines}\ncompliance reports: {compliance_reports}, audit \
+                     records: {audit_records}"
+                ),
+            ));
             facts.push(("offline", offline_recipients.join("\n")));
         }
         facts
@@ -137,7 +146,9 @@ pub(super) fn open_keyring(
 ) -> Result<Keyring, Failure> {
     Keyring::open(&contents.keyring.age_file, identity).map_err(|error| {
         let recipients = contents.recipients.join(" or ");
-        wrong_identity(error)
-            .with_hint(format!("give --identity FILE with the offline identity of {recipients}"))
+        wrong_identity(error).with_hint(format!(
+            "give --identity FILE with the offline identity (disaster recovery key) whose public key is \
+             {recipients}"
+        ))
     })
 }

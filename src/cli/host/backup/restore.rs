@@ -75,9 +75,10 @@ impl RestoreCommand {
             Some(identity) => open_keyring(&contents, &identity),
             None => Err(Failure::new(
                 Exit::Invalid,
-                "identity: the keys in a backup are sealed; nothing was changed",
+                "the keys in a backup are encrypted, so a restore needs the offline identity (disaster \
+                 recovery key). Nothing was changed",
             )
-            .with_hint("give --identity FILE with an offline identity, or --identity - to pipe it in")),
+            .with_hint("give its file with --identity FILE, or use --identity - to type it or pipe it in")),
         };
         let may_ask =
             keyring.is_err() && self.identity.is_none() && !self.dry_run && io::stdin().is_terminal();
@@ -133,16 +134,19 @@ pub(in crate::cli) fn warn_of_plugins(
 ) {
     let missing = missing_plugins(&contents.recipients);
     for plugin in &missing {
-        let effect = "its recipient opens no new backup, and no member can be added";
-        printer.note(&format!("warning: until this node has {plugin} on its PATH, {effect}"));
+        let effect = "the offline identity that needs this plugin cannot decrypt new backups, and no node \
+            can be added";
+        printer.note(&format!("warning: install {plugin} on this node's PATH. Until then, {effect}"));
     }
     if let Some(keyring) = keyring
         && missing.is_empty()
         && let Ok((_, failures)) = keyring.seal_despite_plugins(&contents.recipients)
     {
         for failure in failures {
-            printer
-                .note(&format!("warning: a recipient opens no new backup until its plugin works: {failure}"));
+            printer.note(&format!(
+                "warning: an offline identity cannot decrypt new backups until its age plugin works on this \
+                 node: {failure}"
+            ));
         }
     }
 }
@@ -166,8 +170,10 @@ impl RestoreReport {
             line(&report.plan_text())?;
         }
         if config.tls.is_from_cluster() && keyring.is_none_or(|keyring| keyring.authority().is_none()) {
-            printer
-                .note("warning: this host has no certificate to ask whether old nodes still run; stop them");
+            printer.note(
+                "warning: this host has no certificate, so it cannot check whether the old nodes are still \
+                 running. Make sure that they are stopped",
+            );
         }
         if let Some(warning) = keyring.filter(|_| !is_copy).and_then(Keyring::root_warning) {
             printer.note(&format!("warning: {warning}"));
@@ -179,7 +185,10 @@ impl RestoreReport {
     fn check(&self) -> Result<(), Failure> {
         match self.plan.objections.join("; ") {
             none if none.is_empty() => Ok(()),
-            objections => Err(Failure::new(Exit::Conflict, format!("nothing was changed: {objections}"))),
+            objections => Err(Failure::new(
+                Exit::Conflict,
+                format!("cannot restore, and nothing was changed: {objections}"),
+            )),
         }
     }
 
@@ -192,16 +201,19 @@ impl RestoreReport {
         let backup = BackupReport::of(contents);
         let mut lost = vec![
             format!(
-                "Keys and reports after entry {}. Agents escrow again by themselves; `salvage` reads old disks.",
+                "Keys and reports after log entry {}. Agents escrow their keys again automatically, and \
+                 `salvage` reads old disks.",
                 backup.index
             ),
             format!(
-                "Audit records after number {}, and the rotations owed for reveals among them.",
+                "Audit records after number {}, and the pending rotations of keys revealed since then.",
                 contents.audit.sequence
             ),
             "Later revocations, enrolments, exemptions and policies, and all open approvals.".to_owned(),
-            "Later changes of assignments: a user who was removed since gets the keys again.".to_owned(),
-            "Later changes of the offline recipients: one that was removed since opens new backups again."
+            "Later changes of user assignments: a user who was removed since can get the keys again."
+                .to_owned(),
+            "Later changes of the offline identities: one that was removed since can decrypt new backups \
+             again."
                 .to_owned(),
         ];
         if plan.rotations_owed > 0 {
@@ -217,8 +229,9 @@ impl RestoreReport {
             plan.survivors.iter().max_by_key(|old| old.entries_ahead).filter(|_| !is_copy)
         {
             lost.push(format!(
-                "Node {node} of the old cluster STILL RUNS (entries after the backup: {entries_ahead}). If its quorum is \
-                 lost, `strongroom restore` on its host loses none of them."
+                "Node {node} of the old cluster IS STILL RUNNING (log entries after the backup: \
+                 {entries_ahead}). If that cluster has lost its quorum, run `strongroom restore` on that \
+                 node's host instead, which keeps these entries."
             ));
         }
         let data_dir = config.data_dir.display().to_string();
@@ -237,7 +250,8 @@ impl RestoreReport {
         if self.is_copy {
             let index = self.backup.index;
             let text = format!(
-                "The copy has the data up to entry {index}. It pauses no node of the original cluster."
+                "The copy has the data up to log entry {index}. It does not pause any node of the original \
+                 cluster."
             );
             return wrapped("", &text);
         }

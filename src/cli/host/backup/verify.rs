@@ -56,7 +56,7 @@ impl VerifyBackupCommand {
         let identity = self.identity.filter(|_| self.depth.is_none_or(|depth| depth == VerifyDepth::Keys));
         let identity = identity.as_deref().map(load_identity).transpose()?;
         let backup = self.expected_ca.open(&self.file, global)?;
-        let mut passed = vec!["the file is whole and signed"];
+        let mut passed = vec!["the file is intact and signed"];
         let report = if self.depth == Some(VerifyDepth::File) {
             backup.verify_hash()?;
             VerifiedBackup {
@@ -66,11 +66,11 @@ impl VerifyBackupCommand {
         } else {
             let contents = BackupContents::verify(backup)?;
             contents.verify_audit_chain()?;
-            passed.push("the state has its digest, and the audit chain holds");
+            passed.push("the database matches its checksum, and the audit trail is intact");
             let mut verified = VerifyDepth::State;
             if let Some(identity) = identity {
                 contents.verify_keys(&open_keyring(&contents, &identity)?)?;
-                passed.push("every key opens");
+                passed.push("every key can be decrypted");
                 verified = VerifyDepth::Keys;
             }
             VerifiedBackup { backup: BackupReport::of(&contents), verified }

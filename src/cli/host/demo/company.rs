@@ -196,5 +196,7 @@ async fn request_approvals(senior: &Client, officer: &Client) -> Result<(), Fail
 }
 
 fn uuid(id: &str) -> Result<Uuid, Failure> {
-    id.parse().map_err(|error| Failure::failed(format!("the node gave the id {id}: {error}")))
+    id.parse().map_err(|error| {
+        Failure::failed(format!("the node returned the invalid ID {id}, which is a bug: {error}"))
+    })
 }

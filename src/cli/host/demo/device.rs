@@ -80,7 +80,9 @@ impl DemoDevice {
     pub async fn unlock(&self, cluster: &LocalCluster, node: NodeId) -> Result<String, Failure> {
         let (desk, key_id) = (
             cluster.client("helpdesk", &[node])?,
-            self.key_id.ok_or_else(|| failed("nothing is encrypted"))?,
+            self.key_id.ok_or_else(|| {
+                failed("the test disk was not encrypted. This is a bug in the demo: please report it")
+            })?,
         );
         let key = desk.recover(key_id, "demo: locked out", Some(&USER.parse()?)).await?.secret;
         expect(self.agent.opens(&self.disk, &key).await?, "the key in escrow opens the volume")?;

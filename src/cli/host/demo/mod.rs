@@ -17,7 +17,7 @@ use hyper::header::{COOKIE, SET_COOKIE};
 use serde::Serialize;
 use strongroom_agent::has_cryptsetup;
 use strongroom_client::{ClientError, Deposit};
-use strongroom_domain::values::ids::{Invalid, NodeId, UserName};
+use strongroom_domain::values::ids::{NodeId, UserName};
 use strongroom_domain::values::secrets::SecretKind;
 use strongroom_local_cluster::{AGENT_MACHINE, ClusterPlan, LocalCluster};
 use strongroom_node::https;
@@ -31,7 +31,7 @@ use super::dev::{invitation, own_program, watch};
 use super::sample;
 use super::server::stop_signals;
 use crate::cli::output::{OutputFormat, line, wrapped};
-use crate::cli::{Failure, Printer};
+use crate::cli::{Exit, Failure, Printer};
 
 /// The nodes of the demo.
 const NODES: [NodeId; 3] = [1, 2, 3];
@@ -53,19 +53,22 @@ pub(in crate::cli) struct DemoCommand {
 impl DemoCommand {
     pub(super) async fn run(self, printer: Printer) -> Result<(), Failure> {
         if self.stay && printer.format() == OutputFormat::Json {
-            return Err(Invalid::new("stay", "only with --output table; scripts use `dev`").into());
+            return Err(Failure::new(Exit::Invalid, "--stay cannot be used with --output json")
+                .with_hint("leave out --output, or use `strongroom dev` in a script"));
         }
         let stop = stop_signals()?.gently;
-        let mut dir = tempfile::Builder::new()
-            .prefix("strongroom-demo-")
-            .tempdir()
-            .map_err(|error| Failure::failed(format!("making a temporary directory: {error}")))?;
+        let mut dir = tempfile::Builder::new().prefix("strongroom-demo-").tempdir().map_err(|error| {
+            Failure::failed(format!(
+                "cannot create a temporary directory for the demo: {error}. Check the free space, or set \
+                 TMPDIR to a writable directory"
+            ))
+        })?;
         dir.disable_cleanup(self.keep);
         let mut record = DemoRecord { printer, started: Instant::now(), steps: Vec::new(), lines_told: 0 };
         let outcome = async {
             let playing = Box::pin(play(dir.path().to_owned(), self.stay, &mut record));
             let played = stop.run_until_cancelled(playing).await;
-            let mut demo = played.ok_or_else(|| Failure::failed("interrupted"))??;
+            let mut demo = played.ok_or_else(|| Failure::failed("the demo was interrupted"))??;
             if self.stay {
                 let links = [
                     ("as help desk, auditor and officer", company::VISITOR),
@@ -282,7 +285,10 @@ impl Demo {
         let took = killed.elapsed();
         let after = format!("{} ms after the leader was killed", took.as_millis());
         if took > FAILOVER_MAX {
-            return Err(Failure::failed(format!("the next key was only escrowed {after}")));
+            return Err(Failure::failed(format!(
+                "failover was too slow: the next key was escrowed {after}. Try again when this computer is \
+                 less busy"
+            )));
         }
         Ok(format!("{proved}, {after}"))
     }
@@ -346,7 +352,11 @@ impl Demo {
     }
 
     async fn kill(&mut self, node: NodeId) -> Result<String, Failure> {
-        let pid = self.cluster.pid(node).ok_or_else(|| Failure::failed("the leader does not run"))?;
+        let pid = self.cluster.pid(node).ok_or_else(|| {
+            Failure::failed(
+                "the leader's process has exited. Run the demo with --keep, and check the logs of the nodes",
+            )
+        })?;
         self.cluster.kill(node).await?;
         Ok(format!("SIGKILL to process {pid}, the leader, node {node}"))
     }
@@ -375,7 +385,12 @@ impl Demo {
         let status = self.cluster.wait_settled(&NODES).await?;
         let caught_up = started.elapsed().as_millis();
         let state = status.nodes.iter().find(|member| member.id == node);
-        let state = state.ok_or_else(|| Failure::failed(format!("node {node} is no member")))?;
+        let state = state.ok_or_else(|| {
+            Failure::failed(format!(
+                "node {node} is missing from the cluster after its restart. Run the demo with --keep, and \
+                 check the logs of the nodes"
+            ))
+        })?;
         let digest: String = state.digest.chars().take(12).collect();
         Ok(format!(
             "node {node} caught up in {caught_up} ms: all nodes at {} with digest {digest}…",
@@ -409,10 +424,20 @@ impl Demo {
 }
 
 fn leader_of(status: &StatusResponse) -> Result<NodeId, Failure> {
-    status.leader.ok_or_else(|| Failure::failed("the cluster has no leader"))
+    status.leader.ok_or_else(|| {
+        Failure::failed(
+            "the cluster has no leader. Run the demo with --keep, and check the logs of the nodes",
+        )
+    })
 }
 
 /// Fails a step unless `what` holds.
 fn expect(holds: bool, what: impl Display) -> Result<(), Failure> {
-    if holds { Ok(()) } else { Err(Failure::failed(format!("could not confirm that {what}"))) }
+    if holds {
+        Ok(())
+    } else {
+        Err(Failure::failed(format!(
+            "could not confirm that {what}. Run the demo with --keep, and check the logs of the nodes"
+        )))
+    }
 }

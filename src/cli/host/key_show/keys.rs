@@ -57,10 +57,15 @@ impl Keys {
     /// Finds at least one key.
     pub(super) fn find(&self, query: &Query) -> Result<FoundKeys, Failure> {
         let (found, none) = match self {
-            Self::Backup(backup) => {
-                (lookup::find(&backup.0.rows, query).map_err(NodeError::from)?, "the backup has no such key")
-            }
-            Self::Disk(disk) => (disk.find(query)?, "no such key is kept here"),
+            Self::Backup(backup) => (
+                lookup::find(&backup.0.rows, query).map_err(NodeError::from)?,
+                "the backup has no such key. Check the key ID or computer name, or try a newer backup",
+            ),
+            Self::Disk(disk) => (
+                disk.find(query)?,
+                "this data directory has no such key. Check the key ID or computer name, or try another \
+                 node or a backup",
+            ),
         };
         if found.keys.is_empty() {
             self.check_all_read()?;
@@ -128,7 +133,7 @@ impl Keys {
             "not_opened": refused,
             "unread": unread,
         });
-        let doubts = if disputed > 0 { format!(", {disputed} of them disputed") } else { String::new() };
+        let doubts = if disputed > 0 { format!(", {disputed} of them conflicting") } else { String::new() };
         printer.result(&report, || {
             facts(&[
                 (
@@ -146,7 +151,11 @@ impl Keys {
             return self.check_all_read();
         }
         let named: Vec<String> = refused.iter().take(NAMED_MAX).map(ToString::to_string).collect();
-        let message = format!("{} keys cannot be opened, among them {}", refused.len(), named.join(", "));
+        let message = format!(
+            "{} keys on this disk or backup cannot be decrypted, including {}",
+            refused.len(),
+            named.join(", ")
+        );
         Err(Failure::failed(message).with_hint(KEEP_DISK))
     }
 
@@ -186,7 +195,11 @@ pub(super) fn show_keys(keys: &Keys, found: &FoundKeys, format: OutputFormat) ->
     let mut documents = Vec::new();
     for FoundKey { key, .. } in &found.keys {
         let opened = keys.open(key).map_err(|error| {
-            Failure::failed(format!("key {}: {}", key.id, strongroom_util::error::chain(&error)))
+            Failure::failed(format!(
+                "cannot decrypt key {}: {}. Try another backup, or the disk of another node",
+                key.id,
+                strongroom_util::error::chain(&error)
+            ))
         })?;
         match format {
             OutputFormat::Json => documents.push(document(key, &opened)?),
@@ -200,7 +213,7 @@ pub(super) fn show_keys(keys: &Keys, found: &FoundKeys, format: OutputFormat) ->
         OutputFormat::Json => {
             line(&format!("{:#}", json!({ "keys": documents, "truncated": found.truncated })))
         }
-        OutputFormat::Table if found.truncated => line("there are more: ask for a longer key id"),
+        OutputFormat::Table if found.truncated => line("more keys match: give more digits of the key ID"),
         OutputFormat::Table => Ok(()),
     }
 }
@@ -232,7 +245,12 @@ fn facts_of(key: &KeyRecord) -> String {
 }
 
 fn text(secret: &strongroom_domain::values::secret::Secret, key: KeyId) -> Result<&str, Failure> {
-    secret.expose_text().ok_or_else(|| Failure::failed(format!("the secret of key {key} is not text")))
+    secret.expose_text().ok_or_else(|| {
+        Failure::failed(format!(
+            "key {key} is not valid text, so it may be damaged. Try another backup, or the disk of another \
+             node"
+        ))
+    })
 }
 
 /// A file of secrets that is being written. An unfinished one is removed.
@@ -246,8 +264,15 @@ impl<'a> Export<'a> {
     /// Creates a new file that only its owner can read.
     pub(super) fn create(path: &'a Path) -> Result<Self, Failure> {
         let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-        let file = created
-            .map_err(|error| Failure::new(Exit::Invalid, format!("export: {}: {error}", path.display())))?;
+        let file = created.map_err(|error| {
+            Failure::new(
+                Exit::Invalid,
+                format!(
+                    "cannot create the export file {}: {error}. Give a new file in a writable folder",
+                    path.display()
+                ),
+            )
+        })?;
         Ok(Self { file: BufWriter::new(file), path, is_whole: false })
     }
 
@@ -263,7 +288,7 @@ impl<'a> Export<'a> {
     }
 
     fn failed(&self, error: &std::io::Error) -> Failure {
-        Failure::failed(format!("writing {}: {error}", self.path.display()))
+        Failure::failed(format!("cannot write the export file {}: {error}", self.path.display()))
     }
 }
 

@@ -108,7 +108,11 @@ impl ShowCommand {
                 (Keys::of_backup(backup, &identity)?, identity)
             }
             Source::Disk(_) if self.ca.is_some() => {
-                return Err(Failure::new(Exit::Invalid, "ca: a disk has no signature to check"));
+                return Err(Failure::new(
+                    Exit::Invalid,
+                    "--ca applies only to a backup file, because a data directory is not signed. Leave out \
+                     --ca",
+                ));
             }
             Source::Disk(path) => {
                 let identity = load()?;
@@ -176,14 +180,21 @@ impl RecordFlags {
         for place in self.record.as_ref().map_or(places, std::slice::from_ref) {
             match append(place, &format!("{record}\n")) {
                 Ok(()) => {
-                    printer.note(&format!("as of {}; on record in {}", keys.as_of(), place.display()));
+                    printer.note(&format!(
+                        "as of {}; this access was logged in {}",
+                        keys.as_of(),
+                        place.display()
+                    ));
                     return Ok(());
                 }
                 Err(error) => faults.push(format!("{}: {error}", place.display())),
             }
         }
-        Err(Failure::failed(format!("no key is shown without a record: {}", faults.join("; ")))
-            .with_hint("name another file with --record"))
+        Err(Failure::failed(format!(
+            "no key was shown, because the access could not be logged to a file: {}",
+            faults.join("; ")
+        ))
+        .with_hint("give a writable log file with --record FILE"))
     }
 }
 
@@ -201,10 +212,16 @@ fn check_one_machine(found: &FoundKeys) -> Result<(), Failure> {
     machines.sort_unstable();
     machines.dedup();
     match machines[..] {
-        [] => Err(Failure::new(Exit::NotFound, "the backup has no such key")),
+        [] => Err(Failure::new(
+            Exit::NotFound,
+            "the backup has no such key. Check the key ID or computer name, or try a newer backup",
+        )),
         [_] => Ok(()),
-        _ => Err(Failure::new(Exit::Invalid, format!("several computers fit: {}", machines.join(", ")))
-            .with_hint("give the whole name with --machine, or more digits with --key-id")),
+        _ => Err(Failure::new(
+            Exit::Invalid,
+            format!("more than one computer matches: {}", machines.join(", ")),
+        )
+        .with_hint("give the full computer name with --machine, or more digits with --key-id")),
     }
 }
 
@@ -213,7 +230,9 @@ fn append(path: &Path, line: &str) -> io::Result<()> {
     let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
     let mut first = *b"{";
     if !file.metadata()?.is_file() || (file.read(&mut first)? > 0 && first != *b"{") {
-        return Err(io::Error::other("it is not a file of records"));
+        return Err(io::Error::other(
+            "this is not a regular file, or it contains something other than an access log",
+        ));
     }
     file.write_all(line.as_bytes())?;
     file.sync_all()?;

@@ -53,10 +53,11 @@ impl RecipientCommand {
                 let list = global.client()?.add_recipient(&recipient).await?;
                 let waits = |one: &RecipientFacts| one.recipient == recipient && one.waits_until_ms.is_some();
                 let next = if list.recipients.iter().any(waits) {
-                    "It is not added yet. A second officer must run the same command, with the recipient from the \
-                     holder of its identity."
+                    "The public key is not added yet. A second officer must get it from the owner of the \
+                     offline identity and run the same command."
                 } else {
-                    "It opens backups from now on. Make one, and test it: `strongroom backup verify FILE --identity -`."
+                    "This offline identity can decrypt all new backups. Make one, and test it with \
+                     `strongroom backup verify FILE --identity -`."
                 };
                 (list, Some(next.to_owned()))
             }
@@ -75,13 +76,15 @@ impl RecipientCommand {
                 let list = client.remove_recipients(&recipients).await?;
                 if identity.is_none() && !removed.is_empty() {
                     printer.note(
-                        "warning: no remaining identity was tested. Keep the removed one until a new backup passes \
-                         `strongroom backup verify FILE --identity -`; if none does, add its recipient again",
+                        "warning: none of the remaining offline identities was tested. Keep the removed one \
+                         until a new backup passes `strongroom backup verify FILE --identity -`. If no \
+                         backup passes, add its public key again",
                     );
                 }
                 let next = format!(
-                    "Data key {} seals new keys. A removed identity still opens earlier backups and copies of disks. \
-                     Make a new backup once `strongroom keyring status` says \"the only one\".",
+                    "New keys are encrypted with data key {}. A removed identity can still decrypt earlier \
+                     backups and disk copies. Make a new backup once `strongroom keyring status` says \
+                     \"the only one\".",
                     list.key_version
                 );
                 (list, Some(next))
@@ -100,9 +103,13 @@ fn check_opens(path: &Path, recipients: &[String]) -> Result<(), Failure> {
         Ok(_) => Ok(()),
         Err(SealError::NotARecipient) => Err(Failure::new(
             Exit::Invalid,
-            "identity: its recipient would not be in use; nothing was removed",
+            "the offline identity given with --identity is not one of those that would remain, so it could \
+             not decrypt new backups. Nothing was removed",
         )
-        .with_hint("give an identity that stays: see `strongroom keyring recipient list`")),
+        .with_hint(
+            "give an offline identity that remains in use. `strongroom keyring recipient list` shows their \
+             public keys",
+        )),
         Err(error) => Err(wrong_identity(error)),
     }
 }
@@ -115,7 +122,7 @@ fn text_of(list: &RecipientList, next: Option<String>) -> String {
 fn block(one: &RecipientFacts) -> String {
     let RecipientFacts { recipient, plugin, since_ms, asked_by, agreed_by, waits_until_ms } = one;
     let state = match waits_until_ms {
-        Some(until) => format!("WAITS for a second officer until {}", minute(*until)),
+        Some(until) => format!("WAITING for approval by a second officer until {}", minute(*until)),
         None => format!("in use since {}", minute(*since_ms)),
     };
     let pairs = [

@@ -37,9 +37,12 @@ impl Configured {
         if is_service {
             systemd::check_usable()?;
             if config.identity.command.is_empty() && systemd::sealing_files().all(|file| file.exists()) {
-                let message = "the service has a sealed identity, but node.toml has no identity.command";
-                return Err(Failure::new(Exit::Invalid, message)
-                    .with_hint("add it as docs/reference/identity.md shows"));
+                let message = "the service's private key is sealed to the TPM, but node.toml has no \
+                    identity.command that unseals it";
+                return Err(Failure::new(Exit::Invalid, message).with_hint(
+                    "add this to the [identity] section of node.toml: command = [\"systemd-creds\", \
+                     \"decrypt\", \"--name=identity\", \"/etc/strongroom/identity.cred\", \"-\"]",
+                ));
             }
         }
         Ok(Self { file, config, is_service, is_plain: flags.no_tpm })
@@ -62,8 +65,8 @@ impl Configured {
         }
         if is_own && outcome.still_running.len() > outcome.members / 2 {
             outcome.objections.push(format!(
-                "a majority of the nodes runs, so nothing is lost: replace this one, with `strongroom member invite \
-                 --replace {}` on another host",
+                "a majority of the nodes is still running, so no restore is needed. Replace this node \
+                 instead: run `strongroom member invite --replace {}` on another host",
                 config.node_id
             ));
         }
@@ -83,7 +86,7 @@ impl Configured {
         let _handover = Handover::prepare(&config.data_dir, order.printer);
         if is_in_the_way {
             let folder = self.move_aside()?;
-            order.printer.note(&format!("the old data is now in {}", folder.display()));
+            order.printer.note(&format!("the old data was moved to {}", folder.display()));
             outcome.note_moved_aside(folder, &config.data_dir);
         }
         let config = &identity.map_or_else(|| Ok(config.clone()), |identity| self.store(identity))?;
@@ -113,7 +116,10 @@ impl Configured {
         identity.store(&self.config, &self.file.config, self.is_service)?;
         let config = self.file.load_unchecked()?;
         match why_sealed(&config) {
-            Some(why) => Err(Failure::failed(format!("the node still does not get its identity: {why}"))),
+            Some(why) => Err(Failure::failed(format!(
+                "a new private key was stored, but the node still cannot load it: {why}. Check the \
+                 [identity] section of node.toml"
+            ))),
             None => Ok(config),
         }
     }
@@ -140,12 +146,12 @@ impl Configured {
         let status = async { client_of(&self.config, order.global).ok()?.status().await.ok() }.await;
         if status.as_ref().is_some_and(has_quorum_with_others) {
             return Some(
-                "this node serves a cluster that has its quorum: for a drill use a spare host, and to go back stop all \
-                 nodes first"
+                "this node is part of a working cluster. To test a restore, use a spare host. To return the \
+                 cluster to an earlier state, stop all nodes first"
                     .to_owned(),
             );
         }
-        (!self.is_service).then(|| "this node is running: stop it first".to_owned())
+        (!self.is_service).then(|| "this node is running. Stop it before you restore".to_owned())
     }
 
     fn lacks_identity(&self) -> bool {

@@ -114,7 +114,10 @@ impl RestoreCommand {
         let is_named = node.config != Path::new(INSTALLED_CONFIG);
         match &host.dir {
             Some(_) if is_named => {
-                return Err(Failure::new(Exit::Invalid, "give --config or --dir, not both"));
+                return Err(Failure::new(
+                    Exit::Invalid,
+                    "--config and --dir cannot be used together. Give only one of them",
+                ));
             }
             Some(dir) => node.config = dir.join("node.toml"),
             None => {}
@@ -153,12 +156,12 @@ impl Order<'_> {
         }
         let question = match self.is_copy {
             true => "\nMake a copy of the cluster on this host? Type yes: ",
-            false => "\nBegin a new cluster on this host? Type yes: ",
+            false => "\nStart a new cluster on this host? Type yes: ",
         };
         match Terminal::open().and_then(|terminal| terminal.ask(question).ok()) {
             Some(answer) if answer.eq_ignore_ascii_case("yes") => Ok(()),
-            _ => Err(Failure::new(Exit::Invalid, "the restore is not confirmed; nothing was changed")
-                .with_hint("type yes at a terminal, or give --yes")),
+            _ => Err(Failure::new(Exit::Invalid, "the restore was not confirmed. Nothing was changed")
+                .with_hint("run the command again and type yes at the prompt, or give --yes")),
         }
     }
 
@@ -179,8 +182,10 @@ impl<'a> Safe<'a> {
         }
         let identity =
             load_identity(self.path.unwrap_or(Path::new("-"))).map_err(|failure| match self.path {
-                None => failure
-                    .with_hint("give the offline identity with --identity FILE, or type it at a terminal"),
+                None => failure.with_hint(
+                    "give the offline identity (disaster recovery key) with --identity FILE, or type it at \
+                     a terminal",
+                ),
                 Some(_) => failure,
             })?;
         Ok(self.loaded.get_or_init(|| identity))
@@ -196,8 +201,11 @@ fn own_data(data_dir: &Path, node: Option<&Configured>, is_dry_run: bool) -> Res
     let shown = data_dir.display();
     if aside::is_unfinished(data_dir) {
         if is_dry_run {
-            return Err(Failure::new(Exit::Conflict, format!("{shown} holds an interrupted restore"))
-                .with_hint("run that command again"));
+            return Err(Failure::new(
+                Exit::Conflict,
+                format!("an earlier restore in {shown} was interrupted, so a dry run is not possible"),
+            )
+            .with_hint("run the same `strongroom restore` command again, without --dry-run, to finish it"));
         }
         return match node {
             Some(node) => node.move_aside(),
@@ -208,7 +216,10 @@ fn own_data(data_dir: &Path, node: Option<&Configured>, is_dry_run: bool) -> Res
         return Ok(data_dir.to_owned());
     }
     aside::folders(data_dir).into_iter().rfind(|folder| is_disk(folder)).ok_or_else(|| {
-        Failure::new(Exit::Invalid, format!("source: {shown} holds no data of a node"))
-            .with_hint("name a backup, a folder of backups, or the data directory of an old node")
+        Failure::new(
+            Exit::Invalid,
+            format!("there is nothing to restore from: {shown} contains no node data"),
+        )
+        .with_hint("give a backup file, a folder of backups, or the data directory of an old node")
     })
 }

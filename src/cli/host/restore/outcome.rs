@@ -128,7 +128,10 @@ impl Outcome {
     pub(super) fn check(&self) -> Result<(), Failure> {
         match self.objections.join("; ") {
             none if none.is_empty() => Ok(()),
-            objections => Err(Failure::new(Exit::Conflict, format!("nothing was changed: {objections}"))),
+            objections => Err(Failure::new(
+                Exit::Conflict,
+                format!("cannot restore, and nothing was changed: {objections}"),
+            )),
         }
     }
 
@@ -167,8 +170,8 @@ impl Outcome {
             while_running(config, is_service, Box::pin(invite)).await
         };
         started.await.map_err(|failure| Failure {
-            message: format!("the data is restored, but the node does not serve: {failure}"),
-            hint: Some(failure.hint.clone().unwrap_or("remove the cause, and start the node".to_owned())),
+            message: format!("the data was restored, but the node did not start: {failure}"),
+            hint: Some(failure.hint.clone().unwrap_or("fix this problem, then start the node".to_owned())),
             ..failure
         })
     }
@@ -231,13 +234,14 @@ impl Outcome {
         let sentence = match (self.origin, self.dry_run) {
             ("unsealed", true) => {
                 format!(
-                    "Nothing was changed. The offline identity brings back node {node}, and nothing is lost."
+                    "Nothing was changed. The offline identity can recover node {node} without loss of data."
                 )
             }
             ("unsealed", false) => {
                 format!(
-                    "Node {node} has a new identity, {identity}. Nothing is lost. If the cluster's CA has changed while the node \
-                     was down, the others no longer know it: then replace it."
+                    "Node {node} has a new identity, {identity}. No data was lost. If the cluster's CA \
+                     changed while the node was down, the other nodes will reject it, and you must replace \
+                     it."
                 )
             }
             (_, true) => "Nothing was changed.".to_owned(),
@@ -257,7 +261,7 @@ impl Outcome {
                 let paused = self
                     .paused
                     .as_ref()
-                    .map(|why| format!("The restore has worked. The node is paused: {why}"));
+                    .map(|why| format!("The restore succeeded. The node is paused: {why}"));
                 let remarks =
                     self.about_old_members().take(usize::from(!self.not_reached.is_empty())).chain(paused);
                 return facts(&pairs)
@@ -273,7 +277,8 @@ impl Outcome {
             self.not_reached.iter().map(|(id, address)| format!("node {id} at {address}")).collect();
         let not_reached = (!named.is_empty()).then(|| format!("Not reached: {}.", named.join(", ")));
         let may_pause = !self.still_running.is_empty() && self.survey.is_none() && self.origin != "copied";
-        let pause = "The old cluster answers. While it has its quorum, it goes on, and the new node pauses.";
+        let pause = "The old cluster is still answering. As long as it has a quorum, it keeps working and \
+            the new node stays paused.";
         not_reached.into_iter().chain(may_pause.then(|| pause.to_owned()))
     }
 
@@ -282,7 +287,10 @@ impl Outcome {
         let (mut steps, access, config) = (Vec::new(), &self.access, shell_word(&self.config));
         let mut step = |text: &str, command: String| steps.push((text.to_owned(), command));
         if !self.is_service {
-            step("Start the node, or restart it if it runs:", format!("strongroom server --config {config}"));
+            step(
+                "Start the node, or restart it if it is running:",
+                format!("strongroom server --config {config}"),
+            );
         }
         if self.origin == "unsealed" {
             step(
@@ -294,7 +302,7 @@ impl Outcome {
         let as_node = if self.is_service { "--as-node".to_owned() } else { format!("--as-node {config}") };
         if self.origin == "copied" {
             step(
-                "Check that the copy opens a key, with an id from `strongroom find`:",
+                "Check that the copy can decrypt a key, with a key ID from `strongroom find`:",
                 "strongroom custody KEY_ID".into(),
             );
             step(AFTER_A_COPY, String::new());
@@ -310,20 +318,20 @@ impl Outcome {
                 );
             } else if access.join_token.is_empty() {
                 step(
-                    "Once the node serves, invite two more hosts:",
+                    "Once the node is running, invite two more hosts:",
                     format!("strongroom member invite --nodes 2 {as_node}"),
                 );
             } else {
                 let until = &access.join_token_expires_at;
                 let dir = if self.is_service { "" } else { " --dir DIR" };
                 step(
-                    &format!("Run this on two more hosts, before {until}. Guard it like a password."),
+                    &format!("Run this on two more hosts, before {until}. Keep the token secret."),
                     format!("strongroom join{dir} {}", access.join_token),
                 );
             }
             for disk in BTreeSet::from_iter(&self.to_salvage) {
                 step(
-                    "Bring back what only this data has:",
+                    "Recover the keys and changes that only this old data has:",
                     format!("strongroom salvage {} --identity - --apply", shell_word(disk)),
                 );
             }
@@ -345,13 +353,15 @@ impl Outcome {
     }
 }
 
-const AFTER_A_COPY: &str = "This copy has every key of the backup. Keep the original's fingerprint in your safe, and \
-    point no device here. After a drill, stop the node, and delete its data, its identity and its backups.";
-const AFTER_A_DRILL: &str = "The node goes on by itself once the other cluster is gone. If this was a drill, stop it \
-    for good, skip the other steps, and guard this disk: it has every key. Clients also trust this host, until \
-    `strongroom cert rotate --roots` ends their trust in every restore of an earlier backup. They trust no drill with --copy.";
+const AFTER_A_COPY: &str = "This copy has every key of the backup. Keep the original cluster's fingerprint \
+    in your safe, and do not point any agent at the copy. After a restore test, stop the node, and delete \
+    its data, its identity and its backups.";
+const AFTER_A_DRILL: &str = "The node resumes automatically once the other cluster is gone. If this was a \
+    restore test, stop the node permanently, skip the other steps, and protect this disk, because it has \
+    every key. Clients also trust this host until you run `strongroom cert rotate --roots`, which ends \
+    their trust in every restore of an earlier backup. Clients never trust a test made with --copy.";
 const SETTINGS_ARE_MISSING: &str = "New hosts do not inherit settings. On each one, set up the portal's certificate, \
     sign-in and notifications again from the node.toml in your safe. One of them also needs the import timer.";
-const AFTER_A_RESTORE: &str = "Run `strongroom salvage` on every other old disk and newer backup. Repeat the \
-    revocations, and the changes of policy and recipients, that none of them has. Point devices and profiles at the \
-    new hosts, unless those have the old names.";
+const AFTER_A_RESTORE: &str = "Run `strongroom salvage` on every other old disk and newer backup. Repeat \
+    any revocations and changes of policy or recipients that it does not recover. Point agents and \
+    profiles at the new hosts, unless these have the old names.";

@@ -26,20 +26,27 @@ pub(super) async fn restore(
         if let (Ok(Some(key)), Ok(Some(stored))) = (identity::existing(config), StoredKeyring::read(config))
             && !stored.opens_with(&key)
         {
-            printer.note(&format!("the identity of node {} does not open its keyring", config.node_id));
+            printer.note(&format!("the private key of node {} cannot decrypt its keyring", config.node_id));
             return unseal(node, &stored, Some(key), order).map(Some);
         }
         return Box::pin(in_place(node, risks, order)).await.map(Some);
     };
-    printer.note(&format!("node {} does not get its identity: {why}", config.node_id));
+    printer.note(&format!("node {} cannot load its private key: {why}", config.node_id));
     if node.is_running() {
-        return Err(Failure::new(Exit::Conflict, "the node still runs, with its identity in memory")
-            .with_hint(
-                "see \"The node still runs\" in docs/reference/identity.md; or stop it, and run this again",
-            ));
+        return Err(Failure::new(
+            Exit::Conflict,
+            "the node is still running, and has the only usable copy of its private key in memory",
+        )
+        .with_hint(
+            "stop the node and run this command again to give it a new key. To keep the current key, leave \
+             the node running and follow \"The node still runs\" in the manual",
+        ));
     }
     let Some(stored) = StoredKeyring::read(config)? else {
-        printer.note("its disk is not that of a whole member, so only a new cluster can come from it");
+        printer.note(
+            "the node's data is incomplete, so it cannot rejoin its cluster and can only be restored as a \
+             new cluster",
+        );
         return Ok(None);
     };
     unseal(node, &stored, None, order).map(Some)
@@ -67,9 +74,12 @@ fn unseal(
     node.stop()?;
     let handover = Handover::prepare(&node.config.data_dir, order.printer);
     // The identity comes last: until it is stored, the command can be repeated.
-    stored
-        .store(&stand_in)
-        .map_err(|error| Failure::failed(format!("storing the node's keyring: {error}")))?;
+    stored.store(&stand_in).map_err(|error| {
+        Failure::failed(format!(
+            "cannot write the node's keyring: {error}. Check the disk of the data directory, and run the \
+             command again"
+        ))
+    })?;
     let config = identity.map(|identity| node.store(identity)).transpose()?;
     drop(handover);
     outcome.sealed_to_tpm = uses_tpm(config.as_ref().unwrap_or(&node.config));
@@ -91,7 +101,10 @@ async fn in_place(node: &Configured, risks: &Risks, order: &Order<'_>) -> Result
     if offline.is_some() {
         plan.allow_only_voter();
     } else if config.tls.is_from_cluster() {
-        order.printer.note("note: without --identity, clients refuse the new cluster if this node has missed a change of the CA");
+        order.printer.note(
+            "note: if this node missed a change of the cluster's CA, clients will reject the new cluster. \
+             Give --identity to prevent that",
+        );
     }
     let mut outcome = Outcome::new("restored", &config, &node.file.config, order);
     let report = PlanReport::of(&plan);

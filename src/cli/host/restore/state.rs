@@ -99,14 +99,17 @@ impl State {
         outcome.not_reached = members.into_iter().map(|member| (member.id, member.peer_address)).collect();
         if config.tls.is_from_cluster() && keyring.is_none_or(|keyring| keyring.authority().is_none()) {
             outcome.not_reached.clear();
-            order.printer.note("note: without the cluster's CA, which --identity opens, no old node is asked and the signer is not fully checked");
+            order.printer.note(
+                "note: the cluster's CA is not available, so the old nodes are not contacted and the signer \
+                 is not fully verified. Give --identity to decrypt the CA",
+            );
         }
         outcome.objections.clone_from(&plan.objections);
         let report = RestoreReport::new(config, &self.contents, plan, order.is_copy);
         let mut pairs = report.facts();
         if self.scratch.is_some() {
             pairs.retain(|(name, _)| *name != "made");
-            pairs.insert(0, ("disk", format!("{}\nno signature protects it", self.path.display())));
+            pairs.insert(0, ("disk", format!("{}\nnot protected by a signature", self.path.display())));
         } else {
             pairs.insert(0, ("backup", self.path.display().to_string()));
         }
@@ -120,9 +123,10 @@ impl State {
         let keyring = self.keyring.get();
         if config.tls.is_from_cluster() && keyring.is_some_and(|keyring| keyring.authority().is_none()) {
             order.printer.note(
-                "warning: the backup is of a cluster with a CA of your own. Its devices and profiles will not trust the new \
-                 one, and need new enrolment keys and invitations. To keep them, run `strongroom restore` on a host that \
-                 has a configuration and a certificate.",
+                "warning: the backup is of a cluster that used your own CA. Its agents and profiles will \
+                 not trust the new cluster, and will need new enrolment keys and invitations. To avoid \
+                 that, run `strongroom restore` on a host that already has a configuration and a \
+                 certificate.",
             );
         }
         if let Some(warning) = keyring.filter(|_| !order.is_copy).and_then(Keyring::root_warning) {
@@ -154,7 +158,10 @@ impl State {
         if let Err(flaw) =
             self.contents.verify_audit_chain().and_then(|()| self.contents.verify_keys(&keyring))
         {
-            order.printer.note(&format!("warning: {flaw}; an earlier backup may be whole, so keep it, or restore that one and salvage this"));
+            order.printer.note(&format!(
+                "warning: {flaw}. An earlier backup may be intact: keep it, or restore it instead and run \
+                 `strongroom salvage` on this one"
+            ));
         }
         Ok(Some(self.keyring.get_or_init(|| keyring)))
     }
@@ -163,13 +170,17 @@ impl State {
 /// This tells the disk of another cluster. It does not tell a disk that somebody has changed.
 fn check_ca_of_disk(keyring: &Keyring, expected: Option<&str>) -> Result<(), Failure> {
     let Some((authority, expected)) = keyring.authority().zip(expected) else {
-        return Err(Failure::new(Exit::Invalid, "a disk has no signature to check")
-            .with_hint("leave out --ca and --fingerprint"));
+        return Err(Failure::new(
+            Exit::Invalid,
+            "the source is a data directory, which has no signature to check against a CA",
+        )
+        .with_hint("leave out --ca and --fingerprint"));
     };
     match fingerprint(authority.first_certificate()) {
         found if found == expected => Ok(()),
         found => Err(Failure::failed(format!(
-            "the disk is of the CA with the fingerprint {found}, not the given one"
+            "the data directory belongs to a cluster with the CA fingerprint {found}, which differs from \
+             --fingerprint. Check the fingerprint that you entered, and that this is the right disk"
         ))),
     }
 }

@@ -25,15 +25,20 @@ const ONLY_HTTP_2: &[u8] = b"\x00\x10\x00\x05\x00\x03\x02h2";
 /// Refuses if a node calls the peer port at `socket`.
 pub(super) async fn check_none(socket: SocketAddr) -> Result<(), Failure> {
     let listener = TcpListener::bind(socket).await;
-    let listener =
-        listener.map_err(|error| Failure::failed(format!("cannot listen on {socket}: {error}")))?;
+    let listener = listener.map_err(|error| {
+        Failure::failed(format!(
+            "cannot listen on {socket}: {error}. Stop the program that uses the port, or give --base-port \
+             PORT"
+        ))
+    })?;
     let Ok(Some(caller)) = timeout(LISTEN_FOR, first_node(listener)).await else { return Ok(()) };
     Err(conflict(format!(
-        "a node at {caller} calls this host as a member of its cluster, and `setup` would create a second, empty one"
+        "the node at {caller} still treats this host as a member of its cluster, and `setup` would create a \
+         second, empty cluster"
     ))
     .with_hint(
-        "as root on that node, run `strongroom status` and `strongroom member invite --replace ID --as-node`, and then \
-         `strongroom join` here; for a separate cluster, give --ignore-callers",
+        "to rejoin, run `strongroom status` and `strongroom member invite --replace ID --as-node` as root \
+         on that node, and then `strongroom join` here. To create a separate cluster, give --ignore-callers",
     ))
 }
 

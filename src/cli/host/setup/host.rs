@@ -96,16 +96,26 @@ impl Host {
             systemd::check_usable()?;
         }
         let dir = dir.unwrap_or(Path::new(systemd::CONFIG_DIR));
-        let unusable = |error| Failure::new(Exit::Invalid, format!("dir: {}: {error}", dir.display()));
+        let unusable = |error| {
+            Failure::new(
+                Exit::Invalid,
+                format!(
+                    "cannot use the configuration directory {}: {error}. Check its permissions, or give \
+                     another with --dir",
+                    dir.display()
+                ),
+            )
+        };
         let dir = std::path::absolute(dir).map_err(unusable)?;
         let made = create_folder(&dir, if is_service { 0o755 } else { 0o700 }).map_err(unusable)?;
         // The folder itself is locked, because a lock file would be left behind.
         let lock = File::open(&dir).map_err(unusable)?;
         lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => {
-                Failure::new(Exit::Unavailable, "another setup or join is running here")
-                    .with_hint("try again when it has finished")
-            }
+            TryLockError::WouldBlock => Failure::new(
+                Exit::Unavailable,
+                "another `strongroom setup` or `strongroom join` is running on this host",
+            )
+            .with_hint("try again when it has finished"),
             TryLockError::Error(error) => unusable(error),
         })?;
         Ok(Self { dir, is_service, made: Some(made), lock })
@@ -135,14 +145,23 @@ impl Host {
         let config = Config::load(&path)
             .map_err(|error| Failure::new(Exit::Invalid, format!("{shown}: {}", chain(&error))))?;
         if !config.tls.is_from_cluster() {
-            return Err(conflict(format!("{shown} configures a node with certificate files")).with_hint(
-                "`strongroom cert adopt` gives its cluster a CA; for a new node, move that file aside",
+            return Err(conflict(format!(
+                "this host already has a node that uses your own certificate files, configured in {shown}"
+            ))
+            .with_hint(
+                "to switch that cluster to a built-in CA, use `strongroom cert adopt`. To set up a new \
+                 node, move the configuration file away",
             ));
         }
         if !strongroom_store::directory::holds_data(&config.data_dir) {
             let data_dir = config.data_dir.display();
-            return Err(conflict(format!("{shown} configures a node, but {data_dir} holds no data"))
-                .with_hint(format!("mount its disk; for a new node, {}", self.how_to_clear())));
+            return Err(conflict(format!(
+                "a node is configured in {shown}, but its data directory {data_dir} is empty or missing"
+            ))
+            .with_hint(format!(
+                "mount the data disk. To set up a new node instead, {}",
+                self.how_to_clear()
+            )));
         }
         Ok(Some(config))
     }
@@ -152,7 +171,7 @@ impl Host {
         let mut paths = vec![self.config_path(), self.data_dir()];
         paths.extend(self.leftovers());
         let paths: Vec<_> = paths.iter().map(|path| shell_word(path)).collect();
-        format!("stop the old one, and move these aside: {}", paths.join(" "))
+        format!("stop the old node, and move these to another place: {}", paths.join(" "))
     }
 
     /// Files of another node that a new one would use. It would trust those CAs without their revocation lists.
@@ -187,19 +206,33 @@ impl Host {
                 let Work { cluster, address, purpose, .. } = begun;
                 let command = match purpose {
                     Purpose::Create { offline_recipient } => format!("setup for {offline_recipient}"),
-                    Purpose::Restore { digest, .. } => format!("restore of the state {digest:.12}"),
+                    Purpose::Restore { digest, .. } => {
+                        format!("restore of the data with digest {digest:.12}")
+                    }
                     Purpose::Join => "join".to_owned(),
                 };
-                let what =
-                    format!("{shown} holds an interrupted {command}, of cluster {cluster} at {address}");
-                Err(conflict(what).with_hint("run that command again, or move the directory aside"))
+                let what = format!(
+                    "the directory {shown} contains an interrupted {command}, for cluster {cluster} at \
+                     {address}"
+                );
+                Err(conflict(what).with_hint(
+                    "run that command again with the same options to finish it, or move the directory away",
+                ))
             }
             (Some(_), _) => Ok(()),
-            (None, true) => Err(conflict(format!("{shown} is not empty"))
-                .with_hint("move it aside, and keep it: `strongroom salvage` reads the keys of an old node")),
+            (None, true) => Err(conflict(format!(
+                "the data directory {shown} is not empty, and a new node needs an empty one"
+            ))
+            .with_hint(
+                "move the directory away, but keep it: `strongroom salvage` can recover keys from an old \
+                 node's data",
+            )),
             (None, false) => match self.leftovers().next() {
-                Some(path) => Err(conflict(format!("{} is left from another node", path.display()))
-                    .with_hint("move it aside, and keep it as long as the data of that node")),
+                Some(path) => Err(conflict(format!(
+                    "the file {} was left by an earlier node on this host",
+                    path.display()
+                ))
+                .with_hint("move the file away, and keep it for as long as you keep that node's data")),
                 None => Ok(()),
             },
         }
@@ -238,7 +271,10 @@ impl Host {
     pub(super) fn identity_text(&self) -> &'static str {
         match self.is_sealed() {
             true => "sealed to the TPM",
-            false => "not sealed to a TPM; `strongroom status` says if a copy of the disk\nopens the keys",
+            false => {
+                "not sealed to a TPM; `strongroom status` shows whether a copy of the disk\ncan decrypt the \
+                 keys"
+            }
         }
     }
 
@@ -332,17 +368,17 @@ impl Host {
             Err(failure) => failure,
         };
         let state = match self.made.map(|made| made.iter().rev().try_for_each(Made::undo)) {
-            Some(Ok(())) => "nothing was changed".to_owned(),
-            Some(Err(error)) => format!("undoing failed too: {error}"),
+            Some(Ok(())) => "Nothing was changed".to_owned(),
+            Some(Err(error)) => format!("The changes could not be rolled back either: {error}"),
             None if note.exists() && failure.exit != Exit::Conflict => {
-                "the same command goes on from here".to_owned()
+                "Run the same command again to continue".to_owned()
             }
             None => return Err(failure),
         };
-        if failure.message.contains(&state) {
+        if failure.message.to_lowercase().contains(&state.to_lowercase()) {
             return Err(failure);
         }
-        Err(Failure { message: format!("{}; {state}", failure.message), ..failure })
+        Err(Failure { message: format!("{}. {state}", failure.message.trim_end_matches('.')), ..failure })
     }
 
     fn create_folder(&mut self, path: &Path, mode: u32) -> Result<(), Failure> {
@@ -418,5 +454,5 @@ pub(super) fn conflict(message: String) -> Failure {
 }
 
 fn failed_at(path: &Path) -> impl Fn(io::Error) -> Failure {
-    move |error| Failure::failed(format!("{}: {error}", path.display()))
+    move |error| Failure::failed(format!("cannot access {}: {error}", path.display()))
 }

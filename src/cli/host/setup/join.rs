@@ -50,8 +50,13 @@ impl JoinCommand {
         let is_empty = text.expose().trim_ascii().is_empty();
         let token = (!is_empty).then(|| Token::parse(text.expose())).transpose()?;
         if token.as_ref().is_some_and(|token| !token.is_for_nodes()) {
-            return Err(Failure::new(Exit::Invalid, "token: it is for a person").with_hint(
-                "use it with `strongroom login`; `strongroom member invite` makes one for nodes",
+            return Err(Failure::new(
+                Exit::Invalid,
+                "this token is an invitation for a person, not a join token for a node",
+            )
+            .with_hint(
+                "create a join token with `strongroom member invite`. A person's token is used with \
+                 `strongroom login`",
             ));
         }
         let mut host = Host::open(self.host.dir.as_deref())?;
@@ -73,9 +78,9 @@ impl JoinCommand {
             (None, None) => {
                 return Err(Failure::new(
                     Exit::Invalid,
-                    "token: it is empty, and this host is not a node yet",
+                    "the join token is empty, and this host is not a node yet",
                 )
-                .with_hint("`strongroom member invite` makes one"));
+                .with_hint("create a join token with `strongroom member invite` on the existing cluster"));
             }
         };
         self.host.note_other_zone(&config, printer);
@@ -120,7 +125,10 @@ impl JoinCommand {
         let request = key.tls_key().map_err(ServerError::from)?.request()?;
         let granted = redeem(token, &request, &config, host, global).await?;
         if granted.node != config.node_id {
-            let message = format!("the invitation of node {} was withdrawn", config.node_id);
+            let message = format!(
+                "the invitation of node {} was withdrawn, so this node can no longer join",
+                config.node_id
+            );
             return Err(Failure { message, ..is_taken(&config, host) });
         }
         Ok(config)
@@ -153,15 +161,22 @@ fn not_connected(error: ClientError) -> Failure {
     use ClientError::{Refused, Unavailable};
     match &error {
         // A member renews its certificate long before it expires.
-        Refused { reason, .. } if ["expired at", "not valid before"].iter().any(|part| reason.contains(part)) => {
+        Refused { reason, .. }
+            if ["expired at", "not valid before"].iter().any(|part| reason.contains(part)) =>
+        {
             Failure::new(Exit::Denied, format!("the clock of this host shows {}, and {error}", now()))
-                .with_hint("set the clock of this host, or that of the member if this one is right")
+                .with_hint(
+                    "correct the clock of this host. If it is right, correct the clock of the cluster's node",
+                )
         }
         Refused { .. } => Failure::from(error).with_hint(
-            "the token is of another cluster than the one at that address; `strongroom member invite` makes a new one",
+            "the token belongs to a different cluster than the one at that address. Create a new token with \
+             `strongroom member invite`",
         ),
-        Unavailable { reached: false, .. } => Failure::from(error)
-            .with_hint("check that a member runs, that its name resolves here, and that no firewall blocks its port"),
+        Unavailable { reached: false, .. } => Failure::from(error).with_hint(
+            "check that a node of the cluster is running, that its name resolves on this host, and that no \
+             firewall blocks its port",
+        ),
         _ => error.into(),
     }
 }
@@ -203,9 +218,13 @@ async fn wait_until_member(
             Err(error) => Failure::from(error),
         };
         if Instant::now() >= deadline {
-            let message = format!("node {} runs, but is not added yet: {failure}", config.node_id);
+            let message = format!(
+                "node {} is running, but has not been added to the cluster yet: {failure}",
+                config.node_id
+            );
             let hint = format!(
-                "{}the members must reach {}, and this host their peer ports; the node keeps asking by itself",
+                "{}check that the other nodes can reach {}, and that this host can reach their peer ports. \
+                 The node keeps trying automatically",
                 failure.hint.map(|hint| hint + "; ").unwrap_or_default(),
                 config.advertise.peer
             );
@@ -256,7 +275,7 @@ fn print(
         let Some(status) = status else {
             let start = host.start_command();
             return format!(
-                "{}\n\nStart the node. It then becomes a member by itself:\n\n  {start}",
+                "{}\n\nStart the node. It then joins the cluster automatically:\n\n  {start}",
                 facts(&pairs)
             );
         };

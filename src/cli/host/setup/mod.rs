@@ -110,7 +110,7 @@ impl SetupCommand {
         self.host.check_same(&config, &host.how_to_clear())?;
         self.host.note_other_zone(&config, printer);
         if self.offline.is_given() {
-            printer.note("note: the cluster exists, and keeps the offline identity that it has");
+            printer.note("note: the cluster already exists, so its offline identity was not changed");
         }
         Ok(config)
     }

@@ -44,8 +44,9 @@ impl OfflineFlags {
     pub(super) fn choose(&self, host: &Host) -> Result<Offline, Failure> {
         let known = |recipient| Ok(Offline { recipient, unwritten: None });
         if let Some(given) = &self.offline_recipient {
-            let invalid = |what| Failure::new(Exit::Invalid, format!("offline-recipient: {what}"));
-            return known(offline_recipient(given).map_err(|error| invalid(error.expected))?);
+            let invalid =
+                |what| Failure::new(Exit::Invalid, format!("cannot use --offline-recipient. {what}"));
+            return known(offline_recipient(given).map_err(|error| invalid(error.problem()))?);
         }
         let path = self.offline_identity_out.as_deref();
         if let Some(Work { purpose: Purpose::Create { offline_recipient }, .. }) = host.unfinished()? {
@@ -70,9 +71,9 @@ impl Offline {
     /// Writes the file, if there is to be one. It is durable before a cluster depends on it.
     pub(super) fn write(&self, host: &mut Host) -> Result<(), Failure> {
         let Some((identity, path)) = &self.unwritten else { return Ok(()) };
-        WholeFile::prepare(FIELD, path, IfExists::Refuse)?
-            .write(identity.expose())
-            .map_err(|error| Failure::failed(format!("{FIELD}: {}: {error}", path.display())))?;
+        WholeFile::prepare(FIELD, path, IfExists::Refuse)?.write(identity.expose()).map_err(|error| {
+            Failure::failed(format!("cannot write the file {} for --{FIELD}: {error}", path.display()))
+        })?;
         host.note_lasting_file(path);
         Ok(())
     }
@@ -81,14 +82,22 @@ impl Offline {
 /// Shows the identity on the terminal alone, so that no log of the output has it.
 fn show_and_confirm(identity: &Secret) -> Result<(), Failure> {
     let terminal = Terminal::open().ok_or_else(|| {
-        Failure::new(Exit::Invalid, "there is no terminal to show the offline identity on")
-            .with_hint("give --offline-identity-out FILE, or --offline-recipient age1…")
+        Failure::new(
+            Exit::Invalid,
+            "the offline identity (disaster recovery key) can only be shown on a terminal, and this session \
+             has none",
+        )
+        .with_hint(
+            "give --offline-identity-out FILE to save it in a file, or --offline-recipient with the public \
+             key of an existing one",
+        )
     })?;
     let key = identity.expose_text().and_then(|text| text.lines().find(|line| line.starts_with("AGE-")));
     let key = key.expect("an identity file has a key");
     let end = &key[key.len() - CONFIRMED_CHARACTERS..];
-    let introduction = "This is the offline identity. It opens every backup, and nothing else does once\n\
-        all nodes are lost. It is shown only now. Put it in a safe, away from the nodes.\n\n  ";
+    let introduction = "This is the offline identity: the disaster recovery key that decrypts your\n\
+        backups. If all nodes are lost, nothing else can. It is shown only once.\n\
+        Put it in a safe, away from the nodes.\n\n  ";
     let confirm = || {
         [introduction, key, "\n\n"].into_iter().try_for_each(|text| terminal.say(text))?;
         let question = format!("Type the last {CONFIRMED_CHARACTERS} characters of your copy: ");
@@ -96,12 +105,12 @@ fn show_and_confirm(identity: &Secret) -> Result<(), Failure> {
             if terminal.ask(&question)?.eq_ignore_ascii_case(end) {
                 return Ok(());
             }
-            terminal.say("They differ.\n")?;
+            terminal.say("The characters do not match.\n")?;
         }
-        Err(std::io::Error::other("the characters differ"))
+        Err(std::io::Error::other("the characters that you typed do not match"))
     };
     confirm().map_err(|error| {
-        Failure::failed(format!("the offline identity is not confirmed: {error}"))
-            .with_hint("discard that identity; the next run makes another")
+        Failure::failed(format!("your copy of the offline identity was not confirmed: {error}"))
+            .with_hint("discard that identity, and run `strongroom setup` again to get a new one")
     })
 }

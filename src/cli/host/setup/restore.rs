@@ -55,7 +55,10 @@ impl SetupCommand {
         let state = State::open(file, None, &order)?;
         let cluster = &state.contents.cluster.name;
         if let Some(given) = self.cluster.as_ref().filter(|given| *given != cluster) {
-            return Err(conflict(format!("the backup is of cluster {cluster}, not of {given}")));
+            return Err(conflict(format!(
+                "the backup is of cluster {cluster}, but --cluster says {given}. Leave out --cluster, or \
+                 use another backup"
+            )));
         }
         Box::pin(restore(&state, &self.host, self.admin.as_deref(), &order)).await?.print(printer)
     }
@@ -168,11 +171,16 @@ fn clear(host: &mut Host, outcome: &mut Outcome, printer: Printer) -> Result<(),
     host.keep();
     if host.has_data()? {
         let folder = aside::move_aside(&host.data_dir(), &[]).map_err(ServerError::from)?;
-        printer.note(&format!("the old data is now in {}", folder.display()));
+        printer.note(&format!("the old data was moved to {}", folder.display()));
         outcome.note_moved_aside(folder, &host.data_dir());
     }
     let renamed = host.leftovers().try_for_each(|path| rename_as_old(&path));
-    renamed.map_err(|error| Failure::failed(format!("moving the files of the old node aside: {error}")))
+    renamed.map_err(|error| {
+        Failure::failed(format!(
+            "cannot rename the files of the old node: {error}. Check their permissions, and run the command \
+             again"
+        ))
+    })
 }
 
 fn purpose(state: &State, is_copy: bool) -> Purpose {

@@ -53,16 +53,16 @@ impl HostFlags {
         // A trial on a machine without a network still works.
         let alone = || self.dir.is_some().then(|| Ipv4Addr::LOCALHOST.to_string());
         let host = self.address.clone().or_else(own_host).or_else(alone).ok_or_else(|| {
-            Failure::new(Exit::Invalid, "address: this host has none that others can reach")
-                .with_hint("give --address HOST")
+            Failure::new(Exit::Invalid, "cannot find an address at which other computers can reach this host")
+                .with_hint("give this host's DNS name or IP address with --address HOST")
         })?;
         let resolved = resolve(&host);
         if resolved.is_empty() {
             return Err(Failure::new(
                 Exit::Invalid,
-                format!("address: {host} does not resolve on this host"),
+                format!("the name {host} does not resolve on this host"),
             )
-            .with_hint("add the name to the DNS, or give an IP address"));
+            .with_hint("add the name to DNS, or give an IP address with --address"));
         }
         // Containers set it in the environment.
         let zone = self.zone.clone().or_else(|| std::env::var("STRONGROOM_NODE__ZONE").ok());
@@ -78,10 +78,13 @@ impl HostFlags {
         if self.address.as_ref().is_some_and(|given| !given.eq_ignore_ascii_case(host))
             || self.base_port.is_some_and(|given| given.to_string() != port)
         {
-            return Err(conflict(format!("the node on this host has the address {api}"))
-                .with_hint(format!(
-                    "leave out --address and --base-port; to move the node, change [advertise] in its node.toml and restart it; to begin again, {how_to_clear}"
-                )));
+            return Err(conflict(format!(
+                "the node on this host is already set up with a different address, {api}"
+            ))
+            .with_hint(format!(
+                "leave out --address and --base-port. To change the address, edit [advertise] in node.toml \
+                 and restart the node. To start over, {how_to_clear}"
+            )));
         }
         Ok(())
     }
@@ -90,7 +93,8 @@ impl HostFlags {
     pub(super) fn note_other_zone(&self, config: &Config, printer: Printer) {
         if let Some(zone) = self.zone.as_ref().filter(|zone| **zone != config.zone) {
             printer.note(&format!(
-                "warning: the node exists, and keeps its zone; put zone = {zone:?} at the top of its node.toml, and restart it"
+                "warning: the node already exists, so --zone was ignored. To change its zone, put zone = \
+                 {zone:?} at the top of its node.toml and restart it"
             ));
         }
     }
@@ -178,11 +182,17 @@ fn parse_host(text: &str) -> Result<String, String> {
     let is_name = (1..=NAME_MAX_BYTES).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
     match text.trim_matches(['[', ']']).parse::<IpAddr>() {
-        Ok(ip) if ip.is_unspecified() => Err("the address at which others reach this host".to_owned()),
+        Ok(ip) if ip.is_unspecified() => {
+            Err("expected the address at which other computers reach this host, not a wildcard address"
+                .to_owned())
+        }
         Ok(IpAddr::V4(ip)) => Ok(ip.to_string()),
         Ok(IpAddr::V6(ip)) => Ok(format!("[{ip}]")),
         Err(_) if is_name => Ok(text),
-        Err(_) => Err("a DNS name or an IP address, without a port; --base-port sets that".to_owned()),
+        Err(_) => {
+            Err("expected a DNS name or an IP address without a port. Set the port with --base-port"
+                .to_owned())
+        }
     }
 }
 

@@ -33,14 +33,20 @@ pub(in crate::cli) fn check_usable() -> Result<(), Failure> {
             .with_hint(format!("{hint}, or give --dir DIR to run the node yourself"))
     };
     if !has_systemd() {
-        return Err(refused("systemd is not running", "use a host with systemd"));
+        return Err(refused(
+            "the service cannot be set up, because systemd is not running on this host",
+            "use a host with systemd",
+        ));
     }
     if !rustix::process::geteuid().is_root() {
         return Err(refused("only root can set up the service", "run this with sudo"));
     }
     if systemctl(&["show", "--property=LoadState", "--value", UNIT])?.trim() != "loaded" {
-        let what = format!("{UNIT} is not installed, or is masked");
-        return Err(refused(&what, "install the package, run `strongroom install`"));
+        let what = format!("the systemd unit {UNIT} is not installed, or is masked");
+        return Err(refused(
+            &what,
+            "install the Strongroom package or run `strongroom install`, unmask the unit if it is masked",
+        ));
     }
     Ok(())
 }
@@ -67,10 +73,12 @@ pub(super) fn seal_new_identity() -> Result<Option<Vec<u8>>, Failure> {
     match tpm::seal(&NodeKey::generate(), Path::new(CONFIG_DIR)) {
         Ok(sealed) => Ok(Some(sealed)),
         // A fault must not silently put the identity on the disk in the clear.
-        Err(error) if Path::new(TPM_DEVICE).exists() => Err(Failure::failed(format!(
-            "sealing the node's identity to the TPM: {error}"
-        ))
-        .with_hint("install the TPM libraries (tpm2-tools on Debian), or give --no-tpm for a plain file")),
+        Err(error) if Path::new(TPM_DEVICE).exists() => {
+            Err(Failure::failed(format!("cannot seal the node's private key to the TPM: {error}")).with_hint(
+                "install the TPM libraries (tpm2-tools on Debian), or give --no-tpm to store the key in an \
+                 unencrypted file",
+            ))
+        }
         Err(_) => Ok(None),
     }
 }
@@ -85,7 +93,9 @@ pub(in crate::cli) fn give_data_to_service() -> Result<(), Failure> {
 pub(in crate::cli) fn start() -> Result<(), Failure> {
     systemctl(&["daemon-reload"])?;
     let started = systemctl(&["enable", "--now", UNIT]);
-    started.map(drop).map_err(|failure| failure.with_hint("`journalctl -u strongroom` has the reason"))
+    started.map(drop).map_err(|failure| {
+        failure.with_hint("run `journalctl -u strongroom` to see why the service did not start")
+    })
 }
 
 /// Stops the service until it is started again, or the host boots.
@@ -99,5 +109,5 @@ pub(super) fn stop() -> Result<(), Failure> {
 
 fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
     tool::run(tool::command("systemctl").args(arguments))
-        .map_err(|error| Failure::failed(format!("systemctl {}: {error}", arguments.join(" "))))
+        .map_err(|error| Failure::failed(format!("`systemctl {}` failed: {error}", arguments.join(" "))))
 }

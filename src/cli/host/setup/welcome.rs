@@ -81,14 +81,20 @@ impl Administrator {
         let name = name.map(str::to_owned).or_else(sudo).unwrap_or(UNNAMED_ADMINISTRATOR.to_owned());
         let name = Identity::typed_name(&name).unwrap_or_default();
         Identity::new("any".parse()?, Role::Operator, &name).map_err(|invalid| {
-            Failure::new(Exit::Invalid, format!("admin: {}", invalid.expected)).with_hint("give --admin NAME")
+            Failure::new(Exit::Invalid, format!("cannot use this administrator name. {}", invalid.problem()))
+                .with_hint("give a valid name for the first administrator with --admin NAME")
         })?;
         let profile = global.profile.clone().or_else(|| match host.is_service {
             true => system::default_profile(),
             false => Some(host.dir.join("profile")),
         });
         let homeless = || {
-            Failure::new(Exit::Invalid, "profile: there is no home directory").with_hint("give --profile DIR")
+            Failure::new(
+                Exit::Invalid,
+                "the administrator's profile (CLI credentials) cannot be saved, because this user has no \
+                 home directory",
+            )
+            .with_hint("give a folder for it with --profile DIR")
         };
         Ok(Self { name, profile: profile.ok_or_else(homeless)? })
     }
@@ -98,8 +104,11 @@ impl Administrator {
         if !TlsPaths::profile(&self.profile).cert.exists() {
             return Ok(());
         }
-        Err(conflict(format!("{} holds the profile of another cluster", self.profile.display()))
-            .with_hint("move it aside"))
+        Err(conflict(format!(
+            "the folder {} already contains a profile (CLI credentials) for another cluster",
+            self.profile.display()
+        ))
+        .with_hint("move that folder away, or give another with --profile DIR"))
     }
 
     /// A client of the node on this host with the profile, and the name in it, if the cluster accepts it.
@@ -198,7 +207,11 @@ pub(super) async fn ask(
         host.keep();
         host.note_administrator(work)?;
         person = Some(administrator.client(config, global).await?.ok_or_else(|| {
-            Failure::failed(format!("the node refuses the new profile {}", administrator.profile.display()))
+            Failure::failed(format!(
+                "the node rejected the administrator profile that was just created in {}. Check the node's \
+                 log, and run the command again",
+                administrator.profile.display()
+            ))
         })?);
     } else if let Some((person, _)) = person.as_ref().filter(|_| missing_nodes > 0) {
         invited = match invite_nodes(person, missing_nodes).await {
@@ -252,8 +265,11 @@ async fn wait_until_ready(config: &Config, global: &Global) -> Result<(Client, S
             if status.leader.is_some() && status.feature_level >= FeatureLevel::VERSION_0_2.0 {
                 return Ok((node, status));
             }
-            Err(Failure::new(Exit::Unavailable, "the cluster has no leader that can make invitations")
-                .with_hint("start a majority of its nodes"))
+            Err(Failure::new(
+                Exit::Unavailable,
+                "invitations cannot be created, because the cluster has no leader or is not fully upgraded",
+            )
+            .with_hint("start a majority of the nodes, and check them with `strongroom status`"))
         };
         match answer.await {
             Err(_) if Instant::now() < deadline => tokio::time::sleep(READY_POLL).await,
@@ -287,7 +303,7 @@ impl Welcome {
             _ => "strongroom".to_owned(),
         };
         let file = written
-            .map(|path| format!(" Take the file {} off this host.", path.display()))
+            .map(|path| format!(" Move the file {} off this host.", path.display()))
             .unwrap_or_default();
         let safe =
             format!("Keep the fingerprint of the CA with the offline identity: a restore needs both.{file}");
@@ -296,7 +312,7 @@ impl Welcome {
         let steps = [
             Some((safe, None)),
             (!host.is_service)
-                .then(|| ("Start the node, unless it runs:".to_owned(), Some(host.start_command()))),
+                .then(|| ("Start the node, unless it is running:".to_owned(), Some(host.start_command()))),
             admin.is_empty().then(|| {
                 let roles = ADMINISTRATOR_ROLES.map(Role::as_str).join(",");
                 let config = shell_word(&self.config);
@@ -320,7 +336,7 @@ impl Welcome {
             } else {
                 let hosts = if self.missing_nodes == 1 { "one more host" } else { "two more hosts" };
                 let text =
-                    format!("Run this on {hosts}, before {join_token_expires_at}. Guard it like a password.");
+                    format!("Run this on {hosts}, before {join_token_expires_at}. Keep the token secret.");
                 (text, Some(format!("strongroom join{dir} {join_token}")))
             }),
             self.sign_in_link
@@ -343,5 +359,6 @@ impl Welcome {
 }
 
 const TWO_PEOPLE: &str = "Invite a second officer, then run `strongroom approval require on`.";
-const BEFORE_REAL_KEYS: &str = "This profile can invite anybody, and so leads to every key. Before you store real \
-    keys, invite two administrators and revoke it: see \"Hardening\" in docs/understand/security.md.";
+const BEFORE_REAL_KEYS: &str = "This profile can invite anybody, and can therefore get access to every key. \
+    Before you store real keys, invite two administrators and revoke this profile. See \"Hardening\" in \
+    the manual.";
