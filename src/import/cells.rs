@@ -77,7 +77,8 @@ pub(super) fn means_no_key(text: &str) -> bool {
 pub(super) fn check_is_decrypted(text: &str) -> Result<(), Invalid> {
     let (text, (begin, bytes_min)) = (text.trim(), CIPHERTEXT);
     if text.starts_with(begin) && text.len() >= bytes_min {
-        let expected = "this secret is still encrypted: dump again with the FIELD_ENCRYPTION_KEY of the running Crypt-Server";
+        let expected = "The secret is still encrypted. Export it again with the FIELD_ENCRYPTION_KEY of the \
+            running Crypt-Server.";
         return Err(Invalid::new("secret", expected));
     }
     Ok(())
@@ -91,7 +92,10 @@ pub(super) fn check_is_decrypted(text: &str) -> Result<(), Invalid> {
 pub(super) fn keys(text: &str) -> Result<Vec<CellKey>, Invalid> {
     let keys = keys_of_any_kind(text);
     if keys.len() > KEYS_MAX {
-        return Err(Invalid::new("secret", format!("one value may have at most {KEYS_MAX} recovery keys")));
+        return Err(Invalid::new(
+            "secret",
+            format!("The value has more than {KEYS_MAX} recovery keys. Put each key in its own row."),
+        ));
     }
     let drives = drive_letters(text);
     let letters_lead = drives.first().zip(keys.first()).is_some_and(|((at, _), key)| *at < key.at);
@@ -121,12 +125,20 @@ pub(super) fn damaged_key(text: &str) -> Option<Invalid> {
             && keys_of_any_kind(word).is_empty()
     };
     let cut = || {
-        words(text).any(is_cut).then(|| Invalid::new("secret", "a recovery key in this value lacks a part"))
+        words(text).any(is_cut).then(|| {
+            Invalid::new("secret", "A recovery key in this value is incomplete. Export the key again.")
+        })
     };
     let long = words(text).filter(is_long).find_map(|word| {
         let checked = canonical(SecretKind::BitlockerPassword, &Secret::from(word.to_owned()));
         let is_taken = || !keys_of_any_kind(word).is_empty();
-        let no_dashes = || Invalid::new("secret", "a key inside a text needs dashes between its groups");
+        let no_dashes = || {
+            Invalid::new(
+                "secret",
+                "A recovery key in this text has no dashes between its groups. Add the dashes, or remove \
+                 the text around the key.",
+            )
+        };
         checked.err().or_else(|| (!is_taken()).then(no_dashes))
     });
     long.or_else(cut)

@@ -80,18 +80,27 @@ impl RecoveryName {
         let object = names.next().and_then(common_name);
         let parts = object.as_deref().and_then(recovery_object);
         let (made_at, key_id) = parts.ok_or_else(|| {
-            Invalid::new(FIELD, "the name of recovery information must begin with CN=<time>{<key id>}")
+            Invalid::new(
+                FIELD,
+                "the distinguished name of a BitLocker recovery object, which begins with CN=<time>{<key \
+                 id>}",
+            )
         })?;
-        let computer = ComputerName::of(names)
-            .ok_or_else(|| Invalid::new(FIELD, "CN=<computer> after the name of the key"))?;
+        let computer = ComputerName::of(names).ok_or_else(|| {
+            Invalid::new(
+                FIELD,
+                "a distinguished name with CN=<computer> after the name of the recovery object",
+            )
+        })?;
         Ok(Self { key_id, made_at, computer })
     }
 }
 
 impl ComputerName {
     pub(super) fn parse(dn: &str) -> Result<Self, Invalid> {
-        Self::of(relative_names(dn)?.into_iter())
-            .ok_or_else(|| Invalid::new(FIELD, "the name of a computer must begin with CN=<computer>"))
+        Self::of(relative_names(dn)?.into_iter()).ok_or_else(|| {
+            Invalid::new(FIELD, "the distinguished name of a computer, which begins with CN=<computer>")
+        })
     }
 
     fn of(mut names: impl Iterator<Item = String>) -> Option<Self> {
@@ -135,7 +144,11 @@ fn value_of(kind: &str, relative_name: &str) -> Option<String> {
 /// The parts of a name, between its commas and unescaped (RFC 4514 §2.4).
 fn relative_names(dn: &str) -> Result<Vec<String>, Invalid> {
     let malformed = || {
-        Invalid::new(FIELD, r"in a distinguished name, \ must stand before a special character or two digits")
+        Invalid::new(
+            FIELD,
+            "The distinguished name has an invalid escape sequence. A backslash must be followed by a \
+             special character or two hexadecimal digits.",
+        )
     };
     let mut names = Vec::new();
     let mut name = Vec::new();

@@ -33,7 +33,7 @@ impl Remarks {
 
     /// All remarks as one.
     fn joined(self) -> Option<Invalid> {
-        self.0.into_iter().reduce(|all, next| Invalid::new(all.field, format!("{}; {next}", all.expected)))
+        self.0.into_iter().reduce(|all, next| Invalid::new(&all.field, format!("{} {next}", all.problem())))
     }
 }
 
@@ -64,8 +64,10 @@ impl KeyFields<'_> {
         self.machines.iter().try_for_each(|name| check_is_none("machine", name))?;
         check_is_none("volume", self.volume)?;
         let (domain, machine) = machine(self.domain, self.machines, &mut remarks).unwrap_or_else(|invalid| {
-            remarks
-                .add(Invalid::new("machine", format!("{}; the key is kept without one", invalid.expected)));
+            remarks.add(Invalid::new(
+                "machine",
+                format!("{} The key is imported without a computer.", invalid.problem()),
+            ));
             ("", MachineId::none())
         });
         let machine_domain = shown_text("domain", domain, &mut remarks)?;
@@ -80,12 +82,14 @@ impl KeyFields<'_> {
         let mut users = users(self.user, defaults, &mut remarks);
         if machine == MachineId::none() && !users.is_empty() {
             // Users belong to machines. A node that takes this id for one machine would give each user all such keys.
-            remarks.add(Invalid::new("user", "the row has no computer, so nobody is assigned"));
+            remarks
+                .add(Invalid::new("user", "The user is not assigned, because the row has no computer name."));
             users.clear();
         } else if users.len() > 1 {
             remarks.add(Invalid::new(
                 "user",
-                "a key has one user, the last: a table of computers can name the others",
+                "The row has several users, and only the last is assigned. To assign them all, import a \
+                 table of computers with the column users.",
             ));
         }
         let Self { kind, key_id, made_at, .. } = self;
@@ -139,7 +143,9 @@ impl MachineFields<'_> {
         if users.len() > USERS_MAX {
             remarks.add(Invalid::new(
                 "users",
-                format!("a computer may have at most {USERS_MAX}, so the last ones are kept"),
+                format!(
+                    "The computer has more than {USERS_MAX} users. Only the last {USERS_MAX} are assigned."
+                ),
             ));
             users.drain(..users.len() - USERS_MAX);
         }
@@ -178,15 +184,18 @@ fn machine<'a>(
         let (before, name) = with_domain_before(text);
         match MachineId::called(name).and_then(|id| id.check_is_one().map(|()| id)) {
             Ok(id) => {
-                if let Some(Invalid { field, expected }) = fault {
-                    remarks.add(Invalid::new(field, format!("{expected}; another column gives the id {id}")));
+                if let Some(fault) = fault {
+                    let remark =
+                        format!("{} The name {id} from another column is used instead.", fault.problem());
+                    remarks.add(Invalid::new(fault.field, remark));
                 }
                 return Ok((if domain.is_empty() { before } else { domain }, id));
             }
             Err(invalid) => fault = fault.or(Some(invalid)),
         }
     }
-    let expected = "no known column has a name or a serial number: name one with --map machine=NAME";
+    let expected = "The row has no computer name or serial number. Fill it in, or select the column that \
+        has it with --map machine=NAME.";
     Err(fault.unwrap_or_else(|| Invalid::new("machine", expected)))
 }
 

@@ -133,7 +133,9 @@ pub enum ImportRecord {
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     /// The file is not text.
-    #[error("the file is not text in UTF-8 or UTF-16")]
+    #[error(
+        "the file is not UTF-8 or UTF-16 text. Save it as plain text, for example as \"CSV UTF-8\" in Excel"
+    )]
     Encoding,
     /// The header is wrong.
     #[error("line {line}: {invalid}")]

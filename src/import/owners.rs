@@ -96,7 +96,8 @@ impl Owners {
         if matches!(row.record, ImportRecord::Machine(_)) && self.hosts.get(&device_of(row).1) == Some(&None)
         {
             row.device.clear();
-            let why = "another computer in the file has this id too, so it joins no key";
+            let why = "Another computer in the file has the same device ID, so the ID is not used to match \
+                keys to this computer.";
             row.remark.get_or_insert_with(|| Invalid::new("deviceid", why));
         }
     }
@@ -184,13 +185,17 @@ impl Owners {
             (ImportRecord::Other | ImportRecord::Rejected(_), _) => return None,
         }
         let why = match newest {
-            Some(_) => "a newer device of this name has other users, so this row assigns nobody",
+            Some(_) => {
+                "The users in this row are not assigned, because a newer device with the same name has \
+                 other users."
+            }
             None => {
-                "devices of this name have different users, and no date tells the newest, so nobody is assigned"
+                "No user is assigned, because several devices with this name have different users and no \
+                 date shows which is the newest."
             }
         };
         row.remark = Some(match row.remark.take() {
-            Some(other) => Invalid::new("user", format!("{why}; {other}")),
+            Some(other) => Invalid::new("user", format!("{why} {other}")),
             None => Invalid::new("user", why),
         });
         left

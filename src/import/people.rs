@@ -80,7 +80,8 @@ impl<R: Read> PeopleRows<R> {
             if columns.is_empty() {
                 return Err(Invalid::new(
                     "header",
-                    "no column has names: call them UserPrincipalName, SamAccountName, SID or other_names",
+                    "No column is recognised as user names. Name the columns UserPrincipalName, \
+                     SamAccountName, SID or other_names.",
                 ));
             }
             let domains = [DOMAIN_COLUMNS.into_iter().find_map(place), place(SYNCED_DOMAIN_COLUMN)];
@@ -156,7 +157,10 @@ impl<R: Read> PeopleRows<R> {
         for (_, row) in &mut rows {
             let shared = row.iter().flatten().find(|name| claims[&name.folded()].is_none()).cloned();
             if let Some(name) = shared {
-                let expected = format!("another row has the name {name} too, so neither is linked");
+                let expected = format!(
+                    "The name {name} is also in another row, so neither row is imported. Remove the \
+                     duplicate."
+                );
                 *row = Err(Invalid::new(FIELD, expected));
             }
         }
@@ -191,7 +195,10 @@ impl<R: Read> PeopleRows<R> {
         if (expected..found).any(|place| !self.values.at(place).trim_ascii().is_empty()) {
             return Err(Invalid::new(
                 FIELD,
-                format!("the header has {expected} columns, but this row has {found} values"),
+                format!(
+                    "The header has {expected} columns, but this row has {found} values. Put values that \
+                     contain the separator in quotation marks."
+                ),
             ));
         }
         let stated = self.domain_column.map(|place| self.text(place, "domain")).transpose()?;
@@ -203,7 +210,10 @@ impl<R: Read> PeopleRows<R> {
                 let name = UserName::typed(text, domain).map_err(|invalid| {
                     Invalid::new(
                         column,
-                        format!("{}; --default-domain is for a name alone", invalid.expected),
+                        format!(
+                            "{} If the names have no domain, add --default-domain DOMAIN.",
+                            invalid.problem()
+                        ),
                     )
                 })?;
                 if known.insert(name.folded()) {
@@ -214,7 +224,10 @@ impl<R: Read> PeopleRows<R> {
         if !(1..=STATED_NAMES_MAX).contains(&names.len()) {
             return Err(Invalid::new(
                 FIELD,
-                format!("a person must have 1 to {STATED_NAMES_MAX} names, not {}", names.len()),
+                format!(
+                    "The row has {} user names. Give each user 1 to {STATED_NAMES_MAX} names.",
+                    names.len()
+                ),
             ));
         }
         Ok(names)
@@ -235,7 +248,10 @@ fn is_disabled(column: &str, value: &str) -> Result<Option<bool>, Invalid> {
         _ => notes.add(column, value),
     }
     if notes.is_retired.is_none() && !value.is_empty() {
-        return Err(Invalid::new(column, "it says neither that the account is enabled, nor that it is not"));
+        return Err(Invalid::new(
+            column,
+            "The value does not say whether the account is enabled. Use True or False.",
+        ));
     }
     Ok(notes.is_retired)
 }
@@ -246,7 +262,8 @@ fn is_expired(column: &str, value: &str, now: Timestamp, dates: &mut DateOrder) 
     }
     // Within a year of today, the order of day and month may decide.
     let end = dates.read(value).filter(|end| !end.is_guessed || end.at.0.abs_diff(now.0) > 366 * DAY_MS);
-    Ok(end.ok_or_else(|| Invalid::new(column, "the date is unclear: write it as 2026-03-12"))?.at <= now)
+    let unclear = "The date is invalid or ambiguous. Write it as YYYY-MM-DD, such as 2026-03-12.";
+    Ok(end.ok_or_else(|| Invalid::new(column, unclear))?.at <= now)
 }
 
 impl<R: Read> Iterator for PeopleRows<R> {

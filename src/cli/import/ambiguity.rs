@@ -31,14 +31,17 @@ pub(super) async fn check<'a>(client: &Client, rows: impl Iterator<Item = &'a Ro
         {
             let place = |(label, (_, written)): &Row| format!("{} on line {}", written.serial, label.line);
             let message = format!(
-                "nothing was imported, because two computers have the name {}: the serial numbers {} and {}. The cluster knows that \
-                 name without a serial number, so its keys could belong to either computer",
+                "nothing was imported, because two computers in the file have the name {}: the serial \
+                 numbers {} and {}. The cluster has keys under that name without a serial number, so they \
+                 could belong to either computer",
                 one.0.machine,
                 place(one),
                 place(other)
             );
-            return Err(Failure::new(Exit::Invalid, message)
-                .with_hint("first import a file with only the row of the computer that the stored keys belong to, and then this file"));
+            return Err(Failure::new(Exit::Invalid, message).with_hint(
+                "first import a file with only the row of the computer that the escrowed keys belong to. \
+                 Then import this file again",
+            ));
         }
     }
     Ok(())

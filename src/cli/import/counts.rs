@@ -52,16 +52,22 @@ impl RecordCounts {
     pub(super) fn verdict(&self, purpose: Purpose) -> Result<(), Failure> {
         let Self { rejected, records, passed_over, skipped, unfindable, .. } = *self;
         if records + skipped + passed_over == 0 {
-            return Err(Failure::failed("there is no record in the file"));
+            return Err(Failure::failed("the file has no records. Check that the export succeeded"));
         }
         if records + skipped == 0 {
-            let message =
-                format!("nothing was recognised: {passed_over} records are neither keys nor computers");
-            return Err(Failure::failed(message)
-                .with_hint("export msFVE-RecoveryInformation objects, with their msFVE-RecoveryPassword"));
+            let message = format!(
+                "nothing was recognised: none of the {passed_over} records is a recovery key or a computer"
+            );
+            return Err(Failure::failed(message).with_hint(
+                "from Active Directory, export the msFVE-RecoveryInformation objects with the attribute \
+                 msFVE-RecoveryPassword",
+            ));
         }
         if purpose == Purpose::Verify && rejected + self.already_escrowed == 0 {
-            return Err(Failure::failed("no key was read, so this proves nothing"));
+            return Err(Failure::failed(
+                "nothing was verified, because no recovery key was read. Check that the export includes the \
+                 keys",
+            ));
         }
         if purpose == Purpose::Verify && rejected > 0 {
             let failure = Failure::failed(format!(
@@ -73,15 +79,19 @@ impl RecordCounts {
         if rejected > 0 {
             let failure = Failure::failed(format!("{rejected} of {records} records were rejected"));
             return Err(failure.with_hint(
-                "--rejected-out FILE writes each with its line and the reason; the others are not touched by it",
+                "correct the rejected records and import the file again. The other records are not \
+                 affected. To list every rejected record with its line and the reason, add --rejected-out \
+                 FILE",
             ));
         }
         if unfindable > 0 {
             let failure = Failure::failed(format!(
-                "nobody could find {unfindable} of the keys: they have neither a computer nor a key id"
+                "{unfindable} of the keys have neither a computer name nor a key ID, so no search can find \
+                 them"
             ));
             return Err(failure.with_hint(
-                "put their computers into the same file, or name the column with --map machine=NAME, and repeat this command",
+                "add their computers to the same file, or select the column of computer names with --map \
+                 machine=NAME. Then run this command again",
             ));
         }
         Ok(())
@@ -110,7 +120,7 @@ pub(super) struct ImportSummary {
 /// The summary for people.
 pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
     let ImportSummary { dry_run, import, counts, understood, changes, seconds, per_second, .. } = summary;
-    let well_formed = ("well formed", (counts.records - counts.rejected).to_string());
+    let well_formed = ("valid", (counts.records - counts.rejected).to_string());
     let mut lines = vec![("records", counts.records.to_string())];
     let has_machines = counts.machines_noted + counts.machines_known > 0;
     match purpose {
@@ -121,21 +131,21 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
         Purpose::Import { .. } => {}
     }
     if !*dry_run && (!has_machines || counts.kept + counts.already_escrowed > 0) {
-        lines.push(("kept", counts.kept.to_string()));
-        lines.push(("kept before", counts.already_escrowed.to_string()));
+        lines.push(("keys escrowed", counts.kept.to_string()));
+        lines.push(("keys already escrowed", counts.already_escrowed.to_string()));
     }
     if has_machines {
-        lines.push(("computers noted", counts.machines_noted.to_string()));
-        lines.push(("computers known before", counts.machines_known.to_string()));
+        lines.push(("computers added or updated", counts.machines_noted.to_string()));
+        lines.push(("computers unchanged", counts.machines_known.to_string()));
     }
     lines
         .push((if purpose == Purpose::Verify { "missing" } else { "rejected" }, counts.rejected.to_string()));
     for (name, count) in [
-        ("purged before", counts.purged),
-        ("remarks", counts.remarks),
-        ("passed over", counts.passed_over),
+        ("keys purged earlier", counts.purged),
+        ("warnings", counts.remarks),
+        ("other records ignored", counts.passed_over),
         ("phones and tablets", counts.phones),
-        ("keys nobody can find", counts.unfindable),
+        ("keys without computer or ID", counts.unfindable),
         ("skipped", counts.skipped),
     ] {
         if count > 0 {
@@ -150,15 +160,15 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
     if purpose != Purpose::Verify {
         let changed = match changes {
             Some(changes) => vec![
-                ("adds computers", changes.machines_added),
-                ("of them with a known name", changes.namesakes_added),
-                ("retires computers", changes.machines_retired),
-                ("adds assignments", changes.assignments_added),
-                ("ends assignments", changes.assignments_ended),
+                ("new computers", changes.machines_added),
+                ("of them with a duplicate name", changes.namesakes_added),
+                ("newly retired computers", changes.machines_retired),
+                ("new user assignments", changes.assignments_added),
+                ("removed user assignments", changes.assignments_ended),
             ],
             None => vec![
-                ("computers called retired", understood.retired as u64),
-                ("assignments in the file", understood.assignments as u64),
+                ("computers marked as retired", understood.retired as u64),
+                ("user assignments in the file", understood.assignments as u64),
             ],
         };
         let is_shown = |(name, count): &(&str, u64)| *count > 0 || !name.starts_with("of them");
@@ -181,8 +191,8 @@ pub(super) fn text(summary: &ImportSummary, purpose: Purpose) -> String {
         None => facts(&lines),
     };
     match purpose {
-        Purpose::Check => format!("nothing was sent: a dry run\n\n{facts}"),
-        Purpose::Compare => format!("nothing was changed: a dry run\n\n{facts}"),
+        Purpose::Check => format!("dry run: nothing was sent\n\n{facts}"),
+        Purpose::Compare => format!("dry run: nothing was changed\n\n{facts}"),
         Purpose::Verify | Purpose::Import { .. } => facts,
     }
 }

@@ -20,7 +20,7 @@ pub(super) async fn list(client: &Client, printer: Printer) -> Result<(), Failur
         ]
     };
     printer.result(&listed, || match listed.imports.as_slice() {
-        [] => "no import is on record".to_owned(),
+        [] => "there are no imports".to_owned(),
         all => table(
             &["IMPORT", "BEGAN", "BY", "KEYS", "MACHINES", "UNDO BEGAN"],
             &[3, 4],
@@ -37,5 +37,5 @@ pub(super) async fn undo(
 ) -> Result<(), Failure> {
     let step = |after: String| async move { client.undo_import(import, &after, dry_run).await };
     let ended = steps::run(step, dry_run, printer).await;
-    waiting::finish(ended, client.waiting_users(), "the rest of the import is undone")
+    waiting::finish(ended, client.waiting_users(), "the import was only partly undone")
 }

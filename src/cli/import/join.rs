@@ -100,7 +100,8 @@ impl ImportRun {
         if answer.is_stale {
             written.notes.is_retired = None;
             if record.drop_users() && self.purpose != Purpose::Verify {
-                let remark = "a newer device of this name has named the users, or the key is not in use, so this row assigns nobody";
+                let remark = "the users in this row are not assigned, because a newer device with the same \
+                    name has users, or the key is no longer in use";
                 self.remark(label, None, Some(remark.to_owned()));
             }
         }
@@ -121,7 +122,8 @@ impl ImportRun {
         source.followed_from = (has_only_id || !machine.has_host_of(&source.id)).then(|| name.clone());
         if machine.has_host_of(&source.id) && self.purpose != Purpose::Verify {
             let remark = format!(
-                "another device has the name {name}, so this one is the computer {machine}; an officer can merge them"
+                "another device already has the name {name}, so this one is imported as {machine}. If they \
+                 are the same computer, an officer can run `strongroom machine merge`"
             );
             self.remark(label, None, Some(remark));
         }

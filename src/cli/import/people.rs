@@ -97,7 +97,8 @@ impl PeopleArgs {
         }
         if !file.has_state_column() {
             printer.note(
-                "warning: no column says whose account is disabled, so this import stops no leaver. Export the column Enabled too",
+                "warning: no column shows which accounts are disabled, so users who have left keep their \
+                 access. Export the column Enabled too",
             );
         }
         loop {
@@ -140,7 +141,9 @@ impl PeopleImport {
             };
             self.counts.unclear += u64::from(state.is_err());
             if let Some(invalid) = state.as_ref().err().filter(|_| self.counts.unclear <= PRINTED_MAX) {
-                self.printer.note(&format!("line {line}: linked, but the account stays as it is: {invalid}"));
+                self.printer.note(&format!(
+                    "line {line}: the names are linked, but the account status is not changed: {invalid}"
+                ));
             }
             let (status, is_of_directory) = (state.unwrap_or_default(), line == OF_DIRECTORY);
             // Only as an account can a row with a SID rename its person.
@@ -159,7 +162,7 @@ impl PeopleImport {
         if self.counts.dry_run {
             match tokio::time::timeout(DRY_RUN_TIMEOUT, leavers_among(&client, &accounts)).await {
                 Ok(Ok(leavers)) => {
-                    leavers.iter().for_each(|name| self.printer.note(&format!("would end: {name}")))
+                    leavers.iter().for_each(|name| self.printer.note(&format!("would lose access: {name}")))
                 }
                 _ => self.do_without_cluster(),
             }
@@ -170,8 +173,10 @@ impl PeopleImport {
             && client.status().await?.feature_level < FeatureLevel::VERSION_0_3.0
         {
             if accounts.iter().any(|(_, account)| account.status != AccountStatus::default()) {
-                self.printer
-                    .note("warning: no disabled account ends until the upgrade of the cluster is finished");
+                self.printer.note(
+                    "warning: disabled accounts keep their access, because the cluster upgrade is not \
+                     finished. Import the file again after the upgrade",
+                );
             }
             links.extend(accounts.drain(..).map(|(line, account)| (line, account.names)));
         }
@@ -229,7 +234,8 @@ impl PeopleImport {
         let Some(client) = self.client.clone() else { return Ok(()) };
         let Some(sids) = sids else {
             self.printer.note(
-                "warning: no deleted account ends, because directory.user may not read every objectSid",
+                "warning: deleted accounts keep their access, because the account in the setting \
+                 directory.user may not read the objectSid of every user",
             );
             return Ok(());
         };
@@ -248,7 +254,8 @@ impl PeopleImport {
         absent.retain(|((_, names), _)| !names.as_ref().is_ok_and(has_successor));
         if !absent.is_empty() {
             self.printer.note(&format!(
-                "accounts that count as disabled, because they are deleted or hidden from directory.user: {}",
+                "accounts that are treated as disabled, because they are deleted or hidden from the account \
+                 in the setting directory.user: {}",
                 absent.len()
             ));
             self.store(absent).await?;
@@ -266,7 +273,10 @@ impl PeopleImport {
 
     /// Goes on with a dry run whose cluster does not answer.
     fn do_without_cluster(&mut self) {
-        self.printer.note("the cluster has not said who would end");
+        self.printer.note(
+            "the dry run cannot show who would lose access, because the cluster did not answer or refused \
+             the request",
+        );
         self.client = None;
     }
 
@@ -283,7 +293,7 @@ impl PeopleImport {
         }
         self.counts.held_back += leavers.len() as u64;
         self.is_leaver_left = true;
-        leavers.iter().for_each(|name| self.printer.note(&format!("would end: {name}")));
+        leavers.iter().for_each(|name| self.printer.note(&format!("would lose access: {name}")));
         accounts.retain(|(_, account)| !account.status.has_ended() || !leavers.contains(&account.names[0]));
         Ok(())
     }
@@ -347,42 +357,47 @@ async fn absent_from(client: &Client, sids: &BTreeSet<String>) -> Result<Vec<Acc
 impl PeopleCounts {
     /// How the import ends.
     pub(super) fn finish(self) -> Result<(), Failure> {
-        waiting::finish(self.verdict(), self.waiting_users, "the other people are stored")
+        waiting::finish(self.verdict(), self.waiting_users, "the import of users is only partly complete")
     }
 
     fn verdict(&self) -> Result<(), Failure> {
         match *self {
-            Self { records: 0, .. } => Err(Failure::failed("there is no record in the file")),
+            Self { records: 0, .. } => {
+                Err(Failure::failed("the file has no records. Check that the export succeeded"))
+            }
             Self { held_back: 0, rejected: 0, .. } => Ok(()),
             Self { held_back: 0, records, rejected, .. } => {
-                Err(Failure::failed(format!("{rejected} of {records} records were rejected"))
-                    .with_hint("if a name has moved from one person to another, run the import once more"))
+                Err(Failure::failed(format!("{rejected} of {records} records were rejected")).with_hint(
+                    "correct the rejected records. If a user name has moved from one person to another, run \
+                     the import once more",
+                ))
             }
             Self { held_back, ended, .. } => Err(Failure::new(
                 Exit::Conflict,
                 format!(
-                    "{held_back} people would lose their keys or their access, so none of them was ended"
+                    "{held_back} users would lose access, which exceeds the safety limit, so their access \
+                     was not removed"
                 ),
             )
             .with_hint(format!(
-                "if they have all left, repeat this with --max-leavers {}",
+                "if they have all left the organisation, run the command again with --max-leavers {}",
                 held_back + ended
             ))),
         }
     }
 
     fn text(&self) -> String {
-        if self.dry_run { format!("nothing was sent: a dry run\n\n{}", self.facts()) } else { self.facts() }
+        if self.dry_run { format!("dry run: nothing was sent\n\n{}", self.facts()) } else { self.facts() }
     }
 
     pub(super) fn facts(&self) -> String {
-        let stored = [("changed", self.changed), ("known before", self.known_before)];
+        let stored = [("changed", self.changed), ("unchanged", self.known_before)];
         let stored = stored.into_iter().filter(|_| !self.dry_run);
         let rare = [
             ("disabled accounts", self.disabled),
-            ("unclear accounts", self.unclear),
-            ("people ended", self.ended),
-            ("held back", self.held_back),
+            ("accounts with unknown status", self.unclear),
+            ("users who lost access", self.ended),
+            ("held back by --max-leavers", self.held_back),
             ("waiting for approval", self.waiting),
         ];
         let rare = rare.into_iter().filter(|(_, count)| *count > 0);

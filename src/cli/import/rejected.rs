@@ -32,8 +32,8 @@ pub(super) struct Rejection {
 impl Rejection {
     /// A malformed record.
     pub(super) fn of_record(line: u64, invalid: Invalid) -> Self {
-        let Invalid { field, expected } = invalid;
-        Self { line, machine: None, key_id: None, code: Exit::Invalid, field: Some(field), reason: expected }
+        let (reason, field) = (invalid.problem(), invalid.field);
+        Self { line, machine: None, key_id: None, code: Exit::Invalid, field: Some(field), reason }
     }
 
     /// A record that the cluster refused.
@@ -57,7 +57,7 @@ impl Rejection {
     /// For a directory, which has no lines. It names the computer instead, if that is known.
     pub(super) fn without_line(&self) -> String {
         let place =
-            self.machine.as_ref().map_or("an object of the directory".to_owned(), ToString::to_string);
+            self.machine.as_ref().map_or("an Active Directory object".to_owned(), ToString::to_string);
         format!("{place}: {}", self.why())
     }
 
@@ -89,11 +89,10 @@ impl RejectionFile {
     /// [`Exit::Conflict`] if the file exists: a report of an earlier run must not be lost.
     pub(super) fn create(path: &Path) -> Result<Self, Failure> {
         let file = OpenOptions::new().write(true).create_new(true).open(path).map_err(|error| {
-            let message = format!("rejected_out: {}: {error}", path.display());
+            let message = format!("cannot create the --rejected-out file {}: {error}", path.display());
             match error.kind() {
-                io::ErrorKind::AlreadyExists => {
-                    Failure::new(Exit::Conflict, message).with_hint("name a new file")
-                }
+                io::ErrorKind::AlreadyExists => Failure::new(Exit::Conflict, message)
+                    .with_hint("give --rejected-out a file name that does not exist yet"),
                 _ => Failure::new(Exit::Invalid, message),
             }
         })?;
@@ -112,7 +111,7 @@ impl RejectionFile {
 }
 
 fn failed(path: &Path, error: &io::Error) -> Failure {
-    Failure::failed(format!("rejected_out: {}: {error}", path.display()))
+    Failure::failed(format!("cannot write the --rejected-out file {}: {error}", path.display()))
 }
 
 #[cfg(test)]
@@ -122,7 +121,7 @@ mod tests {
     #[test]
     fn a_rejection_names_its_field_once() {
         let rejection = Rejection::of_record(7, Invalid::new("secret", "8 groups"));
-        assert_eq!(rejection.to_string(), "line 7: secret: 8 groups");
+        assert_eq!(rejection.to_string(), "line 7: secret: The value is not valid. Expected 8 groups.");
         let refused = |message: &str| BulkRefused {
             code: Code::InvalidArgument,
             field: Some("user".to_owned()),
@@ -139,12 +138,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("rejected");
         let mut file = RejectionFile::create(&path).unwrap();
-        file.write(&Rejection::of_record(3, Invalid::new("row", "7 values"))).unwrap();
+        file.write(&Rejection::of_record(3, Invalid::new("row", "Too long."))).unwrap();
         file.flush().unwrap();
         let failure = RejectionFile::create(&path).err().unwrap();
         assert_eq!(failure.exit, Exit::Conflict);
         let expected = concat!(
-            r#"{"line":3,"machine":null,"key_id":null,"code":"invalid","field":"row","reason":"7 values"}"#,
+            r#"{"line":3,"machine":null,"key_id":null,"code":"invalid","field":"row","reason":"Too long."}"#,
             "\n"
         );
         assert_eq!(std::fs::read_to_string(&path).unwrap(), expected);

@@ -32,6 +32,6 @@ impl Remarks {
 
     /// The line that says how many were not printed.
     pub(super) fn rest(&self) -> Option<String> {
-        (self.left_out > 0).then(|| format!("further remarks that are not shown: {}", self.left_out))
+        (self.left_out > 0).then(|| format!("more warnings that are not shown: {}", self.left_out))
     }
 }

@@ -106,8 +106,11 @@ impl ImportRun {
             .map_err(unreadable)?;
         if !rows.unknown_columns.is_empty() {
             let names = rows.unknown_columns.join(", ");
-            progress
-                .suspend(|| printer.note(&format!("ignored columns: {names}; --map says what one holds")));
+            progress.suspend(|| {
+                printer.note(&format!(
+                    "ignored columns: {names}. To import one, use --map, as in --map machine=NAME"
+                ))
+            });
         }
         rows.advice().iter().for_each(|advice| progress.suspend(|| printer.note(advice)));
         // Created only now that the file is readable: an empty file would be in the way of the next run.
@@ -146,7 +149,7 @@ impl ImportRun {
             (Ok(()), None) => import.summarize(id, None, waiting.clone()),
             (Err(failure), _) => Err(import.fail(failure, waiting.is_some())),
         };
-        waiting::finish(ended, waiting, "the keys and computers are stored")
+        waiting::finish(ended, waiting, "the keys and computers were imported")
     }
 
     /// How the cluster is to take a row about which its source knows this.
@@ -255,7 +258,7 @@ impl ImportRun {
 
     /// Prints what is left out of an imported record, and what may surprise about it.
     pub(super) fn remark(&self, label: &RecordLabel, left_out: Option<Invalid>, surprise: Option<String>) {
-        let left_out = left_out.map(|invalid| format!("kept, but for this: {invalid}"));
+        let left_out = left_out.map(|invalid| format!("imported with a warning: {invalid}"));
         for what in left_out.into_iter().chain(surprise) {
             let mut state = self.state();
             state.counts.remarks += 1;
@@ -327,9 +330,11 @@ impl ImportRun {
         }
         let RecordCounts { kept, already_escrowed, machines_noted, machines_known, settled_line, .. } =
             state.counts;
-        let mut so_far = format!("{kept} keys were kept, {already_escrowed} had been");
+        let mut so_far = format!("{kept} keys were escrowed, {already_escrowed} were already escrowed");
         if machines_noted + machines_known > 0 {
-            so_far += &format!(", {machines_noted} computers were noted, {machines_known} had been known");
+            so_far += &format!(
+                ", {machines_noted} computers were added or updated, {machines_known} were unchanged"
+            );
         }
         failure.with_resume_hint(self.from_line, if users_wait { 0 } else { settled_line }, &so_far)
     }
@@ -361,18 +366,21 @@ impl ImportRun {
         if state.under_source_id > 0 {
             let count = state.under_source_id;
             self.printer.note(&format!(
-                "keys that have only their source's id of the computer: {count}; import its list of devices, and they get their names and users"
+                "keys that have a device ID but no computer name: {count}. Import the device list from the \
+                 same source to add their names and users"
             ));
         }
         if state.shares_numbers {
             self.printer.note(
-                "several computers have one number, as those of two servers do, so it joins no key: put each server's computers and \
-                 keys into one file, and undo the imports of keys that came without their computers",
+                "several computers have the same ID, as happens with exports from two servers, so keys with \
+                 that ID are not matched to a computer. Put each server's computers and keys into one file, \
+                 and undo the imports of keys that came without their computers",
             );
         }
         if changes.is_none() && has_examples {
             self.printer.note(&format!(
-                "what this file would add and end is not counted: that takes an importer's profile, a node that answers, and at most {} rows",
+                "the dry run cannot count what this file would change. That needs a profile with the \
+                 importer role, a reachable node, and at most {} rows",
                 super::changes::FORESEEN_MAX
             ));
         }

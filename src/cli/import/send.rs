@@ -43,7 +43,7 @@ impl ImportRun {
         // After Ctrl-C, too, the failure says where to go on.
         let kept = tokio::select! {
             kept = Box::pin(self.send_news(client, items)) => kept,
-            _ = tokio::signal::ctrl_c() => return Err(Failure::failed("it was interrupted")),
+            _ = tokio::signal::ctrl_c() => return Err(Failure::failed("the import was interrupted")),
         };
         kept?;
         let mut deferred = std::mem::take(&mut self.state().deferred);
@@ -53,7 +53,10 @@ impl ImportRun {
         }
         // The thread has dropped its sender, so it is about to end.
         if reader.join().is_err() {
-            return Err(Failure::failed("reading the file failed: this is a fault of the program"));
+            return Err(Failure::failed(
+                "the import stopped because of an internal error while reading the file. Report this bug, \
+                 with the output above",
+            ));
         }
         self.read_to_its_end()
     }
@@ -186,8 +189,9 @@ impl ImportRun {
                 |other: &String| tag.0.name().is_some_and(|name| name.as_str().eq_ignore_ascii_case(other));
             let remark = other_machine.filter(|other| !is_own_name(other)).map(|other| {
                 format!(
-                    "the key is already stored under {other}, and stays there. If both names are one computer, an officer can \
-                     merge them; if {other} is wrong, import with --correct"
+                    "the key is already escrowed under {other}, and stays there. If both names are the same \
+                     computer, an officer can run `strongroom machine merge`. If {other} is wrong, import \
+                     again with --correct"
                 )
             });
             self.remark(&tag.0, None, remark);

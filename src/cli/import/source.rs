@@ -95,7 +95,9 @@ impl Read for SourceFile {
 /// The path is not repeated: it may be a secret that was typed in its place.
 pub(super) fn unreadable(error: ImportError) -> Failure {
     match error {
-        ImportError::Io(error) => Failure::new(Exit::Invalid, format!("file: cannot read it: {error}")),
-        error => Failure::new(Exit::Invalid, format!("file: {error}")),
+        ImportError::Io(error) => {
+            Failure::new(Exit::Invalid, format!("cannot read the file to import: {error}"))
+        }
+        error => Failure::new(Exit::Invalid, format!("cannot import the file: {error}")),
     }
 }

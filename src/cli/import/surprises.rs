@@ -85,20 +85,22 @@ impl Surprises {
             ));
         }
         if !lines.is_empty() {
-            let advice =
-                "a user gets the keys of a computer: list technicians in the policy's setting users.never";
+            let advice = "users can get the recovery keys of their computers. If these accounts are \
+                technicians, add them to the policy setting users.never";
             lines.push(advice.to_owned());
         }
         if self.with_local_user > 0 {
             lines.push(format!(
-                r"BitLocker keys whose user is read as a local account, .\NAME: {}; for domain accounts, give --default-domain DOMAIN",
+                "BitLocker keys whose user has no domain and is treated as a local account (.\\NAME): {}. \
+                 For domain accounts, add --default-domain DOMAIN",
                 self.with_local_user
             ));
         }
         if self.computers_with_local_user > 0 {
             lines.push(format!(
-                "computers whose user is read as a local account, .\\NAME: {}; such a user replaces no domain user. If the column \
-                 has the owners, and not who signed in last, give --default-domain DOMAIN",
+                "computers whose user has no domain and is treated as a local account (.\\NAME): {}. A \
+                 local account does not replace a domain user. If the column lists the owners, and not who \
+                 signed in last, add --default-domain DOMAIN",
                 self.computers_with_local_user
             ));
         }
@@ -118,18 +120,25 @@ impl Surprises {
             && let Some(before) = differs(&mut self.devices, hash(&machine), hash(&lower(device)), line)
         {
             return Some(format!(
-                "computer {} is another device on line {before}: if it was not only set up anew, keep them apart by --map machine=COLUMN with the id of the device",
+                "computer {} has a different device ID on line {before}. If these are two computers, and \
+                 not one that was reinstalled, separate them with --map machine=COLUMN, using the column of \
+                 device IDs",
                 key.machine
             ));
         }
         if key.kind == SecretKind::BitlockerPassword && key.key_id.is_none() {
             return Some(
-                "this BitLocker key has no key_id: the one on a locked screen will not find it. If a column has the IDs, add --map key_id=NAME".to_owned(),
+                "this BitLocker key has no key ID, so it cannot be found by the ID on the recovery screen. \
+                 If a column has the IDs, add --map key_id=NAME"
+                    .to_owned(),
             );
         }
         let user = hash(&key.user.as_ref().filter(|_| has_machine)?.folded());
         let before = differs(&mut self.users, hash(&(machine, key.volume.folded())), user, line)?;
-        Some(format!("computer {} has another user on line {before}: are they two computers?", key.machine))
+        Some(format!(
+            "computer {} has a different user on line {before}. Check whether two computers share this name",
+            key.machine
+        ))
     }
 }
 
@@ -172,7 +181,7 @@ mod tests {
         let mut told =
             |line, machine: &str, user, kind| surprises.of(line, &key(machine, user, kind), "", "");
         let generic = SecretKind::Generic;
-        assert!(told(2, "PC-1", None, SecretKind::BitlockerPassword).unwrap().contains("no key_id"));
+        assert!(told(2, "PC-1", None, SecretKind::BitlockerPassword).unwrap().contains("no key ID"));
         assert_eq!(told(3, "PC-1", Some(r"CORP\ada"), generic), None);
         assert_eq!(told(4, "pc-1", Some(r"corp\ADA"), generic), None);
         assert_eq!(told(5, "PC-2", Some(r"CORP\ben"), generic), None);
@@ -219,7 +228,7 @@ mod tests {
             surprises.of(2, &key("PC-1", Some(user), kind), "", "");
         }
         let lines = surprises.warnings();
-        assert!(lines.len() == 1 && lines[0].contains(": 2; for domain accounts"), "{lines:?}");
+        assert!(lines.len() == 1 && lines[0].contains(": 2. For domain accounts"), "{lines:?}");
     }
 
     #[test]
@@ -227,6 +236,6 @@ mod tests {
         let mut surprises = Surprises::default();
         let mut told = |line, device| surprises.of(line, &key("PC-1", None, SecretKind::Generic), "", device);
         assert_eq!([told(2, "f551"), told(3, "F551"), told(4, "")], [None, None, None]);
-        assert!(told(5, "a001").unwrap().contains("another device on line 3"));
+        assert!(told(5, "a001").unwrap().contains("different device ID on line 3"));
     }
 }

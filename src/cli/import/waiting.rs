@@ -13,15 +13,18 @@ pub(in crate::cli) fn finish(
 ) -> Result<(), Failure> {
     let Some(WaitingUsers { request, reason }) = waiting else { return ended };
     let first_step = match request.as_str() {
-        "" => "wait until a request can be made".to_owned(),
+        "" => "wait until a new approval request can be made".to_owned(),
         id => format!(
-            "a second person runs `strongroom approval show {id}` and `strongroom approval grant {id}`"
+            "ask an approver to run `strongroom approval show {id}` and `strongroom approval grant {id}`"
         ),
     };
-    let way = format!("{first_step}; then run the same command again");
+    let way = format!("{first_step}, then run the same command again");
     let failure = ended.err().unwrap_or_else(|| Failure::new(Exit::Denied, done));
-    let message = format!("{}; changes were left out: {reason}", failure.message);
-    let hint = failure.hint.as_ref().map_or_else(|| way.clone(), |hint| format!("{hint}; {way}"));
+    let message = format!("{}. Some changes were not applied: {reason}", failure.message);
+    let hint = failure
+        .hint
+        .as_ref()
+        .map_or_else(|| way.clone(), |hint| format!("{hint}. For the remaining changes, {way}"));
     Err(Failure { message, hint: Some(hint), ..failure })
 }
 

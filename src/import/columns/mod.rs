@@ -145,7 +145,14 @@ impl ColumnMapping {
         if names.iter().any(|name| self.is_called(name)) {
             return Ok(());
         }
-        Err(Invalid::new("header", format!("the column that --map names for {} is missing", self.column)))
+        Err(Invalid::new(
+            "header",
+            format!(
+                "The file does not have the column that --map names for {}. Check the spelling of the \
+                 column name.",
+                self.column
+            ),
+        ))
     }
 }
 
@@ -156,7 +163,10 @@ impl std::str::FromStr for ColumnMapping {
             let ours: Vec<&str> = own_names().collect();
             Invalid::new(
                 "map",
-                format!("COLUMN=NAME IN THE FILE, where COLUMN is one of {}", ours.join(", ")),
+                format!(
+                    "Use --map COLUMN=NAME, where NAME is a column of the file and COLUMN is one of {}.",
+                    ours.join(", ")
+                ),
             )
         };
         let (column, name) = text.split_once('=').ok_or_else(wrong)?;
@@ -304,7 +314,10 @@ impl TableHeader {
             };
             let Some(place) = known.find_map(free) else { continue };
             if own[place + 1..].contains(&own[place]) && !column.is_auxiliary() {
-                return Err(Invalid::new("header", format!("the column {} is there twice", own[place])));
+                return Err(Invalid::new(
+                    "header",
+                    format!("The column {} appears twice. Remove or rename one of them.", own[place]),
+                ));
             }
             columns[place] = Some(*column);
         }
@@ -322,12 +335,14 @@ impl TableHeader {
             } else if let Some(column) = switch(folded) {
                 let name = shown(name);
                 advice.push(format!(
-                    "the column {name} retires no computer; if it is about the computer, add --map {column}=\"{name}\""
+                    "the column {name} is not used to retire computers. If it gives the status of the \
+                     computer, add --map {column}=\"{name}\""
                 ));
             } else if ["devicemapping", "usernames"].contains(&folded.as_str()) {
                 let name = shown(name);
                 advice.push(format!(
-                    "the column {name} assigns nobody; if all who are in it may get the keys, add --map user=\"{name}\""
+                    "the column {name} is not used to assign users. If everybody in it may get the \
+                     computer's keys, add --map user=\"{name}\""
                 ));
             }
             if columns[place].or(fallback).is_none() && !folded.is_empty() {
@@ -373,7 +388,8 @@ impl TableHeader {
         let is_of_keys = self.kind == TableKind::Keys;
         let missing = |column: &str, others: &str| {
             format!(
-                "a column {column} is missing: call it that or {others}, or name it with --map {column}=NAME"
+                "The file has no column {column}. Rename the column to {column}, {others}, or select it \
+                 with --map {column}=NAME."
             )
         };
         let expected = if is_of_keys && !self.has(Secret) && !self.has(TpmOwner) {
@@ -384,7 +400,8 @@ impl TableHeader {
             let likely = self.choices.iter().find(|(column, _)| *column == Machine);
             let name = likely.map_or_else(|| "NAME".to_owned(), |(_, place)| shown(names[*place]));
             format!(
-                "a line that names the columns is missing, or no column names the computer: say which does with --map machine=\"{name}\""
+                "The header line is missing, or no column is recognised as the computer name. Add a header \
+                 line, or select the column with --map machine=\"{name}\"."
             )
         };
         Err(Invalid::new("header", expected))

@@ -70,7 +70,8 @@ impl<R: Read> CsvRows<R> {
                 let option =
                     if header.names.iter().any(|name| name == "id") { "key_id=ID" } else { "machine=NAME" };
                 let expected = format!(
-                    "a column machine or key_id must stand beside the secrets: name one with --map {option}"
+                    "The file has recovery keys, but no column with computer names or key IDs. Select the \
+                     column with --map {option}."
                 );
                 return Err(Invalid::new("header", expected));
             }
@@ -132,7 +133,16 @@ pub(super) fn find_header<R: Read, H>(
     let (mut refused, mut totals, mut follows_gap) = (None, 0, false);
     loop {
         let Some(line) = records.line()? else {
-            let none = || (1, Invalid::new("header", "a line that names the columns is missing"));
+            let none = || {
+                (
+                    1,
+                    Invalid::new(
+                        "header",
+                        "The header line is missing. Begin the file with the column names, such as \
+                         machine,secret.",
+                    ),
+                )
+            };
             let (line, invalid) = refused.or(titles.into_iter().next()).unwrap_or_else(none);
             return Err(ImportError::Header { line, invalid });
         };

@@ -75,7 +75,10 @@ impl<R: Read> RecordReader<R> {
         };
         let number = line.number;
         if line.is_cut {
-            let expected = format!("a line may have at most {LINE_MAX_BYTES} bytes");
+            let expected = format!(
+                "The line is longer than {LINE_MAX_BYTES} bytes. Export the file again without the columns \
+                 that are not needed."
+            );
             return Ok(Some((number, Err(Invalid::new(FIELD, expected)))));
         }
         let split = values.split(line.bytes, delimiter);
@@ -124,13 +127,13 @@ impl RowValues {
         let mut rest = line;
         loop {
             let column = self.ends.len() + 1;
-            let wrong = |what: &str| Invalid::new(FIELD, format!("value {column} {what}"));
+            let wrong = |what: &str| Invalid::new(FIELD, format!("The value in column {column} {what}."));
             let begin = self.bytes.len();
             let after = match rest.strip_prefix(b"\"").or_else(|| rest.strip_prefix(b"=\"")) {
                 Some(quoted) => {
                     let Some(after) = self.unquote(quoted) else {
                         self.is_open = true;
-                        return Err(wrong("must end with a quotation mark"));
+                        return Err(wrong("has no closing quotation mark. Add it"));
                     };
                     if self.bytes[begin..].starts_with(b"=\"") && self.bytes[begin + 2..].ends_with(b"\"") {
                         self.bytes.pop();
@@ -138,7 +141,8 @@ impl RowValues {
                     }
                     if after.first().is_some_and(|byte| *byte != delimiter) {
                         return Err(wrong(
-                            "must end at its closing quotation mark, with those inside it doubled",
+                            "continues after its closing quotation mark. Double each quotation mark inside \
+                             the value",
                         ));
                     }
                     after
@@ -148,7 +152,8 @@ impl RowValues {
                     let (value, after) = rest.split_at(end);
                     if value.contains(&b'"') {
                         return Err(wrong(
-                            "must be quoted as a whole, with the quotation marks inside it doubled",
+                            "contains a quotation mark but is not quoted. Put the whole value in quotation \
+                             marks, and double those inside it",
                         ));
                     }
                     self.bytes.extend_from_slice(value);

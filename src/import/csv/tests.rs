@@ -50,16 +50,16 @@ fn columns_may_stand_in_any_order() {
 #[test]
 fn a_header_without_a_needed_column_is_refused() {
     for (header, says) in [
-        ("", "line 1: header: a line that names the columns"),
-        ("\n\n", "header: a line that names the columns"),
-        ("machine,volume,kind\n", "header: a column secret"),
-        ("machine,volume,kind,secret,Machine\n", "header: the column machine is there twice"),
-        ("machine,volume,kind,\"secret\n", "row: value 4 must end with a quotation mark"),
-        ("secret\n", "header: a column machine"),
-        ("Name,RecoveryKeyId\n", "header: a column secret"),
-        ("name,model\n", "header: a line that names the columns"),
-        ("machine,os,OS\n", "header: the column os is there twice"),
-        ("\nPC-1,C:,generic,hunter2\n", "line 2: header: a line that names the columns"),
+        ("", "line 1: header: The header line is missing"),
+        ("\n\n", "header: The header line is missing"),
+        ("machine,volume,kind\n", "header: The file has no column secret"),
+        ("machine,volume,kind,secret,Machine\n", "header: The column machine appears twice"),
+        ("machine,volume,kind,\"secret\n", "row: The value in column 4 has no closing quotation mark"),
+        ("secret\n", "header: The file has recovery keys, but no column with computer names"),
+        ("Name,RecoveryKeyId\n", "header: The file has no column secret"),
+        ("name,model\n", "header: The header line is missing"),
+        ("machine,os,OS\n", "header: The column os appears twice"),
+        ("\nPC-1,C:,generic,hunter2\n", "line 2: header: The header line is missing"),
     ] {
         let error = header_error(header);
         assert!(error.contains(says), "{header:?}: {error}");

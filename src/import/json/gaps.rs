@@ -70,7 +70,8 @@ impl Gaps {
             let (found, (total, line)) = (list.ids.len() as u64 + list.without_id, list.total);
             if found < total {
                 let expected = format!(
-                    "the export lacks keys or computers: the source counts {total}, but the file has {found}; fetch all pages"
+                    "The export is incomplete: the source counts {total} records, but the file has {found}. \
+                     Export all pages of the result."
                 );
                 return Some(ImportRow::rejected(line, Invalid::new("json", expected)));
             }
@@ -80,8 +81,8 @@ impl Gaps {
             && let Some((reference, line)) = self.promised.pop_first()
         {
             if !self.delivered.contains(&reference) {
-                let expected =
-                    "the export lacks keys: the source holds one for this computer, but the file has none";
+                let expected = "The export is incomplete: the source has a key for this computer, but the \
+                    file does not. Export this computer's key again.";
                 return Some(ImportRow::rejected(line, Invalid::new("secret", expected)));
             }
         }
@@ -105,7 +106,9 @@ pub(super) fn error_reply(value: &JsonValue) -> Option<Invalid> {
         code.len() <= CODE_MAX_BYTES && code.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
     };
     let code = code.filter(is_word).map(|code| format!(" ({code})")).unwrap_or_default();
-    let expected =
-        format!("the export lacks keys or computers: this reply is an error{code}; repeat its request");
+    let expected = format!(
+        "The export is incomplete: this record is an error{code} from the source's API. Repeat the request \
+         that failed, and import its result."
+    );
     Some(Invalid::new("json", expected))
 }

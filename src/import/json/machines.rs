@@ -82,7 +82,8 @@ impl MachineIndex {
             None => Ok(None),
             Some(Some(machine)) => Ok(Some(machine)),
             Some(None) => {
-                let expected = "two computers in the file have the id that this key refers to: import each export separately";
+                let expected = "The key refers to a computer ID that two computers in the file share. \
+                    Import each server's export separately.";
                 Err(Invalid::new("machine", expected))
             }
         }

@@ -111,14 +111,16 @@ impl<R: Read> JsonRows<R> {
         let line = place.line;
         if place.is_cut {
             let expected = format!(
-                "this record has more than {LINE_MAX_BYTES} bytes: export it without the lists that are not needed"
+                "The record is larger than {LINE_MAX_BYTES} bytes. Export it without the lists that are not \
+                 needed."
             );
             return Err(Invalid::new(FIELD, expected));
         }
         let value = JsonValue::parse(&self.objects.bytes)?;
         // The numbers of its requests would be read as the ids of the keys.
         if value.has("responses") || ["id", "status", "body"].iter().all(|name| value.has(name)) {
-            let expected = "this is a reply to Graph's $batch: unwrap it first, with jq '.responses[].body'";
+            let expected = "The record is a Microsoft Graph $batch response. Extract its results with jq \
+                '.responses[].body', and import those.";
             return Err(Invalid::new("json", expected));
         }
         let mappings = &self.defaults.mappings;
@@ -167,11 +169,17 @@ impl<R: Read> JsonRows<R> {
         }
         let Ok(secret) = value.text("fields.secret").parse::<u64>() else { return Ok(true) };
         if self.approved.len() >= APPROVED_MAX && !self.approved.contains(&secret) {
-            return Err(Invalid::new("json", format!("the file approves more than {APPROVED_MAX} secrets")));
+            return Err(Invalid::new(
+                "json",
+                format!(
+                    "The Crypt-Server export has approved requests for more than {APPROVED_MAX} secrets, \
+                     which is the limit. Split it into several files."
+                ),
+            ));
         }
         if self.approved.insert(secret) && self.last_secret >= Some(secret) {
-            let expected =
-                "this approval comes too late to mark its key as disclosed: import a file, not a pipe";
+            let expected = "This approved request comes after its key in the input, so the key cannot be \
+                marked as disclosed. Import the export from a file instead of a pipe.";
             return Err(Invalid::new("json", expected));
         }
         Ok(true)
@@ -214,8 +222,8 @@ impl<R: Read> JsonRows<R> {
             if waits_under.is_some() {
                 row.label.name = shown_text("", &own.name, &mut Remarks::default()).unwrap_or_default();
             } else {
-                let expected = "the file lacks the computer of this key, so it is stored under its name alone: export both \
-                                into one file";
+                let expected = "The key's computer is not in the file, so the key is stored under the \
+                    computer name alone. Export computers and keys into one file.";
                 row.remark.get_or_insert_with(|| Invalid::new("machine", expected));
             }
         }
@@ -259,16 +267,16 @@ impl<R: Read> JsonRows<R> {
             Ok(header) => header,
             Err(invalid) if record.has_secret() => return Err(invalid),
             Err(_) if record.has_recovery_key() => {
-                let expected =
-                    "this record has a recovery key in an unknown field: name it with --map secret=FIELD";
+                let expected = "The record has a recovery key in a field that is not recognised. Select the \
+                    field with --map secret=FIELD.";
                 return Err(Invalid::new("secret", expected));
             }
             Err(_) if is_harmless || record.is_volume() => {
                 return Ok(vec![ImportRow::new(line, ImportRecord::Other, None)]);
             }
             Err(_) => {
-                let expected = "this record is neither a key nor a computer: remove it, or name its fields with \
-                                --map machine=FIELD and --map secret=FIELD";
+                let expected = "The record is neither a key nor a computer. Remove it, or select its fields \
+                    with --map machine=FIELD and --map secret=FIELD.";
                 return Err(Invalid::new("json", expected));
             }
         };
@@ -301,7 +309,7 @@ impl<R: Read> JsonRows<R> {
         }
         let unseen = self.seen_mappings.iter().position(|is_seen| !is_seen)?;
         self.seen_mappings[unseen] = true;
-        let expected = "no record has a field with the name that --map gives";
+        let expected = "No record has the field that --map names. Check the spelling of the field name.";
         Some(ImportRow::rejected(self.objects.line, Invalid::new("map", expected)))
     }
 }
@@ -309,7 +317,11 @@ impl<R: Read> JsonRows<R> {
 /// Says what to do about keys whose machine is not in the file.
 fn with_hint(mut rows: Vec<ImportRow>, is_joined: bool) -> Vec<ImportRow> {
     for remark in rows.iter_mut().filter_map(|row| row.remark.as_mut()).filter(|_| !is_joined) {
-        remark.expected += "; put its host or computer into the same file, in a pipe before the keys";
+        remark.expected = format!(
+            "{} Put the key's computer into the same file. If you import from a pipe, the computers must \
+             come before the keys.",
+            remark.problem()
+        );
     }
     rows
 }

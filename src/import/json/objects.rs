@@ -85,14 +85,22 @@ impl<R: Read> ObjectReader<R> {
         if let Some(line) = self.stray_line.take() {
             return Some((
                 line,
-                "the export may lack keys: this line has text in place of a record, such as an error page",
+                "The export may be incomplete: this line has text, such as an error page, in place of a \
+                 record. Run the export again.",
             ));
         }
         if std::mem::take(&mut self.is_in_list) {
-            return Some((self.line, "the export is cut off: the file ends inside a list"));
+            return Some((
+                self.line,
+                "The export is cut off: the file ends inside a JSON list. Export or copy the file again.",
+            ));
         }
         let (_, line) = self.missing_pages.pop_first()?;
-        Some((line, "the export lacks keys or computers: fetch all pages, by the @odata.nextLink of each"))
+        Some((
+            line,
+            "The export is incomplete: a page of the result is missing. Follow each @odata.nextLink to \
+             export all pages.",
+        ))
     }
 
     /// Reads the next record into `bytes`.
@@ -198,7 +206,11 @@ impl<R: Read> ObjectReader<R> {
         if self.found_any {
             return Ok(None);
         }
-        let invalid = Invalid::new("json", "the file must have an object, or a list of objects");
+        let invalid = Invalid::new(
+            "json",
+            "The file has no JSON object or list of objects. Check the export, or use `strongroom import \
+             csv` for a CSV file.",
+        );
         Err(ImportError::Header { line: 1, invalid })
     }
 

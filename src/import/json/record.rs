@@ -182,11 +182,17 @@ impl JsonRecord {
         let is_of_windows = self.value("keyprotector").is_some_and(|text| text.contains("RecoveryPassword"));
         let expected = match (is_of_graph, is_of_windows) {
             _ if self.has_secret() || self.has_recovery_key() => return Ok(()),
-            (true, _) => "the record lacks its key: ask Graph for each key with $select=key",
-            (_, true) => "the record lacks the parts of its protectors: use ConvertTo-Json -Depth 4",
+            (true, _) => {
+                "The record has no recovery key. Request each key from Microsoft Graph with $select=key."
+            }
+            (_, true) => {
+                "The record lists key protectors without their recovery passwords. Export it again with \
+                 ConvertTo-Json -Depth 4."
+            }
             _ if self.lacks_secret() => return Err(missing_secret()),
             _ if self.value("hostid").is_some() && self.names().any(|name| name == "key") => {
-                "the record lacks its key: the export has an empty one for this host"
+                "The recovery key of this host is empty in the export. Check that the source has a key for \
+                 it, and export it again."
             }
             _ => return Ok(()),
         };
@@ -272,7 +278,13 @@ impl JsonRecord {
     pub(super) fn values(&self) -> Result<RowValues, Invalid> {
         let bytes = self.fields.iter().map(|field| field.value.len()).sum();
         if bytes > LINE_MAX_BYTES {
-            return Err(Invalid::new(FIELD, format!("a record may have at most {LINE_MAX_BYTES} bytes")));
+            return Err(Invalid::new(
+                FIELD,
+                format!(
+                    "The record is larger than {LINE_MAX_BYTES} bytes. Export it without the fields that \
+                     are not needed."
+                ),
+            ));
         }
         let mut values = RowValues::with_capacity(bytes);
         for field in &self.fields {

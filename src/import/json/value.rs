@@ -42,8 +42,15 @@ type Members = Vec<(String, JsonValue)>;
 
 impl JsonValue {
     pub(super) fn parse(object: &[u8]) -> Result<Self, Invalid> {
-        serde_json::from_slice(object)
-            .map_err(|error| Invalid::new("json", format!("this record is no valid JSON: {}", fault(&error))))
+        serde_json::from_slice(object).map_err(|error| {
+            Invalid::new(
+                "json",
+                format!(
+                    "The record is not valid JSON: {}. Correct it, or export the file again.",
+                    fault(&error)
+                ),
+            )
+        })
     }
 
     /// The records of an object: at least one. Lists without keys are not read, and go into `dropped`.
@@ -159,7 +166,8 @@ fn flattened(
     *inherited += records.len() * own.bytes();
     if *inherited > INHERITED_MAX_BYTES {
         let expected = format!(
-            "this record has {} keys and too many fields around them: export one record for each key",
+            "The record is too large, because its {} keys share too many other fields. Export one record \
+             for each key.",
             records.len()
         );
         return Err(Invalid::new(FIELD, expected));
@@ -336,7 +344,7 @@ impl<'de> Visitor<'de> for AnyValue {
         let mut object = Vec::new();
         while let Some((name, value)) = members.next_entry::<String, JsonValue>()? {
             if name.len() > LINE_MAX_BYTES {
-                return Err(A::Error::custom("a shorter name"));
+                return Err(A::Error::custom("a field name is too long"));
             }
             object.push((name, value));
         }

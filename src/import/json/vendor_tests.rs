@@ -194,7 +194,7 @@ fn every_sign_of_a_missing_key_is_a_fault() {
         ),
         (vec![json!({"httpStatus": 401, "errors": []})], "is an error"),
         (vec![json!({"machine": "PC-1", "error": "Access denied"})], "is an error"),
-        (vec![fleet_host(), fleet_key(8, FILEVAULT)], "the source holds one"),
+        (vec![fleet_host(), fleet_key(8, FILEVAULT)], "the source has a key"),
         (vec![graph_key(), json!(null)], "in place of a record"),
         (vec![json!([graph_key(), null])], "in place of a record"),
         (vec![json!({"value": [graph_key(), "TooManyRequests"], "tags": ["a"]})], "in place of a record"),

@@ -75,7 +75,7 @@ static SHAPES: [Shape; 9] = [
         only: &["id", "createdDateTime", "deviceId", "volumeType", "key", "AdditionalProperties"],
         id: "deviceId",
         columns: &[("secret", "key"), ("key_id", "id"), ("created", "createdDateTime"), ("volume_type", "volumeType")],
-        lacks_key: "the record lacks its key: ask Graph for each key with $select=key",
+        lacks_key: "The record has no recovery key. Request each key from Microsoft Graph with $select=key.",
         rank: 0,
         ..MACHINE
     },
@@ -115,7 +115,8 @@ static SHAPES: [Shape; 9] = [
             // Only a script adds this, from Fleet's database.
             ("valid", "encryption_key.decryptable"),
         ],
-        lacks_key: "the record lacks its key: Fleet has sent an empty one for this host",
+        lacks_key: "Fleet returned an empty recovery key for this host. Check in Fleet that the host has \
+            escrowed a key, and export it again.",
         rank: 0,
         ..MACHINE
     },
@@ -141,7 +142,8 @@ static SHAPES: [Shape; 9] = [
         ],
         rank: 0,
         key_mark: "individualRecoveryKeyValidityStatus=VALID",
-        lacks_key: "the record lacks its key, which Jamf calls valid: export with the right to view recovery keys",
+        lacks_key: "Jamf reports a valid recovery key, but the export does not include it. Export again \
+            with an account that may view recovery keys.",
         ..MACHINE
     },
     Shape {
@@ -163,7 +165,7 @@ static SHAPES: [Shape; 9] = [
         columns: &[
             ("secret", "fields.secret"), ("created", "fields.date_escrowed"), ("disclosed", "fields.rotation_required"),
         ],
-        lacks_key: "the record lacks its secret",
+        lacks_key: "The Crypt-Server record has an empty secret. Export it again, or remove the record.",
         rank: 0,
         ..MACHINE
     },

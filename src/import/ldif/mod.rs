@@ -247,15 +247,14 @@ impl UnfoldedLine {
 
 impl DirectoryObject {
     fn read_attribute(&mut self, line: &UnfoldedLine) -> Result<(), Invalid> {
-        let at = |expected: &str| {
-            Invalid::new("ldif", format!("there must be {expected} on line {}", line.number))
-        };
+        let at = |problem: &str| Invalid::new("ldif", format!("Line {} {problem}.", line.number));
         if line.bytes.starts_with(b" ") {
-            return Err(at("no space at the beginning, which continues a line,"));
+            return Err(at("begins with a space, but there is no line for it to continue. Remove the space"));
         }
         let colon = line.bytes.iter().position(|byte| *byte == b':');
-        let (name, value) =
-            line.bytes.split_at(colon.ok_or_else(|| at("an attribute, a colon and a value"))?);
+        let (name, value) = line
+            .bytes
+            .split_at(colon.ok_or_else(|| at("is not valid LDIF. Write it as `attribute: value`"))?);
         // An option such as `;binary` says how the value is transferred.
         let name = name.split(|byte| *byte == b';').next().unwrap_or_default();
         let value = &value[1..];
@@ -273,13 +272,17 @@ impl DirectoryObject {
             let has_name = self.values.contains_key(DN);
             // The last line of `ldapsearch`. A directory returns at most some thousand objects at once.
             if is_called("result") && !has_name && !value.trim_ascii_start().starts_with(b"0") {
-                let expected = "the answer has stopped at a limit: -E pr=1000/noprompt asks for pages";
+                let expected = "The export is incomplete: ldapsearch reported an error, usually the \
+                    server's size limit. Run it again with -E pr=1000/noprompt.";
                 return Err(Invalid::new("ldif", expected));
             }
             let is_change = is_called("changetype") && !value.trim_ascii().eq_ignore_ascii_case(b"add");
             // Outside an object, they belong to the pages of `ldapsearch`.
             if (is_change || is_called("control")) && has_name {
-                return Err(at("an object and not a change of one, except for `changetype: add`,"));
+                return Err(at(
+                    "describes a change to an object, which cannot be imported. Export the objects \
+                     themselves (`changetype: add`)",
+                ));
             }
             if !BOOKKEEPING.into_iter().any(is_called) {
                 self.dropped.add(std::str::from_utf8(name).unwrap_or_default());
@@ -287,9 +290,16 @@ impl DirectoryObject {
             return Ok(());
         };
         let value = if line.is_cut {
-            Err(Invalid::new(field, format!("it may have at most {LINE_MAX_BYTES} bytes")))
+            Err(Invalid::new(
+                field,
+                format!("The value is longer than {LINE_MAX_BYTES} bytes. Export the object again."),
+            ))
         } else if self.values.contains_key(field) {
-            Err(Invalid::new(field, "it must have one value, not several"))
+            Err(Invalid::new(
+                field,
+                "The attribute appears more than once in this object. Check that an empty line separates \
+                 the objects.",
+            ))
         } else {
             decoded(field, value)
         };
@@ -323,7 +333,13 @@ impl DirectoryObject {
 
     fn dn(&self) -> Result<&str, Invalid> {
         let dn = self.values.get(DN).and_then(Secret::expose_text);
-        dn.ok_or_else(|| Invalid::new("dn", "the object must have a name in UTF-8"))
+        dn.ok_or_else(|| {
+            Invalid::new(
+                "dn",
+                "The object has no distinguished name, or the name is not UTF-8. Begin each object with a \
+                 dn: line.",
+            )
+        })
     }
 
     /// The text of an attribute; empty if there is none.
@@ -364,13 +380,18 @@ impl DirectoryObject {
         let DirectoryName { key_id, made_at, computer, is_deleted } =
             remarks.optional(name).unwrap_or_default();
         if stated.zip(key_id).is_some_and(|(stated, named)| stated != named) {
-            return Err(Invalid::new(RECOVERY_GUID, "it must be the same id as in the name of the object"));
+            return Err(Invalid::new(
+                RECOVERY_GUID,
+                "The key ID differs from the one in the object's distinguished name. Export the object \
+                 again.",
+            ));
         }
         let times = [made_at.as_str(), self.text(CREATED, &mut remarks)];
         let made_at = times.into_iter().find_map(|text| DateOrder::default().read(text)).map(|time| time.at);
         let volume = remarks.optional(self.guid(VOLUME_GUID)).flatten();
         let secret = self.values.remove(PASSWORD).ok_or_else(|| {
-            let expected = "it is missing: export with the right to read confidential attributes";
+            let expected = "The recovery password is missing. Export again with an account that may read \
+                confidential attributes.";
             Invalid::new(PASSWORD, expected)
         })?;
         let fields = KeyFields {
@@ -392,7 +413,7 @@ impl DirectoryObject {
     /// A GUID, which is in the byte order of Windows.
     fn guid(&self, field: &str) -> Result<Option<Uuid>, Invalid> {
         let guid = self.values.get(field).map(|value| Uuid::from_slice_le(value.expose())).transpose();
-        guid.map_err(|_| Invalid::new(field, "it must be 16 bytes in base64"))
+        guid.map_err(|_| Invalid::new(field, "a GUID of 16 bytes in base64"))
     }
 }
 
@@ -400,7 +421,11 @@ impl DirectoryObject {
 fn decoded(field: &str, value: &[u8]) -> Result<Secret, Invalid> {
     match value.split_first() {
         Some((b':', text)) => base64(field, text.trim_ascii()),
-        Some((b'<', _)) => Err(Invalid::new(field, "it must be a value, not the URL of one")),
+        Some((b'<', _)) => Err(Invalid::new(
+            field,
+            "The attribute refers to a URL instead of containing its value. Export again with the values in \
+             the file.",
+        )),
         _ => {
             let spaces = value.iter().take_while(|byte| **byte == b' ').count();
             Ok(Secret::new(value[spaces..].to_vec()))

@@ -16,8 +16,9 @@ use crate::import::{ImportDefaults, ImportRecord, ImportRow, SourceNotes, volume
 
 /// The error for a record that has the id of a key but not the key. Nobody would miss it until it is needed.
 pub(in crate::import) fn missing_secret() -> Invalid {
-    let expected = "the row has a key id but no key: export again with the right to read and decrypt the keys, or add \
-                    the column KeyProtectorType if this is another protector";
+    let expected = "The row has a key ID but no recovery key. Export again with an account that may read \
+        and decrypt the keys. If the row is another type of protector, such as a TPM, export the column \
+        KeyProtectorType too.";
     Invalid::new("secret", expected)
 }
 
@@ -71,8 +72,11 @@ impl RowReader {
             let mut package =
                 (!package.is_empty()).then(|| remarks.optional(binary("package", package))).flatten();
             if package.is_some() && !is_one {
-                remarks
-                    .add(Invalid::new("package", "the row has several keys, so the package belongs to none"));
+                remarks.add(Invalid::new(
+                    "package",
+                    "The key package is not imported, because the row has several keys. Put each key in its \
+                     own row.",
+                ));
                 package = None;
             }
             for CellKey { kind, secret, key_id, drive } in keys {
@@ -124,23 +128,30 @@ impl RowReader {
         };
         let is_absent = if kind == Some(SecretKind::Generic) { cells::is_null } else { cells::means_no_key };
         if is_absent(text) {
-            let fault = (!stated.is_empty())
-                .then(|| Invalid::new("secret", "the row names a kind, but has no secret"));
+            let fault = (!stated.is_empty()).then(|| {
+                Invalid::new(
+                    "secret",
+                    "The row has a key type in the column kind, but no key. Add the key, or remove the row.",
+                )
+            });
             return Ok((Vec::new(), fault));
         }
         let whole = |kind, secret| Ok((vec![CellKey { kind, secret, key_id: None, drive: None }], None));
         let refused = match kind.or_else(|| secrets::likely_kind(&cell)) {
             // The line ends of the file are not known any more, and a changed secret opens nothing.
             Some(SecretKind::Generic) if self.values.is_joined && text.contains('\n') => {
-                return Err(Invalid::new("secret", "a generic secret must stand on one line"));
+                return Err(Invalid::new(
+                    "secret",
+                    "A generic secret cannot span several lines. Put it on one line.",
+                ));
             }
             Some(kind) => match secrets::canonical(kind, &cell) {
                 Ok(secret) => return whole(kind, secret),
                 Err(refused) => refused,
             },
             None => {
-                let expected = "this is no recovery key of BitLocker, LUKS or FileVault; if it is another secret, \
-                                name its kind with --kind or in the column kind";
+                let expected = "The value is not a BitLocker, LUKS or FileVault recovery key. If it is \
+                    another type of secret, give the type with --kind or in the column kind.";
                 cells::damaged_key(text).unwrap_or_else(|| Invalid::new("secret", expected))
             }
         };
@@ -204,12 +215,16 @@ impl RowReader {
         let mut texts = texts.into_iter().filter(|text| !text.is_empty()).peekable();
         texts.peek()?;
         let Some(time) = texts.find_map(|text| habits.dates.read(text)) else {
-            remarks.add(Invalid::new("created", "this is no time: write it as 2026-01-31T10:15:30Z"));
+            remarks
+                .add(Invalid::new("created", "The date cannot be read. Write it as 2026-01-31T10:15:30Z."));
             return None;
         };
         if time.is_guessed {
-            let expected =
-                format!("no date shows whether day or month comes first, so it is read as {}", time.at);
+            let expected = format!(
+                "The order of day and month is ambiguous, so the date is read as {}. If that is wrong, \
+                 write dates as YYYY-MM-DD.",
+                time.at
+            );
             remarks.add(Invalid::new("created", expected));
         }
         Some(time.at)
@@ -245,7 +260,11 @@ fn pair(keys: &mut [CellKey], ids: &[KeyId], volume: &str, remarks: &mut Remarks
     } else if keys.len() == ids.len() {
         keys.iter_mut().zip(ids).for_each(|(key, id)| key.key_id = key.key_id.or(Some(*id)));
     } else if !ids.is_empty() && keys.iter().any(|key| key.key_id.is_none()) {
-        remarks.add(Invalid::new("key_id", "the row must have as many ids as keys"));
+        remarks.add(Invalid::new(
+            "key_id",
+            "The row has a different number of key IDs and keys, so they cannot be matched. Put each key \
+             and its ID in their own row.",
+        ));
     }
     let drives = volumes::drive_letters(volume);
     if keys.len() > 1 && keys.len() == drives.len() {

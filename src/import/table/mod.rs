@@ -86,8 +86,8 @@ impl RowReader {
             );
         }
         if rows.is_empty() && self.header.kind == TableKind::Keys && self.tells_of_failure() {
-            let expected =
-                "the export lacks keys: this row has an error in place of its key; repeat its request";
+            let expected = "The export is incomplete: this row has an error in place of its key. Export \
+                this key again.";
             rows.push(ImportRow::rejected(line, Invalid::new("secret", expected)));
         }
         if rows.is_empty() {
@@ -130,14 +130,24 @@ impl RowReader {
         // A spreadsheet omits empty values at the end, or adds some.
         let is_blank = |place| self.values.at(place).trim_ascii().is_empty();
         if found < expected || !(expected..found).all(is_blank) {
-            let expected = format!("the header has {expected} columns, but this row has {found} values");
+            let expected = format!(
+                "The header has {expected} columns, but this row has {found} values. Add the missing \
+                 values, or put values that contain the separator in quotation marks."
+            );
             return Err(Invalid::new(FIELD, expected));
         }
         // A stray separator shifts values into such a column. The first one cannot get any: it numbers the rows.
         if let Some(place) =
             (1..expected).find(|place| self.header.names[*place].is_empty() && !is_blank(*place))
         {
-            return Err(Invalid::new(FIELD, format!("column {} has a value, but no name", place + 1)));
+            return Err(Invalid::new(
+                FIELD,
+                format!(
+                    "Column {} has a value, but no name in the header. Check the row for an extra \
+                     separator, or name the column.",
+                    place + 1
+                ),
+            ));
         }
         Ok(())
     }
@@ -162,13 +172,17 @@ impl RowReader {
             let column = place + 1;
             // PowerShell writes the type of a list that it does not write out.
             if !has_key && !is_read && is_type_name(text) && (may_have_keys() || text.contains("BitLocker")) {
-                let expected =
-                    format!("column {column} has a .NET type, not its values: Select-Object takes them out");
+                let expected = format!(
+                    "Column {column} has the name of a .NET type instead of its values. Expand the property \
+                     with Select-Object before you export it."
+                );
                 return Err(Invalid::new(FIELD, expected));
             }
             if check_is_none("", text).is_err() {
-                let expected =
-                    format!("column {column} has a recovery key, but is not read: use --map secret=NAME");
+                let expected = format!(
+                    "Column {column} has a recovery key, but is not recognised as the key column. Select it \
+                     with --map secret=NAME."
+                );
                 return Err(Invalid::new(FIELD, expected));
             }
         }
@@ -191,7 +205,7 @@ impl RowReader {
         }
         let os = lower(self.lossy(ImportColumn::Os));
         if MOBILE_SYSTEMS.iter().any(|mobile| os.starts_with(mobile)) {
-            let remark = Invalid::new("os", "a phone or a tablet is left out");
+            let remark = Invalid::new("os", "Phones and tablets are not imported.");
             return Ok(vec![ImportRow::new(line, ImportRecord::Other, Some(remark))]);
         }
         if self.is_work_account() {
@@ -273,7 +287,11 @@ impl RowReader {
         let agrees = best.is_empty() || computer.is_empty() || is_of_host(best, computer);
         let is_serial = self.header.has(ImportColumn::Name) && self.header.kind == TableKind::Keys;
         if !agrees && !is_serial && name.key_id.is_some() {
-            return Err(Invalid::new("machine", "the distinguished name is that of another computer"));
+            return Err(Invalid::new(
+                "machine",
+                "The computer name differs from the one in the row's distinguished name. Correct the row, \
+                 or export it again.",
+            ));
         }
         let others = self.choices(ImportColumn::Machine).map(|value| text(value, "").unwrap_or_default());
         // A later file can tell which machine the source means by its id.
@@ -306,7 +324,10 @@ impl RowReader {
                 Ok(users) if is_account(name, users) => named.push((name, users)),
                 Ok(_) => faults.push(Invalid::new(
                     field,
-                    format!("the column {name} has a display name, so nobody is assigned; name a column of accounts with --map user=NAME"),
+                    format!(
+                        "No user is assigned, because the column {name} has a display name instead of an \
+                         account name. Select a column of account names with --map user=NAME."
+                    ),
                 )),
                 Err(invalid) => faults.push(invalid),
             }
@@ -332,7 +353,8 @@ impl RowReader {
             return users;
         };
         let expected = format!(
-            "the columns {name} and {rival} disagree, so nobody is assigned; choose with --map user={name} or --map user={rival}"
+            "No user is assigned, because the columns {name} and {rival} name different users. Choose one \
+             with --map user={name} or --map user={rival}."
         );
         remarks.add(Invalid::new(field, expected));
         ""
@@ -393,7 +415,11 @@ impl RowReader {
 fn written_text<'a>(value: &'a [u8], field: &str) -> Result<&'a str, Invalid> {
     let text = text(value, field)?;
     if is_type_name(text) {
-        return Err(Invalid::new(field, "this is the name of a .NET type, not its value"));
+        return Err(Invalid::new(
+            field,
+            "The cell has the name of a .NET type instead of a value. Expand the property with \
+             Select-Object before you export it.",
+        ));
     }
     Ok(text)
 }
@@ -411,7 +437,7 @@ fn is_distinguished(machine: &str) -> bool {
 
 /// The text of a value; empty for a placeholder.
 pub(super) fn text<'a>(value: &'a [u8], field: &str) -> Result<&'a str, Invalid> {
-    let expected = "this is no UTF-8 text; spreadsheets can save it as \"CSV UTF-8\"";
+    let expected = "The value is not UTF-8 text. Save the file as \"CSV UTF-8\".";
     let text = std::str::from_utf8(value).map_err(|_| Invalid::new(field, expected))?;
     // Columns of a fixed width may be filled with zero bytes.
     let text = text.trim_end_matches('\0').trim();
@@ -455,7 +481,7 @@ fn is_of_host(machine: &str, host: &str) -> bool {
 fn binary(field: &str, text: &str) -> Result<Secret, Invalid> {
     let Some(digits) = hexadecimal(text) else { return base64(field, text.as_bytes()) };
     let decoded = data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map(Secret::new);
-    decoded.map_err(|_| Invalid::new(field, "it must have an even number of hexadecimal digits"))
+    decoded.map_err(|_| Invalid::new(field, "an even number of hexadecimal digits"))
 }
 
 /// The digits of `X'0a0b'`, as `csvde` writes bytes, and of `0x0a0b`, as databases do.
@@ -466,7 +492,7 @@ pub(super) fn hexadecimal(text: &str) -> Option<&str> {
 
 /// Decodes `text` from base64.
 pub(super) fn base64(field: &str, text: &[u8]) -> Result<Secret, Invalid> {
-    let wrong = || Invalid::new(field, "it must be base64 with its padding");
+    let wrong = || Invalid::new(field, "base64 text, including the = padding at its end");
     let length = data_encoding::BASE64.decode_len(text.len()).map_err(|_| wrong())?;
     let mut decoded = Zeroizing::new(vec![0; length]);
     let written = data_encoding::BASE64.decode_mut(text, &mut decoded).map_err(|_| wrong())?;

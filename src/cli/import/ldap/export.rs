@@ -57,8 +57,9 @@ impl Export {
         // With a runtime of its own, because the reader blocks the thread that it runs on.
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let runtime =
-                runtime.map_err(|error| DirectoryError::Down(format!("no connection can be made: {error}")));
+            let runtime = runtime.map_err(|error| {
+                DirectoryError::Down(format!("cannot start the connection to the domain controller: {error}"))
+            });
             let ended = runtime
                 .and_then(|runtime| runtime.block_on(Box::pin(write(&directory, keeps_hidden, &sender))));
             let is_whole = ended.is_ok();
@@ -78,8 +79,9 @@ impl Read for Export {
             if read > 0 || buffer.is_empty() || self.is_whole {
                 return Ok(read);
             }
-            let text =
-                self.objects.recv().map_err(|_| io::Error::other("the directory's answer is not whole"))?;
+            let text = self.objects.recv().map_err(|_| {
+                io::Error::other("the domain controller's answer was cut off. Run the import again")
+            })?;
             self.is_whole = text.is_empty();
             self.current = Cursor::new(text);
         }

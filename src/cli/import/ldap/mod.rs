@@ -85,12 +85,17 @@ impl LdapArgs {
         let mut machines = Box::pin(run).await;
         match outcome.try_recv() {
             Ok(Err(error)) => machines = Err(failure(error)),
-            Ok(Ok(Seen { hidden_at, .. })) if !hidden_at.is_empty() => machines = Err(hidden_keys(&hidden_at)),
-            Ok(Ok(Seen { has_no_password: true, .. })) => printer
-                .note("no BitLocker password was read: there is none, or directory.user may not read them"),
+            Ok(Ok(Seen { hidden_at, .. })) if !hidden_at.is_empty() => {
+                machines = Err(hidden_keys(&hidden_at))
+            }
+            Ok(Ok(Seen { has_no_password: true, .. })) => printer.note(
+                "no BitLocker recovery password was read. Either Active Directory has none, or the account \
+                 in the setting directory.user may not read them",
+            ),
             Ok(Ok(_)) if self.verify => printer.note(
-                "A directory may hide keys entirely. If you expect fewer computers without a key, check the rights of \
-                 directory.user in their OUs.",
+                "Active Directory can hide recovery objects from an account completely. If too many \
+                 computers have no key, check the permissions of the account in the setting directory.user \
+                 on their OUs.",
             ),
             Ok(Ok(_)) | Err(_) => {}
         }
@@ -111,10 +116,14 @@ fn hidden_keys(computers: &[String]) -> Failure {
     } else {
         String::new()
     };
-    let message =
-        format!("directory.user may not read {} of the keys, on {}{more}", computers.len(), named.join(", "));
+    let message = format!(
+        "the account in the setting directory.user may not read {} of the keys, on {}{more}",
+        computers.len(),
+        named.join(", ")
+    );
     Failure::failed(message).with_hint(
-        "grant it the right for the OUs of these computers as docs/computers/import.md shows, and import again",
+        "grant the account Read and Control Access on the msFVE-RecoveryInformation objects in the OUs of \
+         these computers, then import again",
     )
 }
 
@@ -126,7 +135,12 @@ fn settings(path: &Path) -> Result<DirectorySettings, Failure> {
     if let Some(problem) = problems.iter().find(|problem| problem.field.starts_with("directory")) {
         return Err(wrong(problem.to_string()));
     }
-    loaded.directory().cloned().ok_or_else(|| wrong("it has no section [directory]".to_owned()))
+    loaded.directory().cloned().ok_or_else(|| {
+        wrong(
+            "the section [directory] is missing. Add it, with the settings of your Active Directory domain"
+                .to_owned(),
+        )
+    })
 }
 
 /// All people of a domain.
@@ -145,12 +159,15 @@ async fn read_people(directory: &Directory, now: Timestamp) -> Result<People, Di
         for entry in page {
             sids.push(entry.sid());
             let (names, state) = (entry.names(&connection.domain), entry.state(now));
-            let lacks = |what: &str| Invalid::new("account", format!("{:?} {what}", entry.dn));
+            let lacks = |what: &str| Invalid::new("account", format!("{:?} {what}.", entry.dn));
             let names = match state {
                 // Windows makes accounts for its own services that no device can name as a user.
                 _ if entry.text("sAMAccountName").is_some_and(|name| name.ends_with('$')) => continue,
-                _ if names.is_empty() => Err(lacks("has no usable sAMAccountName")),
-                None => Err(lacks("does not show its userAccountControl to directory.user")),
+                _ if names.is_empty() => Err(lacks("is skipped, because it has no valid sAMAccountName")),
+                None => Err(lacks(
+                    "is skipped, because the account in the setting directory.user may not read its \
+                     userAccountControl. Grant that permission",
+                )),
                 Some(_) => Ok(names),
             };
             let status = state.map(|state| match state {
@@ -161,11 +178,18 @@ async fn read_people(directory: &Directory, now: Timestamp) -> Result<People, Di
             rows.push(((OF_DIRECTORY, names), Ok(status.unwrap_or_default())));
         }
         if sids.len() > PEOPLE_MAX {
-            return Err(DirectoryError::Answer(format!("the domain has more than {PEOPLE_MAX} people")));
+            return Err(DirectoryError::Answer(format!(
+                "the domain has more than {PEOPLE_MAX} user accounts, which is the limit of this import. \
+                 Export the users to CSV files, and use `strongroom import people`"
+            )));
         }
     }
     if rows.is_empty() {
-        return Err(DirectoryError::Answer("the directory shows no person to directory.user".to_owned()));
+        return Err(DirectoryError::Answer(
+            "the search of Active Directory returned no user accounts. Check that the account in the \
+             setting directory.user may read them"
+                .to_owned(),
+        ));
     }
     Ok(People { rows, sids: sids.into_iter().collect() })
 }
@@ -177,5 +201,5 @@ fn failure(error: DirectoryError) -> Failure {
         DirectoryError::Credentials(..) => Exit::Denied,
         DirectoryError::Answer(_) => Exit::Failed,
     };
-    Failure::new(exit, error.to_string()).with_hint("doing the same again is safe")
+    Failure::new(exit, error.to_string()).with_hint("it is safe to run the import again")
 }

@@ -68,7 +68,10 @@ async fn the_verification_finds_a_key_of_which_only_the_name_is_readable() {
     assert!(matches!(&all[..], [_, ImportRow { record: ImportRecord::Rejected(_), .. }]));
     let (_export, outcome) = Export::start(directory(&controller), true);
     let seen = tokio::task::spawn_blocking(move || outcome.recv()).await.unwrap().unwrap().unwrap();
-    assert_eq!(hidden_keys(&seen.hidden_at).message, "directory.user may not read 1 of the keys, on PC-2");
+    assert_eq!(
+        hidden_keys(&seen.hidden_at).message,
+        "the account in the setting directory.user may not read 1 of the keys, on PC-2"
+    );
 }
 
 #[tokio::test]
