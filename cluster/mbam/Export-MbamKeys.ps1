@@ -225,7 +225,10 @@ function Assert-KeyCount([hashtable] $Layout, [int] $Exported) {
             'export again at a quiet time, or from a restored backup.'
     }
     $repeated = Get-Number "SELECT COUNT(*) - COUNT(DISTINCT RecoveryKeyId) FROM $($Layout.Prefix)Keys"
-    if ($repeated) { throw "Rows of the table Keys without a key id of their own: $repeated. Check RecoveryKeyId." }
+    if ($repeated) {
+        throw "Rows of the table Keys without a key id of their own: $repeated. Their RecoveryKeyId is NULL " +
+            'or a duplicate. Correct these rows, and export again.'
+    }
 }
 
 function Write-TpmHashes([hashtable] $Layout, [IO.TextWriter] $Writer) {

@@ -67,7 +67,7 @@ function Invoke-Api($Path, [hashtable]$Body) {
         if ($status -in 400, 409) { break }
     }
     if ($refusal) { throw $refusal }
-    throw "no node is available ($last)"
+    throw "no node is available ($last); check the network connection and -Endpoints"
 }
 
 # Invoke-RestMethod cannot trust a CA unless the whole machine does.
@@ -109,5 +109,5 @@ function Assert-Receipt($Receipt, $KeyId) {
     elseif (-not $Session.Trust.IsNode($chain)) { 'was not signed by a node of the cluster' }
     elseif ([StrongroomTrust]::Identity($chain[0]) -cne $Receipt.node) { 'names another signer' }
     elseif ($Receipt.key_id -ne $KeyId) { 'names another key' }
-    if ($fault) { throw "the receipt for key $KeyId $fault" }
+    if ($fault) { throw "the receipt for key $KeyId $fault, so escrow is not confirmed; check -Endpoints and the CA" }
 }

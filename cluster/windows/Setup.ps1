@@ -24,7 +24,9 @@ function Install-StrongroomAgent {
     if ($EnrolmentKeyFile) {
         if ($Thumbprint) { throw 'give either -EnrolmentKeyFile or -Thumbprint' }
         $text = "$(Get-Content -LiteralPath $EnrolmentKeyFile -Raw)".Trim()
-        if ($text -cnotmatch '^sre1(\.[A-Za-z0-9+/=]+){4,}$') { throw 'the file holds no enrolment key' }
+        if ($text -cnotmatch '^sre1(\.[A-Za-z0-9+/=]+){4,}$') {
+            throw '-EnrolmentKeyFile has no enrolment key; use the file that `strongroom enrolment create` wrote'
+        }
         $credentials.authorities = ($text -split '\.', 5)[4].Split('.')
     }
     if ($CaFile) { $credentials.authorities = @(Read-Pem $CaFile) }

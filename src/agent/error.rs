@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use strongroom_client::ClientError;
 use strongroom_domain::values::ids::Invalid;
-use strongroom_protocol::tls::{CertificateFault, TlsError};
+use strongroom_protocol::tls::TlsError;
 
 const ADMINISTRATOR: &str = if cfg!(windows) { "administrator" } else { "root" };
 
@@ -49,7 +49,7 @@ pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> AgentError {
             AgentErrorKind::Invalid.because(format!("{}: {error}", path.display()))
         }
         io::ErrorKind::PermissionDenied => AgentErrorKind::Invalid
-            .because(format!("{}: {error}; run this as {ADMINISTRATOR}", path.display())),
+            .because(format!("{}: {error}. Run the command as {ADMINISTRATOR}", path.display())),
         _ => AgentErrorKind::Failed.because(format!("{}: {error}", path.display())),
     }
 }
@@ -70,9 +70,6 @@ impl From<TlsError> for AgentError {
     fn from(error: TlsError) -> Self {
         match error {
             TlsError::File { path, source } => at(&path)(source),
-            TlsError::Own { fault: CertificateFault::Expired { .. }, .. } => {
-                AgentErrorKind::Denied.because(format!("{error}: check the clock, or have it renewed"))
-            }
             TlsError::Own { .. } => AgentErrorKind::Denied.because(error),
             _ => AgentErrorKind::Invalid.because(error),
         }

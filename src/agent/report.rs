@@ -141,7 +141,11 @@ fn failed_proofs(state: &AgentState) -> impl Iterator<Item = DeviceError> {
     state.volumes.iter().filter(|volume| !volume.is_absent && volume.has_failed_proof()).map(|failed| {
         DeviceError {
             code: DeviceError::KEY_DOES_NOT_OPEN,
-            text: format!("{}: the key in escrow does not open the disk", failed.device.display()),
+            text: format!(
+                "{}: the escrowed recovery key does not open the disk. Run `strongroom agent rotate` on the \
+                 computer to escrow a new one",
+                failed.device.display()
+            ),
         }
     })
 }

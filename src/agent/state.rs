@@ -205,7 +205,8 @@ impl AgentState {
         };
         serde_json::from_slice(&text).ok().filter(|state: &Self| state.version == VERSION).ok_or_else(|| {
             Failed.because(format!(
-                "{} is damaged or of a newer release; without it, the agent takes the volumes over anew",
+                "the agent's state file {} is damaged or was written by a newer version. Update the agent, \
+                 or delete the file so that the agent takes over the volumes again",
                 path.display()
             ))
         })
@@ -244,8 +245,9 @@ impl AgentState {
     /// The warning about a state that was made on other hardware, with the remedies.
     pub fn other_hardware_warning(&self) -> Option<&'static str> {
         self.is_on_other_hardware.then_some(
-            "the agent's state is from other hardware; after a repair run `sudo strongroom agent rotate \
-             --new-hardware`, but on a cloned image empty the agent's folder, and enrol under a new name",
+            "the agent's state was created on different hardware. After a repair, run `sudo strongroom \
+             agent rotate --new-hardware`. On a cloned image, empty the agent's folder and enrol under a \
+             new name",
         )
     }
 
@@ -256,14 +258,14 @@ impl AgentState {
             present.find_map(|volume| Some((volume.device.display(), volume.other_keys.first()?)))?;
         if other.owner.is_empty() {
             return Some(format!(
-                "{device} opens with key {:.8}, which the cluster refuses for this machine; if the disk was cloned or \
-                 moved for good, run `strongroom agent remove-other-keys {device}`",
+                "{device} opens with key {:.8}, which the cluster refuses for this computer. If the disk \
+                 was cloned or moved permanently, run `strongroom agent remove-other-keys {device}`",
                 other.key_id.to_string()
             ));
         }
         Some(format!(
-            "{device} also opens with key {:.8} of the machine {}; unless both machines use this disk, run \
-             `sudo strongroom agent remove-other-keys {device}`",
+            "{device} also opens with key {:.8} of the computer {}. Unless both computers use this disk, \
+             run `sudo strongroom agent remove-other-keys {device}`",
             other.key_id.to_string(),
             other.owner
         ))
@@ -275,7 +277,10 @@ impl AgentState {
         if self.volumes.len() >= VOLUMES_MAX {
             let absent = self.volumes.iter().position(|known| known.is_absent && known.next.is_none());
             self.volumes.remove(absent.ok_or_else(|| {
-                Invalid.because(format!("the agent looks after at most {VOLUMES_MAX} volumes"))
+                Invalid.because(format!(
+                    "the agent cannot add this volume, because it already manages the maximum of \
+                     {VOLUMES_MAX}. Disconnect a volume that is no longer needed"
+                ))
             })?);
         }
         self.volumes.push(volume);

@@ -100,5 +100,9 @@ pub async fn within<T>(timeout: Duration, work: impl Future<Output = io::Result<
 }
 
 fn malformed() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "a message is too long or malformed")
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "a message between the agent service and its prompt is too long or malformed. Restart the agent \
+         service, and try again",
+    )
 }

@@ -33,7 +33,10 @@ impl From<CallError> for AgentError {
     fn from(CallError { method, fault: Fault(code) }: CallError) -> Self {
         match cause(code) {
             Some(cause) => AgentErrorKind::NeedsPerson.because(format!("{cause} ({method}: {code:#010X})")),
-            None => AgentErrorKind::Failed.because(format!("{method} failed with {code:#010X}")),
+            None => AgentErrorKind::Failed.because(format!(
+                "the BitLocker call {method} failed with {code:#010X}. Look up this Windows error code, and \
+                 check the BitLocker-API event log"
+            )),
         }
     }
 }
@@ -41,59 +44,101 @@ impl From<CallError> for AgentError {
 pub(super) fn cause(code: u32) -> Option<&'static str> {
     Some(match code {
         // Only the backup to Active Directory returns this code.
-        0x0000_0001 => "group policy does not let Windows store recovery passwords in Active Directory",
+        0x0000_0001 => {
+            "group policy does not let Windows store recovery passwords in Active Directory. Allow that in \
+             BitLocker's group policy, or change the agent's setting DirectoryBackup"
+        }
         0x8004_100E | 0x8004_1010 | 0x8031_0049 | 0x8031_005A => {
-            "this Windows has no BitLocker: it needs the edition Pro or Enterprise, or the feature on a server"
+            "BitLocker is not available on this computer. Use Windows Pro or Enterprise, or install the \
+             BitLocker feature on a server"
         }
-        0x8004_1003 | 0x8007_0005 => "access is denied; run this as administrator",
-        0x8007_0002 | 0x8031_0012 => "Windows has no separate partition to start from; `bdehdcfg` makes one",
+        0x8004_1003 | 0x8007_0005 => "access to BitLocker is denied. Run the command as administrator",
+        0x8007_0002 | 0x8031_0012 => {
+            "the disk has no separate system partition, which BitLocker needs. Create one with `bdehdcfg`"
+        }
         0x8007_0057 => {
-            "Windows refuses a parameter; check BitLocker's group policy for the cipher and the TPM"
+            "Windows rejected a BitLocker parameter. Check the encryption method and the TPM settings in \
+             BitLocker's group policy"
         }
-        0x8007_054B => "no domain controller answers",
-        0x8028_4008 | 0x8028_400F => "Windows finds no TPM; turn it on in the firmware",
-        0x8031_0000 => "the drive is locked; unlock it",
-        0x8031_000A => "the schema of Active Directory has no place for recovery passwords",
-        0x8031_0010 => "BitLocker's metadata on the drive are damaged",
+        0x8007_054B => {
+            "no domain controller is reachable. Connect the computer to the company network or VPN"
+        }
+        0x8028_4008 | 0x8028_400F => "Windows finds no TPM. Turn it on in the firmware settings",
+        0x8031_0000 => "the drive is locked. Unlock it",
+        0x8031_000A => {
+            "the Active Directory schema has no attributes for BitLocker recovery passwords. Extend the \
+             schema, or change the agent's setting DirectoryBackup"
+        }
+        0x8031_0010 => "BitLocker's metadata on the drive is damaged. Back up the data, and check the disk",
         0x8031_0013 | 0x8031_0015 | 0x8031_001E | 0x8031_0082 => {
             "BitLocker cannot encrypt this kind of drive"
         }
-        0x8031_0014 => "the file system is larger than its partition; check the drive",
-        0x8031_0018 => "the TPM is not initialised; `tpm.msc` prepares it",
-        0x8031_0020 => "automatic unlocking needs a protected system drive",
-        0x8031_0027 => "this password does not unlock the drive",
-        0x8031_0030 => "a bootable CD or DVD is in the computer; remove it, and restart",
-        0x8031_0037 | 0x8031_005C => "group policy forbids recovery passwords, and escrow needs one",
-        0x8031_003C | 0x8031_003D => "the computer found no usable key file on a USB drive when it started",
-        0x8031_003F => "the TPM was off when the computer started",
-        0x8031_0041 => {
-            "the TPM measured another start than expected; remove bootable media, and update the firmware"
+        0x8031_0014 => "the file system is larger than its partition. Check the drive with `chkdsk`",
+        0x8031_0018 => "the TPM is not initialised. Prepare it with `tpm.msc`",
+        0x8031_0020 => {
+            "automatic unlocking needs BitLocker on the operating system drive. Encrypt that drive first"
         }
-        WRONG_PIN => "the PIN was typed wrongly when the computer started",
-        0x8031_0040 => "Windows runs in safe mode",
-        0x8031_0048 => "the firmware does not support BitLocker; update it",
+        0x8031_0027 => "the password does not unlock the drive. Check it, and try again",
+        0x8031_0030 => "a bootable CD or DVD is in the computer. Remove it, and restart",
+        0x8031_0037 | 0x8031_005C => {
+            "group policy forbids recovery passwords, and escrow needs one. Allow 48-digit recovery \
+             passwords in BitLocker's group policy"
+        }
+        0x8031_003C | 0x8031_003D => {
+            "the computer found no usable startup key on a USB drive when it started. Insert the USB drive, \
+             and restart"
+        }
+        0x8031_003F => "the TPM was off when the computer started. Turn it on in the firmware settings",
+        0x8031_0041 => {
+            "the TPM detected a change in the boot process. Remove bootable media, and update the firmware"
+        }
+        WRONG_PIN => "the wrong PIN was entered when the computer started",
+        0x8031_0040 => "Windows is running in safe mode. Restart it normally",
+        0x8031_0048 => "the firmware does not support BitLocker. Update the firmware",
         0x8031_005B | 0x8031_0083 | 0x8031_0084 | 0x8031_0090..=0x8031_0092 => {
-            "BitLocker's group policies contradict each other"
+            "BitLocker's group policy settings contradict each other. Review them with `gpresult`, and \
+             correct them"
         }
         0x8031_005E | 0x8031_0075 => {
-            "group policy forbids automatic unlocking, or the recovery key that it needs"
+            "group policy forbids automatic unlocking, or the recovery key that it needs. Allow 256-bit \
+             recovery keys for this type of drive in BitLocker's group policy"
         }
         0x8031_005F | 0x8031_0063 | 0x8031_0065 | 0x8031_0073 => {
-            "group policy requires a key on a USB drive or a smart card, which the agent cannot make"
+            "group policy requires a key on a USB drive or a smart card, which the agent cannot create. \
+             Remove that requirement, or turn on BitLocker manually"
         }
-        0x8031_0060 | 0x8031_0067 => "group policy does not allow a PIN",
-        0x8031_0061 | 0x8031_0066 => "group policy does not allow the TPM without a PIN",
-        0x8031_006A | 0x8031_006C => "group policy does not allow a password for this drive",
-        0x8031_006B => "group policy requires a password for this drive",
-        0x8031_006F => "the drive is too small for BitLocker",
-        0x8031_0077 | 0x8031_0078 => "group policy does not allow BitLocker on removable drives",
+        0x8031_0060 | 0x8031_0067 => {
+            "group policy does not allow a startup PIN. Allow it in \"Require additional authentication at \
+             startup\""
+        }
+        0x8031_0061 | 0x8031_0066 => {
+            "group policy does not allow the TPM without a PIN. Allow it in \"Require additional \
+             authentication at startup\", or use a PIN"
+        }
+        0x8031_006A | 0x8031_006C => {
+            "group policy does not allow a password for this drive. Allow passwords for this type of drive \
+             in BitLocker's group policy"
+        }
+        0x8031_006B => {
+            "group policy requires a password for this drive. Add a password, or remove that requirement"
+        }
+        0x8031_006F => "the drive is too small for BitLocker. Enlarge the partition",
+        0x8031_0077 | 0x8031_0078 => {
+            "group policy does not allow BitLocker on removable drives. Allow it in \"Control use of \
+             BitLocker on removable drives\""
+        }
         THIN_STORAGE => {
-            "thin storage allows only the encryption of used space, and group policy demands all of it"
+            "the drive is thinly provisioned, so only its used space can be encrypted, but group policy \
+             requires full encryption. Change the encryption type in BitLocker's group policy"
         }
         0x8031_00B5 | 0x8031_00B6 => {
-            "Windows finds no keyboard before it starts; attach one, or allow that for tablets by group policy"
+            "no keyboard is available to enter a PIN at startup. Attach one, or enable the group policy \
+             that allows preboot keyboard input on slates"
         }
-        _ if SECRET_REJECTED.contains(&code) => "the PIN or password does not meet group policy",
+        _ if SECRET_REJECTED.contains(&code) => {
+            "the PIN or password does not meet the length or complexity that group policy requires. Choose \
+             another"
+        }
         _ => return None,
     })
 }

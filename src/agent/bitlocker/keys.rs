@@ -125,12 +125,16 @@ impl<C: Cluster> VolumeWork<'_, C> {
     async fn add_password(&mut self) -> Result<(), WorkError> {
         if let Some(refused) = self.entry().next.as_ref().map(|next| next.id) {
             return Err(NeedsPerson
-                .because(format!("the cluster refuses the new recovery password {refused}"))
+                .because(format!(
+                    "the cluster refuses to escrow the new recovery password {refused}, so the agent adds \
+                     no other. Check in the portal whether this key ID belongs to another computer"
+                ))
                 .into());
         }
         if self.facts.passwords().len() >= PASSWORDS_MAX {
             let why = format!(
-                "it has {PASSWORDS_MAX} recovery passwords; remove some with `manage-bde -protectors`"
+                "the drive has reached the limit of {PASSWORDS_MAX} recovery passwords. Remove some with \
+                 `manage-bde -protectors -delete`"
             );
             return Err(NeedsPerson.because(why).into());
         }

@@ -47,8 +47,10 @@ impl<C: Cluster> VolumeWork<'_, C> {
         let is_of_windows =
             self.facts.has(&WITH_TPM) || (self.volume.drive.has_other_windows && !self.facts.auto_unlock);
         let is_claimed = self.kind() == VolumeKind::Os || self.stored_mut().is_own || self.has_open_order();
-        (is_of_windows && !is_claimed)
-            .then_some("it holds another Windows, so the agent changes it only by order")
+        (is_of_windows && !is_claimed).then_some(
+            "the drive has another Windows installation, so the agent changes it only when you name it in a \
+             command",
+        )
     }
 
     /// Chooses the name of a data volume before its passwords are escrowed. If the cluster has them under another GUID, the
@@ -80,10 +82,16 @@ impl<C: Cluster> VolumeWork<'_, C> {
             && !self.has_open_order()
         {
             self.stored_mut().is_own = false;
-            return Some("its recovery password belongs to another machine, so the agent leaves it alone");
+            return Some(
+                "the drive's recovery password belongs to another computer, so the agent does not change \
+                 the drive",
+            );
         }
         if !is_system && !self.seems_own() {
-            return Some("it may belong to another computer, so the agent changes it only by order");
+            return Some(
+                "the drive may belong to another computer, so the agent changes it only when you name it in \
+                 a command",
+            );
         }
         let has_password = !self.receipts.is_empty();
         self.stored_mut().is_own |= has_password;

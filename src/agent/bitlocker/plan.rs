@@ -36,7 +36,7 @@ impl Unlock {
     /// The planned change, in words for the report.
     pub fn describe(&self, is_protected: bool) -> String {
         let way = match self {
-            Self::Existing => "its present protectors",
+            Self::Existing => "its existing protectors",
             Self::Tpm => "the TPM",
             Self::Pin(_) => "the TPM and a PIN",
             Self::Automatic => "automatic unlocking",
@@ -113,14 +113,16 @@ impl<C: Cluster> VolumeWork<'_, C> {
         let stored = self.stored();
         let why = if let Some(product) = self.round.windows.other_encryption() {
             format!(
-                "{product} is installed, and BitLocker on top of it can make the computer unusable; decrypt with it, and remove it"
+                "{product} is installed, and BitLocker on top of it can make the computer unusable. Decrypt \
+                 the drive with that product, then uninstall it"
             )
         } else if stored.hardware_test == HardwareTest::Failed && !stored.is_ordered {
             let cause =
                 cause(self.facts.hardware_test.1).map(|cause| format!(" ({cause})")).unwrap_or_default();
             let drive = self.drive_name();
             format!(
-                "the computer has failed BitLocker's hardware test{cause}; after a repair, `strongroom agent encrypt {drive}` tests it again"
+                "the computer has failed BitLocker's hardware test{cause}. Fix the cause, then run \
+                 `strongroom agent encrypt {drive}` to repeat the test"
             )
         } else {
             return Ok(());
@@ -160,13 +162,20 @@ impl<C: Cluster> VolumeWork<'_, C> {
                 // The TPM alone is better than no protection, but would weaken a volume that has some.
                 _ if user_can_unlock
                     || (!renews_pin && policies.allows_tpm() && self.facts.protection != Protection::On) => {}
-                _ => return Err(NeedsPerson.because("it waits for its user to choose a PIN").into()),
+                _ => {
+                    return Err(NeedsPerson
+                        .because(
+                            "the user has not chosen a BitLocker PIN yet. Ask the user to sign in and \
+                             answer the prompt",
+                        )
+                        .into());
+                }
             }
         } else if needs_pin && (is_done || !(user_can_unlock || policies.allows_tpm())) {
             return Err(NeedsPerson
                 .because(
-                    "group policy allows no PIN, and the TPM alone will not do; allow a PIN in \"Require additional \
-                     authentication at startup\"",
+                    "group policy allows no PIN, but the TPM alone is not sufficient for this drive. Allow \
+                     a PIN in \"Require additional authentication at startup\"",
                 )
                 .into());
         } else if !self.may_begin() {
@@ -183,12 +192,12 @@ impl<C: Cluster> VolumeWork<'_, C> {
             (true, _) => String::new(),
             (false, true) => return Ok(Some(Unlock::Tpm)),
             (false, false) => {
-                format!(", and otherwise `strongroom agent encrypt {drive}`, which adds the TPM")
+                format!(". Otherwise run `strongroom agent encrypt {drive}`, which adds a TPM protector")
             }
         };
         let why = format!(
-            "it starts only with a key file; if that is a USB key for daily use, run `manage-bde -protectors \
-             -enable {drive}`{otherwise}"
+            "with BitLocker on, the computer starts only with a key file. If the user has that key on a \
+             USB drive for daily use, run `manage-bde -protectors -enable {drive}`{otherwise}"
         );
         Err(NeedsPerson.because(why).into())
     }
@@ -209,9 +218,10 @@ impl<C: Cluster> VolumeWork<'_, C> {
             (true, _) => Ok(self.may_begin().then_some(Unlock::Automatic)),
             // After a new installation the system drive may stay plain for longer than the revealed password lasts.
             (false, true) => self.ask_for_password(),
-            (false, false) => {
-                self.finish_with_note("it waits until the system drive is protected, which is to unlock it")
-            }
+            (false, false) => self.finish_with_note(
+                "the drive needs automatic unlocking, which is not possible until the system drive is \
+                 protected",
+            ),
         }
     }
 
@@ -219,17 +229,24 @@ impl<C: Cluster> VolumeWork<'_, C> {
         match self.ask(Topic::ChoosePassword, Some(self.round.policies().password_rule(self.kind()))) {
             Reply::Given(password) => Ok(Some(Unlock::Password(password))),
             Reply::Awaited => Ok(None),
-            Reply::Overdue => Err(NeedsPerson.because("it waits for its user to choose a password").into()),
+            Reply::Overdue => Err(NeedsPerson
+                .because(
+                    "the user has not chosen a password for this drive yet. Ask the user to sign in and \
+                     answer the prompt",
+                )
+                .into()),
         }
     }
 
     fn check_tpm(&self) -> Result<(), WorkError> {
         let why = match self.round.windows.tpm() {
             TpmState::Ready => return Ok(()),
-            TpmState::Absent => "Windows finds no TPM; if the computer has one, turn it on in the firmware",
-            TpmState::Off => "the TPM is off; turn it on in the firmware",
-            TpmState::NotReady => "the TPM is not ready; `tpm.msc` prepares it",
-            TpmState::Unknown => "the state of the TPM cannot be read",
+            TpmState::Absent => {
+                "Windows finds no TPM. If the computer has one, turn it on in the firmware settings"
+            }
+            TpmState::Off => "the TPM is off. Turn it on in the firmware settings",
+            TpmState::NotReady => "the TPM is not ready. Prepare it with `tpm.msc`",
+            TpmState::Unknown => "the state of the TPM cannot be read. Check it with `tpm.msc`",
         };
         Err(NeedsPerson.because(why).into())
     }
@@ -274,8 +291,10 @@ impl<C: Cluster> VolumeWork<'_, C> {
             self.round.notes.borrow_mut().questions.push(prompt);
         }
         self.stored_mut().note = Some(match days_left {
-            Some(days @ 1..) => format!("it waits for its user; days left of the grace period: {days}"),
-            _ => "it waits for its user".to_owned(),
+            Some(days @ 1..) => {
+                format!("the user has not answered the prompt yet (days left in the grace period: {days})")
+            }
+            _ => "the user has not answered the prompt yet".to_owned(),
         });
         match typed {
             Some(typed) => Reply::Given(typed),

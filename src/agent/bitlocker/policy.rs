@@ -72,18 +72,20 @@ impl Limit {
     pub fn of(windows: &dyn Windows, mode: Mode, cluster: Option<MayChange>) -> Option<Self> {
         let why = match (cluster, mode) {
             (Some(MayChange::Nothing), _) => {
-                "the agent only escrows and reports, because the cluster lets it change nothing"
+                "the agent only escrows and reports, because the compliance policy allows no changes"
             }
-            (Some(MayChange::Passwords), _) => "the cluster lets the agent change only passwords",
+            (Some(MayChange::Passwords), _) => {
+                "the compliance policy lets the agent change only recovery passwords"
+            }
             (None, Mode::EscrowOnly) => "the agent only escrows and reports, because its mode is escrow-only",
             (None, Mode::Auto) if has_mbam_client(windows) => {
-                "the agent only escrows and reports while MBAM's client is installed"
+                "the agent only escrows and reports while the MBAM client is installed"
             }
             (Some(MayChange::Everything), _) | (None, Mode::Auto | Mode::Manage) => return None,
         };
         let remedy = match cluster {
-            Some(_) => "an officer sets `may_change` in the compliance policy",
-            None => "the mode `manage` lets it change drives",
+            Some(_) => "To allow more, ask an officer to change `may_change` in the compliance policy",
+            None => "To let the agent change drives, set its setting Mode to `manage`",
         };
         Some(Self { may_change: cluster.unwrap_or(MayChange::Nothing), why, remedy })
     }
@@ -99,7 +101,7 @@ impl Limit {
             Order::Rotate(_) | Order::RemoveOtherKeys(_) => !self.forbids_all(),
             Order::Encrypt(_) => false,
         };
-        if is_allowed { Ok(()) } else { Err(Invalid.because(format!("{}; {}", self.why, self.remedy))) }
+        if is_allowed { Ok(()) } else { Err(Invalid.because(format!("{}. {}", self.why, self.remedy))) }
     }
 }
 

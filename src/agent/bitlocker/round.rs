@@ -347,14 +347,19 @@ fn take_order(state: &mut AgentState, indices: &mut Vec<usize>, order: &Order) -
     };
     let Some(index) = indices.iter().copied().find(is_meant) else {
         let known = Vec::from_iter(indices.iter().copied().map(name)).join(", ");
-        return Err(Invalid.because(format!("drive: one of {known}; the agent leaves virtual disks alone")));
+        return Err(Invalid.because(format!(
+            "the agent does not manage that drive. Choose one of {known}. Virtual disks are not managed"
+        )));
     };
     *indices = vec![index];
     let volume = &mut state.volumes[index];
     let stored = volume.bitlocker.as_mut().expect("it was taken in as one");
     match order {
         Order::CancelEncryption(_) if !stored.is_ordered => {
-            return Err(Invalid.because(format!("no order to encrypt {} waits", volume.device.display())));
+            return Err(Invalid.because(format!(
+                "there is nothing to cancel: no encryption of {} is pending",
+                volume.device.display()
+            )));
         }
         Order::CancelEncryption(_) => (stored.is_ordered, stored.is_starting) = (false, false),
         Order::Encrypt(_) => (stored.is_ordered, stored.is_starting) = (true, true),

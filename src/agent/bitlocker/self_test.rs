@@ -65,9 +65,9 @@ pub fn self_test(windows: &impl Windows, drive: &Drive, print: impl Fn(&str)) ->
     let volume = Volume { windows: &Printing { windows, print }, drive };
     let facts = volume.facts()?;
     if !drive.is_virtual || facts.conversion != Conversion::Decrypted || !facts.protectors.is_empty() {
-        return Err(
-            Invalid.because("the self-test takes only a virtual disk that BitLocker has never touched")
-        );
+        return Err(Invalid.because(
+            "the self-test stopped, because its test disk is not a new virtual disk. Run it again",
+        ));
     }
     // The agent ignores a failure of this call too.
     let _ = volume.prepare();
@@ -110,7 +110,8 @@ pub fn self_test(windows: &impl Windows, drive: &Drive, print: impl Fn(&str)) ->
 }
 
 fn check(holds: bool, otherwise: &str) -> Result<(), AgentError> {
-    if holds { Ok(()) } else { Err(Failed.because(otherwise)) }
+    let advice = "Do not deploy the agent to computers like this one, and report the output as a bug";
+    if holds { Ok(()) } else { Err(Failed.because(format!("the self-test failed: {otherwise}. {advice}"))) }
 }
 
 struct Printing<'a, W, P> {

@@ -138,7 +138,7 @@ async fn apply_local_answer(
     let limit = Limit::of(windows, setup.mode, state.may_change).filter(|limit| limit.forbids_all());
     let entry = state.volumes.iter_mut().find(|known| known.volume == pending.volume);
     let Some(ManagedVolume { bitlocker: Some(stored), key, device, .. }) = entry else {
-        return Err(Failed.because("its drive is gone"));
+        return Err(Failed.because("the drive is no longer connected. Connect it, and try again"));
     };
     match (&pending.typed, pending.topic) {
         (None, Topic::ChangePin) => {}
@@ -151,7 +151,12 @@ async fn apply_local_answer(
             // The window may have been open since before the limit.
             limit.map_or(Ok(()), |limit| Err(Failed.because(limit.why)))?;
             let drive = drives.iter().find(|drive| drive.id == pending.volume);
-            let volume = Volume { windows, drive: drive.ok_or_else(|| Failed.because("its drive is gone"))? };
+            let volume = Volume {
+                windows,
+                drive: drive.ok_or_else(|| {
+                    Failed.because("the drive is no longer connected. Connect it, and try again")
+                })?,
+            };
             let facts = volume.facts()?;
             // A user who mistypes the new secret twice needs the recovery password.
             let is_escrowed = key.as_ref().is_some_and(|key| facts.passwords().contains(&key.id));
@@ -159,7 +164,10 @@ async fn apply_local_answer(
             let id =
                 facts.find(if is_pin { &WITH_PIN } else { &[Protector::Password] }).filter(|_| is_escrowed);
             let id = id.ok_or_else(|| {
-                Failed.because("the drive has no such secret, or no recovery password in escrow")
+                Failed.because(
+                    "the PIN or password was not changed, because the drive has none, or its recovery \
+                     password is not escrowed yet. Check `strongroom agent status`",
+                )
             })?;
             match if is_pin { volume.change_pin(id, secret) } else { volume.change_passphrase(id, secret) } {
                 Err(error) if error.rejects_secret() => return Ok(Outcome::Unfit),

@@ -23,7 +23,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
             (conversion == Conversion::Decrypted, conversion == Conversion::Encrypting);
         if is_encrypting && self.has_secret() && !self.user_can_unlock() && !self.stored().is_starting {
             // Protection is probably turned on already, but Windows shows that only when the encryption has ended.
-            return Ok(Some("somebody else has begun its encryption; the agent waits for the end"));
+            return Ok(Some("encryption was started outside the agent and has not finished yet"));
         }
         let is_complete = (self.opens_by_itself() || self.has_secret()) && !self.facts.passwords().is_empty();
         let (now, stored) = (self.round.windows.now(), self.stored_mut());
@@ -33,8 +33,9 @@ impl<C: Cluster> VolumeWork<'_, C> {
         // Both waits run at the same time.
         let is_delayed = !needs_no_delay && elapsed(&mut stored.unprotected_since, now) < RESTORE_DELAY_MS;
         let restart = if is_protected { None } else { self.why_restart_comes_first()? };
-        Ok(restart.or(is_delayed
-            .then_some("somebody has changed its protection; the agent restores it after four hours")))
+        Ok(restart.or(is_delayed.then_some(
+            "BitLocker protection was changed outside the agent, which restores it after four hours",
+        )))
     }
 
     /// Waits for the restart that runs the hardware test.
@@ -44,7 +45,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
             return self.finish_with_note(AFTER_TEST);
         }
         Err(NeedsPerson
-            .because("its encryption has waited for a week; restart the computer to begin it")
+            .because("encryption has been waiting for a restart for a week. Restart the computer to begin it")
             .into())
     }
 
@@ -69,11 +70,11 @@ impl<C: Cluster> VolumeWork<'_, C> {
             (true, true) => Ok(Some("protection is suspended, and Windows resumes it after a restart")),
             // Protection was suspended for this restart, so the firmware update is most likely still pending.
             (true, false) => Err(NeedsPerson
-                .because("protection has been suspended for a week; restart the computer to resume it")
+                .because("protection has been suspended for a week. Restart the computer to resume it")
                 .into()),
-            (false, true) => {
-                Ok(Some("protection is turned on after the pending restart, which may update the firmware"))
-            }
+            (false, true) => Ok(Some(
+                "protection will be turned on after the pending restart, which may update the firmware",
+            )),
             (false, false) => Ok(None),
         }
     }

@@ -115,8 +115,11 @@ impl<'a, C: Cluster> VolumeWork<'a, C> {
             plan => plan.map(drop),
         };
         if self.waits_for_user() {
-            self.stored_mut().note =
-                Some("the revealed password stays until its user can do without it".to_owned());
+            self.stored_mut().note = Some(
+                "the revealed recovery password is not rotated until the user can unlock the drive without \
+                 it"
+                .to_owned(),
+            );
         } else if waited && ensured.is_ok() {
             ensured = self.ensure_password().await;
         }
@@ -148,9 +151,9 @@ impl<'a, C: Cluster> VolumeWork<'a, C> {
         let plan = self.plan(true);
         let question = self.round.notes.borrow_mut().questions.drain(earlier..).next();
         steps.extend(question.map(|prompt| match prompt.question.topic {
-            Topic::ChoosePin => "ask its user to choose a PIN".to_owned(),
-            Topic::ChoosePassword => "ask its user to choose a password".to_owned(),
-            _ => "ask its user to begin the encryption".to_owned(),
+            Topic::ChoosePin => "ask the user to choose a PIN".to_owned(),
+            Topic::ChoosePassword => "ask the user to choose a password".to_owned(),
+            _ => "ask the user to begin the encryption".to_owned(),
         }));
         steps.extend(match plan {
             Ok(Some(unlock)) => Some(unlock.describe(self.facts.protection == Protection::On)),
@@ -202,12 +205,12 @@ impl<'a, C: Cluster> VolumeWork<'a, C> {
     /// An order for a locked drive is withdrawn: it may be the wrong drive.
     fn leave_locked(&mut self) -> Result<(), WorkError> {
         match self.round.order {
-            Some(Order::Rotate(None)) | None => self.finish_with_note("it is locked"),
+            Some(Order::Rotate(None)) | None => self.finish_with_note("the drive is locked"),
             Some(_) => {
                 let is_own = self.stored_mut().is_own;
                 self.entry().must_rotate &= is_own;
                 (self.stored_mut().is_ordered, self.stored_mut().is_starting) = (false, false);
-                Err(NeedsPerson.because("the drive is locked; unlock it, and give the order again").into())
+                Err(NeedsPerson.because("the drive is locked. Unlock it, and run the command again").into())
             }
         }
     }

@@ -13,11 +13,12 @@ impl AgentState {
     pub(super) fn check_allows(&self, needed: MayChange) -> Result<(), AgentError> {
         match self.may_change {
             Some(allowed) if allowed < needed => Err(Denied.because(format!(
-                "the compliance policy has may_change = {allowed} for this machine, and this needs {needed}; ask a \
-                 security officer"
+                "the compliance policy does not allow this change: may_change is {allowed} for this \
+                 computer, but must be {needed}. Ask a security officer to change the policy"
             ))),
             _ if needed == MayChange::Everything && self.luks.is_exempt => Err(Denied.because(
-                "this machine has an exemption, so the agent begins no encryption; ask a security officer to end it",
+                "this computer is exempt from encryption, so the agent does not encrypt it. Ask a security \
+                 officer to revoke the exemption",
             )),
             _ => Ok(()),
         }
@@ -34,7 +35,10 @@ impl AgentState {
             let is_blocked = volume.encrypt.is_none() && !self.allows(MayChange::Passwords);
             let has_key = volume.key.is_some();
             let changes = [
-                (volume.awaits_encryption() && !self.allows(MayChange::Everything), "encrypt, as ordered"),
+                (
+                    volume.awaits_encryption() && !self.allows(MayChange::Everything),
+                    "start the requested encryption",
+                ),
                 (is_blocked && !has_key, "escrow a recovery key, and add it"),
                 (is_blocked && has_key && volume.needs_rotation(rotate_days), "replace the recovery key"),
                 (is_blocked && volume.luks.tpm_refuses, "offer to enrol the TPM again"),

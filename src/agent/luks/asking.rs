@@ -97,7 +97,8 @@ impl Agent {
                 if outcome == Outcome::Unfit {
                     let (shortest, longest) = (rule.shortest, rule.longest);
                     return Err(Invalid.because(format!(
-                        "the {name} must have {shortest} to {longest} characters of ASCII, and not be the recovery key"
+                        "the {name} must have {shortest} to {longest} ASCII characters, and must differ \
+                         from the recovery key. Run the command again, and choose another"
                     )));
                 }
             }
@@ -127,7 +128,8 @@ pub(super) fn reason(volume: &ManagedVolume) -> String {
             return "The TPM no longer opens this disk, and must be enrolled again".to_owned();
         }
         (Some(Topic::NewPassphrase | Topic::EnrolTpm | Topic::EnrolTpmWithPin), ..) => {
-            return "The recovery key of this disk must be replaced, and its user may know no other"
+            return "The recovery key of this disk must be replaced, and you may have no other way to unlock \
+                it"
                 .to_owned();
         }
         (_, Some(_), Some(next)) => {
@@ -136,7 +138,7 @@ pub(super) fn reason(volume: &ManagedVolume) -> String {
                 next.id
             );
         }
-        _ if volume.new_key_file.is_some() => "The disk is to get a key for daily use",
+        _ if volume.new_key_file.is_some() => "A key for daily use must be added to this disk",
         _ if volume.key.is_none() => "Your organisation has no recovery key for this disk yet",
         _ if volume.has_failed_proof() => "Your organisation's recovery key no longer opens this disk",
         _ => "The recovery key of this disk must be replaced",
@@ -148,7 +150,9 @@ pub(super) fn reason(volume: &ManagedVolume) -> String {
 pub(super) async fn ask_twice(question: &str, on_terminal: bool) -> Result<Secret, AgentError> {
     let (first, second) = (ask(question, on_terminal).await?, ask("Once more:", on_terminal).await?);
     if first.expose().is_empty() || first.expose() != second.expose() {
-        return Err(Invalid.because("the two answers are empty or differ"));
+        return Err(Invalid.because(
+            "the two entries are empty or do not match. Run the command again, and type the same text twice",
+        ));
     }
     Ok(first)
 }

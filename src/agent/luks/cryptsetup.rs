@@ -49,8 +49,12 @@ impl Cryptsetup<'_> {
             return luks1.header();
         }
         let json = stdout(&mut self.command("luksDump --dump-json-metadata")?).await?;
-        serde_json::from_slice(&json)
-            .map_err(|error| Failed.because(format!("the LUKS header is not understood: {error}")))
+        serde_json::from_slice(&json).map_err(|error| {
+            Failed.because(format!(
+                "the agent cannot parse the LUKS header that cryptsetup printed ({error}). Check the device \
+                 with `cryptsetup luksDump`"
+            ))
+        })
     }
 
     /// Whether `key` opens `slot`, or else any slot. Nothing is mapped.

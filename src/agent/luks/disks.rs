@@ -69,8 +69,12 @@ fn parse(json: &[u8]) -> Result<Vec<UsedVolume>, AgentError> {
     let mut found = Vec::new();
     // Without any device, as in a container, there is no output.
     if !json.is_empty() {
-        let mut all: BlockDevice = serde_json::from_slice(json)
-            .map_err(|error| Failed.because(format!("lsblk is not understood: {error}")))?;
+        let mut all: BlockDevice = serde_json::from_slice(json).map_err(|error| {
+            Failed.because(format!(
+                "the agent cannot parse the list of disks from `lsblk` ({error}). Update util-linux, or \
+                 report this bug"
+            ))
+        })?;
         all.share_mounts(&all.file_systems());
         all.collect(false, &mut found);
         // A logical volume or a Btrfs may span an encrypted disk and a plain one.

@@ -88,7 +88,11 @@ pub(super) fn volume_on(device: &Path) -> Result<Option<Uuid>, AgentError> {
     match binary.get(UUID_BYTES).map(Uuid::try_parse_ascii) {
         _ if !binary.starts_with(MAGIC) => Ok(None),
         Some(Ok(uuid)) => Ok(Some(uuid)),
-        _ => Err(Invalid.because(format!("the LUKS header of {} is damaged", device.display()))),
+        _ => Err(Invalid.because(format!(
+            "the LUKS header of {} is damaged. Check the disk, and restore the header from a backup if you \
+             have one",
+            device.display()
+        ))),
     }
 }
 
@@ -138,10 +142,15 @@ impl LuksHeader {
     /// Fails if the agent must not change the keys now.
     pub fn check_may_change(&self) -> Result<(), AgentError> {
         if self.has_token("ubuntu-fde") {
-            return Err(Failed.because("snapd manages the keys of this volume, so the agent leaves it alone"));
+            return Err(Failed.because(
+                "snapd manages the keys of this volume, so the agent cannot escrow or change them",
+            ));
         }
         if self.is_converting() {
-            return Err(Failed.because("its keys cannot change until `cryptsetup reencrypt` has finished"));
+            return Err(Failed.because(
+                "the volume is being re-encrypted, so its keys cannot be changed. Wait until `cryptsetup \
+                 reencrypt` has finished",
+            ));
         }
         Ok(())
     }

@@ -53,7 +53,8 @@ impl KeyFiles {
             .map_err(at(&dir))?;
         if made.uid() != user.as_raw() || made.mode() & 0o077 != 0 || !is_in_memory(&dir) {
             return Err(Invalid.because(format!(
-                "runtime_dir: {} must be on a memory file system, and private to this user (mode 0700)",
+                "the folder {} is not safe for temporary keys. Set runtime_dir to a folder on a memory file \
+                 system (tmpfs) that only this user can open (mode 0700)",
                 dir.display()
             )));
         }
@@ -129,7 +130,9 @@ impl KeyFile {
 /// Makes a key in the format of systemd's recovery keys.
 pub(super) fn random_key() -> Result<Secret, AgentError> {
     let mut bytes = zeroize::Zeroizing::new([0; 32]);
-    aws_lc_rs::rand::fill(&mut *bytes).map_err(|_| Failed.because("the system gives no random numbers"))?;
+    aws_lc_rs::rand::fill(&mut *bytes).map_err(|_| {
+        Failed.because("the system's random number generator failed. Try again, and check the system log")
+    })?;
     Ok(luks::from_bytes(*bytes))
 }
 

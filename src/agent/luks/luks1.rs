@@ -69,15 +69,24 @@ impl Luks1 {
             "keyslots": slots,
             "tokens": self.tokens()?,
         });
-        serde_json::from_value(header).map_err(|error| Failed.because(error))
+        serde_json::from_value(header).map_err(|error| {
+            Failed.because(format!(
+                "the agent cannot parse the LUKS1 header ({error}). Check it with `cryptsetup luksDump`"
+            ))
+        })
     }
 
     /// Stores `token` under this number, or else under a free one. Without a token, it frees the number.
     pub fn set_token(&self, number: Option<u8>, token: Option<LuksToken>) -> Result<(), AgentError> {
         let mut tokens = self.tokens()?;
         let number = number.or_else(|| (0..=u8::MAX).find(|number| !tokens.contains_key(number)));
-        let number =
-            number.ok_or_else(|| Failed.because(format!("{} is full", self.tokens_file.display())))?;
+        let number = number.ok_or_else(|| {
+            Failed.because(format!(
+                "the agent's list of LUKS1 keys in {} has no free entry. Report this bug, with the agent's \
+                 log",
+                self.tokens_file.display()
+            ))
+        })?;
         tokens.remove(&number);
         tokens.extend(token.map(|token| (number, token)));
         let text = serde_json::to_vec_pretty(&tokens).map_err(io::Error::other);

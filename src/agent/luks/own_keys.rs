@@ -85,7 +85,10 @@ impl OwnKeys {
         }
         let credential = systemd_creds("encrypt --with-key=tpm2 --tpm2-pcrs=22", key).await?;
         if unseal(&credential, keys).await?.expose() != key.read()?.expose() {
-            return Err(Failed.because("the TPM gives another key back"));
+            return Err(Failed.because(
+                "the agent cannot protect its own key with the TPM, because the TPM returned a different \
+                 key in a test",
+            ));
         }
         self.write(id, &[SEALED, &credential].concat())
     }

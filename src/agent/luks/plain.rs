@@ -70,26 +70,35 @@ impl PlainContent {
         let problem = match self.kind.as_deref() {
             // `blkid` also finds the second copy of a header whose first is destroyed.
             Some("crypto_LUKS" | "BitLocker") => {
-                "is encrypted already, but has no intact LUKS2 header".to_owned()
+                "is already encrypted, but has no intact LUKS2 header, so the agent does not encrypt it. \
+                 Check that it is the right device"
+                    .to_owned()
             }
             _ if device.is_file() && self.bytes > 0 => return Ok(()),
-            _ if fits == 0 => "is too small".to_owned(),
+            _ if fits == 0 => {
+                "is too small to encrypt: the LUKS header needs 32 MiB. Enlarge the device".to_owned()
+            }
             None if is_end_free(device)? => {
                 return Ok(());
             }
-            None => "has unknown data in its last 32 MiB, which encryption would overwrite".to_owned(),
+            None => "has unknown data in its last 32 MiB, which encryption would overwrite. Enlarge the \
+                device by 32 MiB"
+                .to_owned(),
             Some(kind) => match file_system_bytes(kind, &read_part(device, 0, MIB).map_err(at(device))?) {
                 Some(used) if used <= fits => return Ok(()),
                 Some(_) if kind.starts_with("ext") => format!(
-                    "needs 32 MiB free behind its file system: `resize2fs {name} {}M` makes room",
+                    "needs 32 MiB of free space after its file system for the LUKS header. Shrink the file \
+                     system with `resize2fs {name} {}M`",
                     fits / MIB
                 ),
                 Some(_) => {
-                    "needs 32 MiB free behind its file system: enlarge the device, or shrink the file system"
+                    "needs 32 MiB of free space after its file system for the LUKS header. Enlarge the \
+                     device, or shrink the file system"
                         .to_owned()
                 }
                 None => format!(
-                    "holds {kind}, whose end the agent cannot find; it knows ext2 to ext4, XFS and Btrfs"
+                    "contains {kind}, which the agent cannot encrypt in place. It supports ext2 to ext4, \
+                     XFS and Btrfs"
                 ),
             },
         };
@@ -122,13 +131,16 @@ pub(super) fn check_is_device(path: &Path) -> Result<(), AgentError> {
     if kind.is_file() || kind.is_block_device() {
         return Ok(());
     }
-    Err(Invalid.because(format!("{} is neither a block device nor a plain file", path.display())))
+    Err(Invalid.because(format!(
+        "{} is neither a block device nor a regular file. Give a device such as /dev/sdb1",
+        path.display()
+    )))
 }
 
 pub(super) fn check_is_unused(device: &Path) -> Result<(), AgentError> {
     if is_in_use(device)? {
         return Err(Invalid
-            .because(format!("{} is in use: unmount or close it before it is encrypted", device.display())));
+            .because(format!("{} is in use. Unmount or close it before you encrypt it", device.display())));
     }
     Ok(())
 }

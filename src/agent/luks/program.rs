@@ -36,10 +36,13 @@ pub(super) async fn run(command: &mut Command) -> Result<Output, AgentError> {
 pub(super) async fn run_within(limit: Duration, command: &mut Command) -> Result<Output, AgentError> {
     let name = command.as_std().get_program().display().to_string();
     match tokio::time::timeout(limit, command.output()).await {
-        Ok(output) => {
-            output.map_err(|error| Failed.because(format!("{name} does not start; is it installed? {error}")))
-        }
-        Err(_) => Err(Failed.because(format!("{name} did not end within {} s", limit.as_secs()))),
+        Ok(output) => output.map_err(|error| {
+            Failed.because(format!("cannot run {name}: {error}. Check that it is installed"))
+        }),
+        Err(_) => Err(Failed.because(format!(
+            "{name} did not finish within {} seconds. Check the disk and the system log, then try again",
+            limit.as_secs()
+        ))),
     }
 }
 

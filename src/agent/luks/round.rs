@@ -194,7 +194,9 @@ impl<'a> AgentRound<'a> {
             self.cancel_encryption(state, &device)?;
         }
         if !has_cryptsetup().await {
-            return Err(Invalid.because("encryption needs cryptsetup 2.6 or later: install it"));
+            return Err(
+                Invalid.because("encryption needs cryptsetup 2.6 or later. Install or update cryptsetup")
+            );
         }
         let content = PlainContent::of(&device).await?;
         check_is_unused(&device)?;
@@ -206,12 +208,16 @@ impl<'a> AgentRound<'a> {
     /// Forgets an order whose encryption has not started.
     pub fn cancel_encryption(&self, state: &mut AgentState, device: &Path) -> Result<(), AgentError> {
         let index = waiting_order(state, device).ok_or_else(|| {
-            Invalid.because(format!("no encryption of {} waits to start", device.display()))
+            Invalid.because(format!(
+                "there is nothing to cancel: no encryption of {} is pending",
+                device.display()
+            ))
         })?;
         let volume = &state.volumes[index];
         if self.is_encrypting(volume) {
             return Err(Invalid.because(format!(
-                "the encryption of {} has started; `agent run --once` goes on with it",
+                "the encryption of {} has already started and cannot be cancelled. Run `sudo strongroom \
+                 agent run --once` to continue it",
                 device.display()
             )));
         }
@@ -244,7 +250,9 @@ fn register_volume(state: &mut AgentState, device: &Path) -> Result<usize, Agent
     let (name, device) = (device.display(), std::path::absolute(device).map_err(at(device))?);
     let Some(volume) = volume_on(&device)? else {
         return waiting_order(state, &device).ok_or_else(|| {
-            Invalid.because(format!("{name} is not encrypted: `strongroom agent encrypt` does that"))
+            Invalid.because(format!(
+                "{name} is not encrypted. To encrypt it, use `sudo strongroom agent encrypt`"
+            ))
         });
     };
     let Some(index) = state.volumes.iter().position(|known| known.volume == volume) else {
@@ -254,7 +262,8 @@ fn register_volume(state: &mut AgentState, device: &Path) -> Result<usize, Agent
     // Each would replace the key of the other, round after round.
     if volume_on(&known.device) == Ok(Some(volume)) && !is_same_device(&known.device, &device) {
         return Err(Invalid.because(format!(
-            "{name} is a copy of {}: give it a UUID of its own with `cryptsetup luksUUID --uuid`",
+            "{name} has the same LUKS UUID as {}, so it is probably a copy. Give it its own UUID with \
+             `cryptsetup luksUUID --uuid`",
             known.device.display()
         )));
     }

@@ -120,8 +120,10 @@ impl Uplink<'_> {
         if let (Err(error @ ClientError::Denied(_)), Some(_), Some(_)) = (&issued, enrolment, old) {
             let TlsPaths { key, cert, .. } = TlsPaths::profile(profile);
             let (key, cert) = (key.display(), cert.display());
-            let why =
-                format!("the enrolment failed: {error} (the key pair is {key}, and its certificate {cert})");
+            let why = format!(
+                "the enrolment failed: {error} (this device's existing private key is {key}, and its \
+                 certificate is {cert})"
+            );
             self.refused_enrolment.get_or_init(|| Denied.because(why));
         }
         if let Err(ClientError::Unavailable { reached: false, .. }) = issued {
@@ -172,6 +174,11 @@ fn read_text(path: &Path) -> Result<Zeroizing<Vec<u8>>, AgentError> {
 }
 
 fn parse_key(text: &[u8], path: &Path) -> Result<EnrolmentKey, AgentError> {
-    EnrolmentKey::parse(text)
-        .map_err(|invalid| Invalid.because(format!("{} must hold {}", path.display(), invalid.expected)))
+    EnrolmentKey::parse(text).map_err(|invalid| {
+        Invalid.because(format!(
+            "the enrolment key in {} cannot be used. {}",
+            path.display(),
+            invalid.problem()
+        ))
+    })
 }

@@ -29,8 +29,8 @@ fn unique_name(name: &str, of_distribution: &[String]) -> Result<MachineId, Agen
     let mut defaults = DEFAULT_HOST_NAMES.into_iter().chain(of_distribution.iter().map(String::as_str));
     if defaults.any(|default| default.eq_ignore_ascii_case(host)) {
         return Err(Invalid.because(format!(
-            "the host name \"{name}\" is a default that other computers have too; set a unique one with `sudo hostnamectl \
-             set-hostname NAME`, and run `sudo systemctl restart strongroom-agent`"
+            "the host name \"{name}\" is a default that other computers have too. Set a unique one with \
+             `sudo hostnamectl set-hostname NAME`, then run `sudo systemctl restart strongroom-agent`"
         )));
     }
     Ok(MachineId::called(name)?)
@@ -50,7 +50,8 @@ pub fn first_proof(profile: &Path) -> Result<Proof, AgentError> {
     };
     if !computer.cert.exists() {
         return Err(Invalid.because(format!(
-            "profile: this device has no certificate; put an enrolment key in {}",
+            "this device has no certificate, because it is not enrolled. Save an enrolment key from \
+             `strongroom enrolment create` as {}",
             profile.join(ENROLMENT_KEY_FILE).display()
         )));
     }

@@ -114,7 +114,10 @@ impl<'a> Uplink<'a> {
         };
         match self.deposit(&deposit).await? {
             Ok(receipt) if receipt.volume == deposit.volume => Ok(receipt),
-            Ok(_) => Err(Failed.because("the receipt is for another volume")),
+            Ok(_) => Err(Failed.because(
+                "the cluster's escrow receipt is for another volume, so the agent does not use the new key. \
+                 If this happens again, report it as a bug",
+            )),
             Err(refusal) => Err(Failed.because(refusal)),
         }
     }
@@ -208,7 +211,8 @@ impl<'a> Uplink<'a> {
         };
         if !matches!(tls.identity().role, Role::Agent | Role::Importer) {
             return Err(Denied.because(format!(
-                "profile: {} is no device; the agent needs the role agent",
+                "the agent's profile has the certificate of {}, which does not have the role agent. Use the \
+                 profile of an enrolled device, or enrol this computer with an enrolment key",
                 tls.identity()
             )));
         }
@@ -237,11 +241,17 @@ impl<'a> Uplink<'a> {
 
 /// Machine and volume are not compared: the cluster may know them under other names.
 fn check_receipt(receipt: &Receipt, deposit: &Deposit, tls: &Tls) -> Result<(), AgentError> {
-    receipt
-        .verify(&tls.trust())
-        .map_err(|error| Failed.because(format!("the receipt proves nothing: {error}")))?;
+    receipt.verify(&tls.trust()).map_err(|error| {
+        Failed.because(format!(
+            "the cluster's escrow receipt cannot be verified, so the key does not count as escrowed. Check \
+             the clock and the cluster's CA certificate on this computer: {error}"
+        ))
+    })?;
     if (Some(receipt.key_id), &receipt.cluster_name) != (deposit.key_id, &tls.identity().cluster) {
-        return Err(Failed.because("the receipt is for another key or cluster"));
+        return Err(Failed.because(
+            "the escrow receipt is for another key or cluster, so the key does not count as escrowed. Check \
+             that the agent's endpoints belong to the right cluster",
+        ));
     }
     Ok(())
 }

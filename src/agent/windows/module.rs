@@ -121,7 +121,8 @@ fn read<T: DeserializeOwned + Default>(path: &Path) -> Result<T, AgentError> {
 }
 
 fn damaged(path: &Path) -> AgentError {
-    Failed.because(format!("{} is damaged; correct or delete it", path.display()))
+    Failed
+        .because(format!("the PowerShell module's file {} is damaged. Correct or delete it", path.display()))
 }
 
 #[cfg(test)]

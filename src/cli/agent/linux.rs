@@ -199,8 +199,8 @@ impl UnlockArgs {
 
 fn with_nodes(agent: Agent) -> Result<Agent, Failure> {
     if agent.endpoints.is_empty() {
-        return Err(Failure::new(Exit::Invalid, "endpoints: no node to ask was given")
-            .with_hint(format!("give --endpoints HOST:PORT,… or set endpoints in {AGENT_CONFIG_FILE}")));
+        return Err(Failure::new(Exit::Invalid, "no node address is configured")
+            .with_hint(format!("pass --endpoints HOST:7420, or set endpoints in {AGENT_CONFIG_FILE}")));
     }
     Ok(agent)
 }
@@ -208,9 +208,12 @@ fn with_nodes(agent: Agent) -> Result<Agent, Failure> {
 async fn answer(socket: &Path) -> Result<(), Failure> {
     match strongroom_dialog::answer_on_terminal(socket).await.map_err(failed)? {
         None | Some(Outcome::Done | Outcome::Noted) => Ok(()),
-        Some(Outcome::Failed) => Err(Failure::new(Exit::Failed, "the answer has changed nothing")
-            .with_hint("`strongroom agent status` and `journalctl -u strongroom-agent` say why")),
-        Some(_) => Err(Failure::new(Exit::Denied, "the answer was not accepted")),
+        Some(Outcome::Failed) => Err(Failure::new(Exit::Failed, "the agent could not apply your answer")
+            .with_hint("see `strongroom agent status` and `journalctl -u strongroom-agent` for the reason")),
+        Some(_) => Err(Failure::new(
+            Exit::Denied,
+            "the agent did not accept your answer. Run `strongroom agent answer` to try again",
+        )),
     }
 }
 
@@ -220,7 +223,8 @@ fn failed(error: std::io::Error) -> Failure {
 
 fn finish_with_a_volume(outcome: RoundOutcome, printer: Printer) -> Result<(), Failure> {
     if outcome.volumes.is_empty() && outcome.problems.is_empty() {
-        return Err(Failure::new(Exit::NotFound, "no LUKS volume is in use").with_hint("name a device"));
+        return Err(Failure::new(Exit::NotFound, "no LUKS volume is in use on this computer")
+            .with_hint("add the encrypted device to the command, such as /dev/sdb1"));
     }
     finish(outcome, printer)
 }
@@ -242,19 +246,23 @@ async fn encrypt(
     let is_away = outcome.problems.first().is_some_and(|problem| problem.kind == AgentErrorKind::Away);
     let volume = &outcome.volumes[0];
     if is_away && volume.awaits_encryption() {
-        let hint = "the data are untouched; the service (`agent run`) encrypts them when a node is back, unless \
-                    a restart takes a new passphrase first; --cancel withdraws the order";
+        let hint = "the device is unchanged. The agent service encrypts it when a node is reachable again. \
+            If the computer restarts first, a new passphrase is lost and you must run this command again. \
+            To cancel, run it with --cancel";
         return Err(Failure::from(outcome.problems.remove(0)).with_hint(hint));
     }
     // Exit code 75 would say that the device is untouched.
     if is_away && volume.opening_keys().next().is_some() {
         outcome.problems.remove(0);
-        note("the key is in escrow, but no node answers now; the service confirms it later");
+        note(
+            "the key is escrowed, but no node is reachable now. The agent service will confirm the key later",
+        );
     }
     finish(outcome, printer)?;
     if !has_users_key {
         note(
-            "for a key of your own, repeat this with --new-passphrase or --new-key-file before the next restart",
+            "to add a key of your own, run this command again with --new-passphrase or --new-key-file \
+             before the next restart",
         );
     }
     Ok(())
@@ -263,11 +271,19 @@ async fn encrypt(
 /// Checked before the encryption, which cannot be undone.
 fn users_key(file: Option<PathBuf>, wants_passphrase: bool) -> Result<Option<UsersKey>, Invalid> {
     if wants_passphrase && !std::io::stdin().is_terminal() {
-        return Err(Invalid::new("new_passphrase", "only on a terminal; scripts use --new-key-file"));
+        return Err(Invalid::new(
+            "new_passphrase",
+            "--new-passphrase needs a terminal. In a script, use --new-key-file.",
+        ));
     }
     let Some(file) = file else { return Ok(wants_passphrase.then_some(UsersKey::Passphrase)) };
     let file = file.canonicalize().ok().filter(|file| file.is_file());
-    let file = file.ok_or_else(|| Invalid::new("new_key_file", "a plain file that exists"))?;
+    let file = file.ok_or_else(|| {
+        Invalid::new(
+            "new_key_file",
+            "The file does not exist, or is not a regular file. Check the path given to --new-key-file.",
+        )
+    })?;
     read_key("new_key_file", &file).map(|_| Some(UsersKey::File(file)))
 }
 
@@ -281,7 +297,16 @@ fn read_key(field: &str, path: &Path) -> Result<Secret, Invalid> {
     let mut bytes = zeroize::Zeroizing::new(Vec::with_capacity(crate::cli::input::INPUT_MAX_BYTES));
     match file.and_then(|file| file.take(KEY_FILE_MAX_BYTES as u64 + 1).read_to_end(&mut bytes)) {
         Ok(1..=KEY_FILE_MAX_BYTES) => Ok(Secret::new(std::mem::take(&mut *bytes))),
-        Ok(_) => Err(Invalid::new(field, format!("a file of 1 to {KEY_FILE_MAX_BYTES} bytes"))),
-        Err(error) => Err(Invalid::new(field, format!("cannot read the file: {error}"))),
+        Ok(_) => Err(Invalid::new(
+            field,
+            format!(
+                "The key file is empty or larger than {KEY_FILE_MAX_BYTES} bytes. Check that it is the \
+                 right file."
+            ),
+        )),
+        Err(error) => Err(Invalid::new(
+            field,
+            format!("Cannot read the key file: {error}. Check its path and permissions."),
+        )),
     }
 }

@@ -11,11 +11,13 @@ use crate::cli::output::{self, facts, wrapped};
 use crate::cli::{Failure, Printer};
 
 const START_SERVICE: &str = if cfg!(windows) {
-    "wait for the service's first round, or run `strongroom agent run --once`"
+    "wait for the service's first check-in, or run `strongroom agent run --once`"
 } else {
-    "wait a few minutes for the service's first round; `systemctl status strongroom-agent` shows whether it runs"
+    "wait a few minutes for the service's first check-in; `systemctl status strongroom-agent` shows whether \
+     it is running"
 };
-const NO_VOLUME: &str = if cfg!(windows) { "BitLocker has no drive" } else { "no LUKS volume is in use" };
+const NO_VOLUME: &str =
+    if cfg!(windows) { "no drive supports BitLocker" } else { "no LUKS volume is in use" };
 
 /// The state of a volume, from the best to the worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -91,8 +93,8 @@ impl VolumeCondition {
             Self::RotationDue => "encrypted; the key in escrow is due to be replaced",
             Self::Encrypting => "partly encrypted; the key is in escrow",
             Self::Unconfirmed => "encrypted, but the cluster does not confirm that it has the key",
-            Self::Waiting => "not encrypted; that starts once the key is in escrow",
-            Self::Locked => "locked, or Windows does not say",
+            Self::Waiting => "not encrypted; encryption starts once the key is in escrow",
+            Self::Locked => "locked, or Windows does not report its state",
             Self::NotEncrypted => "not encrypted",
             Self::Decrypting => "being decrypted",
             Self::ProtectionOff => "encrypted, but protection is off: anybody who has the disk can read it",
@@ -147,10 +149,10 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
                 }
                 _ if state.enrolment_problem().is_some() => "follow the advice above, or tell your help desk that this computer is not enrolled",
                 (Some(AgentErrorKind::Away), Some(problem)) if state.is_cut_off => &format!(
-                    "no known server answers, and the agent keeps trying; if this lasts on your company's network, \
-                     tell your help desk: {problem}"
+                    "no known server is reachable, and the agent keeps trying. If this continues on your \
+                     company's network, tell your help desk: {problem}"
                 ),
-                (Some(AgentErrorKind::Away), _) => "nothing; a server is away, and the agent keeps trying",
+                (Some(AgentErrorKind::Away), _) => "nothing; a server is offline, and the agent keeps trying",
                 (Some(AgentErrorKind::Denied), Some(problem)) => &format!("tell your help desk: {problem}"),
                 _ if is_asked => {
                     "run `strongroom agent answer`, or else `sudo strongroom agent rotate`; it asks you to unlock the disk"
@@ -175,7 +177,7 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
                     "disks",
                     &disks.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "none".to_owned()),
                 ),
-                ("proved", &minute(present().filter(is_encrypted).map(|volume| volume.proved_at).min().flatten())),
+                ("verified", &minute(present().filter(is_encrypted).map(|volume| volume.proved_at).min().flatten())),
                 ("reported", &minute(state.reported_at)),
             ];
             // A PC may have a plain USB drive beside its encrypted ones, so the worst state alone would mislead.
@@ -192,18 +194,20 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
 
 fn without_volumes(reported_at: Option<Timestamp>, problem: Option<&str>) -> &'static str {
     match (reported_at, problem) {
-        (None, None) => "the agent has not finished its first round yet",
-        _ => "the agent knows no encrypted disk",
+        (None, None) => "the agent has not finished its first check-in yet",
+        _ => "the agent has found no encrypted disk",
     }
 }
 
 /// What the cluster lets the agent change, if it has said so.
 fn allowed(state: &AgentState) -> Option<&'static str> {
     Some(match state.may_change() {
-        Some(MayChange::Nothing) => "nothing; your organisation lets the agent change no disk",
-        Some(MayChange::Passwords) => "passwords; the agent may replace keys, but begins no encryption",
-        _ if state.is_exempt() => "passwords; this computer is exempt, so the agent begins no encryption",
-        Some(MayChange::Everything) => "everything; the agent may replace keys, and encrypt",
+        Some(MayChange::Nothing) => "nothing; your organisation does not let the agent change disks",
+        Some(MayChange::Passwords) => "passwords; the agent may rotate keys, but does not start encryption",
+        _ if state.is_exempt() => {
+            "passwords; this computer is exempt, so the agent does not start encryption"
+        }
+        Some(MayChange::Everything) => "everything; the agent may rotate keys and encrypt disks",
         None => return None,
     })
 }
@@ -255,7 +259,7 @@ mod tests {
 
     #[test]
     fn a_new_agent_says_nothing_about_the_disks() {
-        assert!(without_volumes(None, None).contains("first round"));
+        assert!(without_volumes(None, None).contains("first check-in"));
         assert!(without_volumes(Some(Timestamp(1)), None).contains("no encrypted disk"));
     }
 }

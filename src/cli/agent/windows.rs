@@ -16,7 +16,8 @@ use crate::cli::output::{OutputFormat, line, wrapped};
 use crate::cli::{Exit, Failure, Global, Printer};
 
 /// Windows starts the dialog only at a sign-in.
-const SIGNED_IN_USER: &str = "a user who is signed in gets the agent's questions after the next sign-in, or by running `strongroom agent dialog`";
+const SIGNED_IN_USER: &str = "a user who is already signed in sees the agent's prompts after the next \
+    sign-in, or after running `strongroom agent dialog`";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct AgentCommand {
@@ -87,7 +88,12 @@ impl AgentCommand {
             windows::start_logging(printer.is_watched());
             Box::pin(bitlocker::round(&installation.configure()?, &Computer, order)).await
         };
-        let of_window = |error: io::Error| Failure::failed(format!("the window failed: {error}"));
+        let of_window = |error: io::Error| {
+            Failure::failed(format!(
+                "cannot show the agent's window: {error}. Run the command in the desktop session of a \
+                 signed-in user"
+            ))
+        };
         match self.action {
             AgentAction::Encrypt { drive, cancel: false } => {
                 finish_encryption(round(Some(Order::Encrypt(drive))).await?, printer)
@@ -95,7 +101,7 @@ impl AgentCommand {
             AgentAction::Encrypt { drive, cancel: true } => {
                 round(Some(Order::CancelEncryption(drive.clone()))).await?;
                 printer.result(&json!({ "cancelled": drive }), || {
-                    format!("the order to encrypt {drive} is withdrawn")
+                    format!("the encryption of {drive} is cancelled")
                 })
             }
             AgentAction::Enrol { key_file, machine } => {
@@ -103,7 +109,10 @@ impl AgentCommand {
                 let machine = machine.as_deref().map(MachineId::called).transpose()?;
                 let enrolled = Box::pin(installation.enrol(key_file.as_deref(), machine)).await;
                 let machine = enrolled.map_err(|error| match error.kind {
-                    AgentErrorKind::Away => Failure::from(error).with_hint(format!("the agent keeps trying, and enrols a new computer as soon as it reaches a node; {SIGNED_IN_USER}")),
+                    AgentErrorKind::Away => Failure::from(error).with_hint(format!(
+                        "the agent keeps trying, and enrols this computer as soon as it reaches a node. \
+                         Note that {SIGNED_IN_USER}"
+                    )),
                     _ => error.into(),
                 })?;
                 printer.result(&json!({ "machine": machine }), || {
@@ -116,8 +125,11 @@ impl AgentCommand {
             AgentAction::Rotate { drive } => {
                 let outcome = round(Some(Order::Rotate(drive))).await?;
                 if outcome.volumes.is_empty() && outcome.problems.is_empty() {
-                    return Err(Failure::new(Exit::NotFound, "no drive has a recovery password in escrow")
-                        .with_hint("name a drive"));
+                    return Err(Failure::new(
+                        Exit::NotFound,
+                        "there is nothing to rotate, because no drive has an escrowed recovery password",
+                    )
+                    .with_hint("add the drive to the command, such as C:"));
                 }
                 finish(outcome, printer)
             }
@@ -137,7 +149,8 @@ impl AgentCommand {
 
 fn finish_encryption(outcome: RoundOutcome, printer: Printer) -> Result<(), Failure> {
     let is_away = outcome.problems.first().is_some_and(|problem| problem.kind == AgentErrorKind::Away);
-    let hint = "the order stands, and the service carries it out when a node is back; --cancel withdraws it";
+    let hint = "the request is saved, and the agent service encrypts the drive when a node is reachable \
+        again. To cancel, run this command with --cancel";
     finish(outcome, printer).map_err(|failure| if is_away { failure.with_hint(hint) } else { failure })
 }
 

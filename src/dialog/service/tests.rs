@@ -130,7 +130,11 @@ async fn a_bad_message_reaches_no_agent_and_is_not_quoted() {
         let mut dialog = connect(&mut service, AT_CONSOLE);
         protocol::offer(&mut dialog).await.unwrap();
         dialog.write_all(message).await.unwrap();
-        assert_eq!(ending(&mut service).await.to_string(), "a message is too long or malformed");
+        assert_eq!(
+            ending(&mut service).await.to_string(),
+            "a message between the agent service and its prompt is too long or malformed. Restart the agent \
+             service, and try again"
+        );
     }
     assert!(received.is_empty());
 }

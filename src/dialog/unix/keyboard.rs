@@ -34,5 +34,7 @@ pub fn read_line(mut terminal: &File) -> io::Result<Option<Zeroizing<Vec<u8>>>> 
             (_, [byte]) => line.push(byte),
         }
     }
-    Err(io::Error::other(format!("the line has more than {MAX_TYPED_BYTES} bytes")))
+    Err(io::Error::other(format!(
+        "the input is longer than {MAX_TYPED_BYTES} bytes. Run the command again, and type a shorter answer"
+    )))
 }

@@ -22,8 +22,12 @@ const PAUSE: Duration = Duration::from_secs(4 * 60 * 60);
 pub async fn watch(socket: &Path) -> io::Result<()> {
     let toolkit = Toolkit::find()?;
     let own_dir = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
-    let own_dir =
-        own_dir.ok_or_else(|| io::Error::other("this is no desktop session: XDG_RUNTIME_DIR is not set"))?;
+    let own_dir = own_dir.ok_or_else(|| {
+        io::Error::other(
+            "this is not a desktop session: XDG_RUNTIME_DIR is not set. In a terminal, run `strongroom \
+             agent answer` instead",
+        )
+    })?;
     let display = display_socket(&own_dir)?;
     let identity = || fs::metadata(&display).ok().map(|file| (file.ino(), file.mtime()));
     let (first, mut due) = (identity(), Instant::now());
@@ -67,9 +71,10 @@ fn take_turn(own_dir: &Path) -> io::Result<Option<File>> {
     match File::create(&path).map_err(TryLockError::Error).and_then(|file| file.try_lock().map(|()| file)) {
         Ok(file) => Ok(Some(file)),
         Err(TryLockError::WouldBlock) => Ok(None),
-        Err(TryLockError::Error(error)) => {
-            Err(io::Error::other(format!("cannot lock {}: {error}", path.display())))
-        }
+        Err(TryLockError::Error(error)) => Err(io::Error::other(format!(
+            "cannot lock {}: {error}. Check that you can write to this folder",
+            path.display()
+        ))),
     }
 }
 
@@ -81,8 +86,8 @@ fn display_socket(own_dir: &Path) -> io::Result<PathBuf> {
         (None, Some(name)) => {
             Ok(format!("/tmp/.X11-unix/X{}", name.split([':', '.']).nth(1).unwrap_or_default()).into())
         }
-        (None, None) => {
-            Err(io::Error::other("there is no desktop here: run `strongroom agent answer` instead"))
-        }
+        (None, None) => Err(io::Error::other(
+            "there is no graphical desktop in this session. Run `strongroom agent answer` instead",
+        )),
     }
 }

@@ -37,7 +37,9 @@ pub async fn answer_on_terminal(socket: &Path) -> io::Result<Option<Outcome>> {
     let file = File::options().read(true).write(true).open("/dev/tty").map_err(|error| {
         io::Error::new(
             error.kind(),
-            format!("an answer must be typed at a terminal, and there is none: {error}"),
+            format!(
+                "cannot open a terminal for your answer: {error}. Run the command in an interactive terminal"
+            ),
         )
     })?;
     let language = Language::of_user();
@@ -56,9 +58,14 @@ pub async fn answer_on_terminal(socket: &Path) -> io::Result<Option<Outcome>> {
     let mut conversation = Conversation { screen: terminal, page, is_on_demand };
     match conversation.hold(async |answer| socket::submit(socket, answer).await).await? {
         Ending::Told(Some(outcome)) => Ok(Some(outcome)),
-        Ending::Told(None) => Err(io::Error::other("the agent's service has not confirmed the answer")),
+        Ending::Told(None) => Err(io::Error::other(
+            "the agent service did not confirm your answer. Run `strongroom agent status` to see whether it \
+             took effect",
+        )),
         Ending::Postponed if is_on_demand => Ok(None),
-        Ending::Postponed => Err(io::Error::other("the question was not answered, and stays open")),
+        Ending::Postponed => Err(io::Error::other(
+            "the prompt was not answered. Run `strongroom agent answer` again when you are ready",
+        )),
     }
 }
 

@@ -42,7 +42,8 @@ impl Toolkit {
         let is_installed =
             |toolkit: &Self| std::env::split_paths(&path).any(|dir| dir.join(toolkit.name()).is_file());
         [Self::Zenity, Self::Kdialog].into_iter().find(is_installed).ok_or_else(|| {
-            let advice = "a window needs zenity or kdialog: install one, or run `strongroom agent answer` in a terminal";
+            let advice = "cannot show a window, because neither zenity nor kdialog is installed. Install \
+                one, or run `strongroom agent answer` in a terminal";
             io::Error::new(io::ErrorKind::NotFound, advice)
         })
     }
@@ -145,7 +146,11 @@ impl Window<'_> {
         match status.code() {
             Some(0) => Ok(Some(Typed(String::from_utf8_lossy(&output).trim_end_matches('\n').to_owned()))),
             Some(DECLINED) => Ok(None),
-            _ => Err(io::Error::other(format!("{} has failed ({status})", self.toolkit.name()))),
+            _ => Err(io::Error::other(format!(
+                "{} could not show the window ({status}). Run `strongroom agent answer` in a terminal \
+                 instead",
+                self.toolkit.name()
+            ))),
         }
     }
 

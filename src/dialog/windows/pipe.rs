@@ -106,7 +106,11 @@ fn connected<T>(work: impl AsyncFnOnce(&mut Pipe) -> T) -> io::Result<T> {
         let file = protocol::within(MESSAGE_TIMEOUT, open()).await?;
         let rules = GetSecurityInfo(&file, SeObjectType::SE_KERNEL_OBJECT, SecurityInformation::Owner)?;
         if !rules.owner().is_some_and(|owner| TRUSTED_OWNERS.contains(&owner.to_string().as_str())) {
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the pipe is not the service's"));
+            return Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                "the agent's named pipe was created by another program. Have an administrator check that \
+                 program, and restart the agent service",
+            ));
         }
         let stream =
             DuplexPipeStream::try_from(OwnedHandle::from(file)).map_err(|error| error.to_io_error())?;

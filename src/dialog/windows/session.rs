@@ -41,7 +41,7 @@ fn outside_runtime(work: fn() -> io::Result<()>) -> io::Result<()> {
 }
 
 fn join(thread: JoinHandle<io::Result<()>>) -> io::Result<()> {
-    thread.join().map_err(|_| io::Error::other("the dialog has failed"))?
+    thread.join().map_err(|_| io::Error::other("the window closed because of an internal error"))?
 }
 
 fn show_questions() -> io::Result<()> {

@@ -64,8 +64,9 @@ impl VolumeWork<'_> {
         if draft.exists() {
             if self.order().head != Some(head_digest(&device)?) {
                 return Err(Failed.because(format!(
-                    "the device has changed since its encryption was interrupted; its last 16 MiB may hold \
-                     the only good copy of its first 16 MiB, so the agent leaves it alone while {} exists",
+                    "the device has changed since its encryption was interrupted. Its last 16 MiB may hold \
+                     the only good copy of its first 16 MiB, so the agent does not continue while {} \
+                     exists. Make an image of the device and check its data before you delete that file",
                     draft.display()
                 )));
             }
@@ -74,7 +75,9 @@ impl VolumeWork<'_> {
         self.check_device().await?;
         self.check_user_gets_key()?;
         let not_started = |error: AgentError| {
-            error.kind.because(format!("encryption does not start without an escrowed key: {error}"))
+            error.kind.because(format!(
+                "encryption has not started, because the recovery key could not be escrowed: {error}"
+            ))
         };
         let key = self.escrow_next(FIRST_SLOT).await.map_err(not_started)?;
         // Again, because the escrow may have waited for a node.
@@ -90,10 +93,12 @@ impl VolumeWork<'_> {
     fn check_user_gets_key(&self) -> Result<(), AgentError> {
         match &self.volume().new_key_file {
             Some(path) if !fs::metadata(path).is_ok_and(|file| file.len() > 0) => Err(Invalid.because(
-                "its new key file is gone, or a restart has taken its new passphrase; give the order again, or cancel it",
+                "encryption has not started, because the new key file is missing or the new passphrase was \
+                 lost in a restart. Run `sudo strongroom agent encrypt` again, or cancel it with --cancel",
             )),
             None if self.state.may_change.is_some() => Err(Invalid.because(
-                "only the help desk could open it afterwards; give the order with --new-passphrase or --new-key-file",
+                "encryption has not started, because you would have no key of your own to unlock the \
+                 device. Run `sudo strongroom agent encrypt` with --new-passphrase or --new-key-file",
             )),
             _ => Ok(()),
         }
@@ -104,7 +109,8 @@ impl VolumeWork<'_> {
         let EncryptOrder { content, .. } = self.order();
         if !content.is_on(&device).await? {
             return Err(Invalid.because(
-                "it is no longer the device that was to be encrypted; give the order again, or cancel it",
+                "the device has changed since its encryption was requested. Check that it is the right \
+                 device, then run `sudo strongroom agent encrypt` again, or cancel it with --cancel",
             ));
         }
         check_is_unused(&device)?;

@@ -95,8 +95,9 @@ impl<'a> VolumeWork<'a> {
             LuksVolume { tpm_refuses: false, .. } => Ok(()),
             LuksVolume { cannot_enrol_tpm: false, .. } => Err(self.needs_person(self.tpm_topic())),
             _ => Err(Failed.because(
-                "the TPM no longer opens the disk, and could not be enrolled again; `sudo strongroom agent rotate` tries once \
-                 more; to give it up, run `systemd-cryptenroll --wipe-slot=tpm2` and `sudo strongroom agent rotate --new-hardware`",
+                "the TPM no longer opens the disk, and could not be enrolled again. To retry, run `sudo \
+                 strongroom agent rotate`. To stop using the TPM, run `systemd-cryptenroll \
+                 --wipe-slot=tpm2` and `sudo strongroom agent rotate --new-hardware`",
             )),
         }
     }
@@ -224,7 +225,12 @@ impl<'a> VolumeWork<'a> {
     async fn add_key(&mut self, header: &LuksHeader) -> Result<(), AgentError> {
         // Find the slot and the unlocker before the escrow. A key that cannot be added to the volume would only mislead the
         // help desk.
-        let slot = header.free_slots().next().ok_or_else(|| Failed.because("all key slots are taken"))?;
+        let slot = header.free_slots().next().ok_or_else(|| {
+            Failed.because(
+                "all LUKS key slots are in use, so no recovery key can be added. Free one with `cryptsetup \
+                 luksKillSlot`",
+            )
+        })?;
         let unlocker = self.unlocker().await?;
         let key = self.escrow_next(slot).await?;
         self.cryptsetup.add_key(&unlocker, &key, Some((self.next().id, slot))).await
@@ -291,7 +297,10 @@ impl<'a> VolumeWork<'a> {
         if self.next().opens {
             Ok(())
         } else {
-            Err(Failed.because("the new key does not open the volume; no key was removed"))
+            Err(Failed.because(
+                "the new recovery key does not open the volume, so no old key was removed. Check the disk, \
+                 then run `sudo strongroom agent rotate` again",
+            ))
         }
     }
 
@@ -370,7 +379,12 @@ impl<'a> VolumeWork<'a> {
 
     fn next_file(&self) -> Result<KeyFile, AgentError> {
         let file = self.volume().next.as_ref().and_then(|next| self.round.keys.find(next.id));
-        file.ok_or_else(|| Failed.because("the new key is no longer in memory"))
+        file.ok_or_else(|| {
+            Failed.because(
+                "the new recovery key is no longer in memory, as happens after a restart. Run `sudo \
+                 strongroom agent rotate` again",
+            )
+        })
     }
 
     fn volume(&self) -> &ManagedVolume {

@@ -22,7 +22,10 @@ impl VolumeWork<'_> {
             let volume = self.volume();
             let own =
                 volume.key.as_ref().filter(|own| own.opens && !volume.must_rotate).ok_or_else(|| {
-                    Failed.because("this machine has no proved key in escrow, so the keys of others stay")
+                    Failed.because(
+                        "the keys of other computers were not removed, because this computer has no \
+                         verified key of its own in escrow. Run `sudo strongroom agent rotate` first",
+                    )
                 })?;
             // The other machine may have changed the header meanwhile.
             if !volume.other_keys.iter().any(|other| (other.key_id, other.slot) == (key_id, slot)) {

@@ -30,14 +30,16 @@ impl VolumeWork<'_> {
         header.check_may_change()?;
         if self.own_keys(&header).await.is_none() && !self.is_opened_by_crypttab() {
             return Err(Invalid.because(
-                "the agent keeps its own key only inside the encrypted volume, and finds no folder there that only \
-                 root can write to; mount the volume",
+                "the agent must store its own key inside the encrypted volume, but finds no folder there \
+                 that only root can write to. Mount the volume, and try again",
             ));
         }
         self.unlocker().await?;
         self.ensure_own_key().await?;
         if self.volume().luks.own_key.is_none() && !self.is_opened_by_crypttab() {
-            return Err(Failed.because("the agent needs two free key slots"));
+            return Err(Failed.because(
+                "the agent needs two free LUKS key slots. Free them with `cryptsetup luksKillSlot`",
+            ));
         }
         Ok(())
     }
@@ -132,7 +134,12 @@ impl VolumeWork<'_> {
             result.and(removed)?;
         }
         let added = self.find_working_own_key(&header, folder, [id]).await?;
-        let added = added.ok_or_else(|| Failed.because("the agent's own key does not open the volume"))?;
+        let added = added.ok_or_else(|| {
+            Failed.because(
+                "the key that the agent added for its own use does not open the volume. Check the disk, and \
+                 try again",
+            )
+        })?;
         tracing::info!(device = %self.cryptsetup.device.display(), slot, "added the agent's own key");
         Ok(added)
     }

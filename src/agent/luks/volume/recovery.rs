@@ -225,14 +225,17 @@ impl VolumeWork<'_> {
         // One slot is for the next recovery key.
         if header.free_slots().count() + self.volume().luks.passphrases.len() < 2 {
             return Err(Failed.because(
-                "no key slot is free for a new passphrase; free one with `cryptsetup luksKillSlot`",
+                "no LUKS key slot is free for a new passphrase. Free one with `cryptsetup luksKillSlot`",
             ));
         }
         let slot = self.ensure_free_slot(&by).await?;
         self.cryptsetup.add_key(&Unlocker::Key(by), new, None).await?;
         let digest = self.cryptsetup.header().await?.slot_digest(&device, slot)?;
         if digest.is_none() || !self.cryptsetup.opens(new, Some(slot)).await? {
-            return Err(Failed.because("the new passphrase does not open the volume"));
+            return Err(Failed.because(
+                "the new passphrase was added, but does not open the volume. Check the disk, and set the \
+                 passphrase again",
+            ));
         }
         tracing::info!(device = %device.display(), slot, "a user has set a new passphrase");
         self.ensure_free_slot(new).await?;
@@ -247,7 +250,9 @@ impl VolumeWork<'_> {
             return Ok(free);
         }
         let oldest = self.volume().luks.passphrases.first().map(|(slot, _)| *slot);
-        let oldest = oldest.ok_or_else(|| Failed.because("all key slots are taken"))?;
+        let oldest = oldest.ok_or_else(|| {
+            Failed.because("all LUKS key slots are in use. Free one with `cryptsetup luksKillSlot`")
+        })?;
         self.cryptsetup.remove_slot(oldest, Some(remaining)).await?;
         self.luks().passphrases.remove(0);
         Ok(oldest)

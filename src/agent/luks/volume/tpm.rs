@@ -84,8 +84,12 @@ impl VolumeWork<'_> {
         self.remove_tpm_slots(&[], None).await?;
         let lost = self.enrolment().filter(|lost| lost.needs_pin == needs_pin).map(|lost| &lost.registers);
         let registers = old.last().map(|newest| &newest.registers).or(lost).cloned();
-        let registers =
-            registers.ok_or_else(|| Failed.because("the volume has no slot of the TPM any more"))?;
+        let registers = registers.ok_or_else(|| {
+            Failed.because(
+                "the volume no longer has a TPM key slot that the agent could renew. Enrol the TPM with \
+                 `systemd-cryptenroll`",
+            )
+        })?;
         let mut enrolment = Enrolment { registers: registers.clone(), needs_pin, old: Vec::new() };
         for TpmSlot { slot, .. } in &old {
             enrolment.old.extend(header.slot_digest(&self.cryptsetup.device, *slot)?);
@@ -103,7 +107,10 @@ impl VolumeWork<'_> {
         self.finish_enrolment(Some(by)).await?;
         self.test_tpm().await?;
         if self.enrolment().is_some() || (!needs_pin && self.volume().luks.tpm_refuses) {
-            return Err(Failed.because("the TPM was enrolled again, but does not open the disk"));
+            return Err(Failed.because(
+                "the TPM was enrolled again, but still does not open the disk. Check the TPM in the \
+                 firmware settings, and use a passphrase until it works",
+            ));
         }
         Ok(())
     }

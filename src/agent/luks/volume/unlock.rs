@@ -36,13 +36,15 @@ impl VolumeWork<'_> {
             && matches!(self.round.asking, Asking::Once)
         {
             return Err(Away.because(format!(
-                "clevis does not open it; its server may be away. {}",
+                "Clevis cannot unlock the volume. Its Tang server may be offline. {}",
                 self.how_to_answer()
             )));
         }
         let error = self.needs_person(topic.unwrap_or(Topic::Authorise));
         Err(match self.round.asking {
-            Asking::Answered(_) => NeedsPerson.because(format!("the given key does not open it. {error}")),
+            Asking::Answered(_) => {
+                NeedsPerson.because(format!("the key that was given does not open the volume. {error}"))
+            }
             _ => error,
         })
     }

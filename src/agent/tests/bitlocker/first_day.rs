@@ -165,7 +165,7 @@ fn a_hardware_test_that_waits_for_a_week_is_reported() {
     let pc = plain();
     assert_eq!([pc.round(), pc.round()], [ENCRYPTION, ""]);
     pc.windows.wait(7 * 24);
-    assert!(pc.round().starts_with("! C:: its encryption has waited for a week; restart"));
+    assert!(pc.round().starts_with("! C:: encryption has been waiting for a restart for a week. Restart"));
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn a_clear_key_stays_until_the_user_has_typed_the_secret_that_was_left_beside_it
         let pc = Pc::with(vec![Disk::encrypted('C', &[]).with_leftovers(&[kind]).with_clear_key(ENCRYPTED)]);
         let pc = pc.enforcing(|_| {});
         for _ in 0..2 {
-            assert!(pc.round().contains("waits for its user") || pc.note(0).contains("four hours"));
+            assert!(pc.round().contains("the user has not chosen") || pc.note(0).contains("four hours"));
             pc.windows.wait(24);
         }
         assert_eq!(pc.answer(topic, Some(typed)), (Outcome::Done, format!("{change} EnableKeyProtectors")));
@@ -306,7 +306,7 @@ fn a_suspension_for_a_restart_is_never_ended_before_it() {
     (pc.windows.disk('C').has_clear_key, pc.windows.disk('C').suspend_count) = (true, 1);
     assert_eq!(pc.round(), "");
     pc.windows.wait(7 * 24);
-    assert!(pc.round().starts_with("! C:: protection has been suspended for a week; restart"));
+    assert!(pc.round().starts_with("! C:: protection has been suspended for a week. Restart"));
     assert!(pc.windows.restart() && pc.round().is_empty() && pc.windows.disk('C').is_protected());
 }
 
@@ -356,7 +356,7 @@ fn with_nothing_the_agent_escrows_and_says_what_it_would_do_whatever_mbam_and_th
     let pc = pc.wanting_pin(3);
     assert_eq!(
         (pc.round(), pc.topic(), would_do(&pc)),
-        (String::new(), None, vec!["C: ask its user to choose a PIN".to_owned()])
+        (String::new(), None, vec!["C: ask the user to choose a PIN".to_owned()])
     );
     pc.windows.wait(24_000);
     let pc = allowing(pc, MayChange::Everything);
@@ -378,7 +378,7 @@ fn the_limit_holds_through_an_outage_and_for_orders_and_open_windows() {
         pc.cluster.health.set(health);
         assert!(
             pc.ordered(Some(Order::Rotate(None)))
-                .ends_with("an officer sets `may_change` in the compliance policy")
+                .ends_with("ask an officer to change `may_change` in the compliance policy")
         );
         assert_eq!(pc.answer(Topic::NewPin, Some("135791")).0, Outcome::Failed);
         assert_eq!(pc.broker.change_of_pin(), None);
@@ -395,7 +395,10 @@ fn with_passwords_the_agent_restores_the_way_in_and_encrypts_nothing() {
     pc.recover('C');
     assert_eq!([pc.round(), pc.round()], [format!("+TPM {ROTATION}"), String::new()]);
     assert_eq!(would_do(&pc), ["D: turn BitLocker on, with automatic unlocking"]);
-    assert!(pc.order(Order::Encrypt, "D:").starts_with("! the cluster lets the agent change only passwords"));
+    assert!(
+        pc.order(Order::Encrypt, "D:")
+            .starts_with("! the compliance policy lets the agent change only recovery passwords")
+    );
 }
 
 #[test]

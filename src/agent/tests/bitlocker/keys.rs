@@ -260,7 +260,7 @@ fn a_kill_does_not_give_back_a_drive_that_was_encrypted_again_elsewhere() {
     pc.cluster.mishap.set(Some((Mishap::Kill, 1)));
     pc.surviving(|pc| panic!("not killed: {}", pc.round()));
     pc.round();
-    assert!(pc.note(1).contains("another computer"));
+    assert!(pc.note(1).contains("may belong to another computer"));
 }
 
 #[test]
@@ -268,7 +268,10 @@ fn a_password_is_replaced_by_order_and_by_age_whichever_way_the_clock_was_wrong(
     let mut pc = Pc::settled(&[TPM, RECOVERY]);
     assert_eq!(pc.ordered(Some(Order::Rotate(None))), ROTATION);
     assert_eq!(pc.order(|drive| Order::Rotate(Some(drive)), r" c:\ "), ROTATION);
-    assert!(pc.order(|drive| Order::Rotate(Some(drive)), "X:").starts_with("! drive: one of C:"));
+    assert!(
+        pc.order(|drive| Order::Rotate(Some(drive)), "X:")
+            .starts_with("! the agent does not manage that drive. Choose one of C:")
+    );
     pc.setup.agent.settings.rotate_days = Some(30);
     pc.windows.wait(29 * 24);
     assert_eq!(pc.round(), "");
@@ -305,7 +308,9 @@ fn beside_the_client_of_mbam_the_agent_only_escrows_and_reports() {
     pc.round();
     pc.cluster.reveal();
     assert_eq!([pc.round(), pc.round()], [""; 2]);
-    assert!(pc.order(Order::Encrypt, "D:").starts_with("! the agent only escrows and reports while MBAM"));
+    assert!(
+        pc.order(Order::Encrypt, "D:").starts_with("! the agent only escrows and reports while the MBAM")
+    );
     pc.windows.disk('C').protectors.pop();
     assert_eq!(pc.round(), "");
     assert_eq!(pc.report().error.map(|error| error.code), Some(DeviceError::KEY_DOES_NOT_OPEN));

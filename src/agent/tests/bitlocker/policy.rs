@@ -213,7 +213,11 @@ fn a_suspension_is_resumed_once_it_is_forgotten() {
     assert!(pc.round().is_empty() && pc.note(0).contains("pending restart"));
     pc.windows.is_restart_pending.set(false);
     pc.windows.tpm.set(TpmState::Off);
-    assert_eq!(pc.round(), "! C:: the TPM is off; turn it on in the firmware", "it would ask for recovery");
+    assert_eq!(
+        pc.round(),
+        "! C:: the TPM is off. Turn it on in the firmware settings",
+        "it would ask for recovery"
+    );
     pc.windows.tpm.set(TpmState::Ready);
     assert_eq!([pc.round(), pc.round()], ["EnableKeyProtectors", ""]);
 }
@@ -236,7 +240,7 @@ fn a_system_volume_with_only_a_key_file_needs_an_order() {
     let pc = Pc::with(vec![Disk::encrypted('C', &[KEY_FILE, RECOVERY]).with_clear_key(ENCRYPTED)])
         .enforcing(|_| {});
     for _ in 0..2 {
-        assert!(pc.round().starts_with("! C:: it starts only with a key file"));
+        assert!(pc.round().starts_with("! C:: with BitLocker on, the computer starts only with a key file"));
     }
     assert_eq!(pc.order(Order::Encrypt, "C:"), "+TPM EnableKeyProtectors");
     let pc = Pc::settled(&[KEY_FILE, RECOVERY]).enforcing(|_| {});
@@ -276,11 +280,12 @@ fn the_tpm_is_checked_first_and_each_failure_is_explained() {
     let pc = plain().enforcing(|_| {});
     pc.windows.set(FVE, &[("OSRecoveryPassword", 0)]);
     assert!(pc.round().ends_with(
-        "forbids recovery passwords, and escrow needs one (ProtectKeyWithNumericalPassword: 0x8031005C)"
+        "forbids recovery passwords, and escrow needs one. Allow 48-digit recovery passwords in BitLocker's \
+         group policy (ProtectKeyWithNumericalPassword: 0x8031005C)"
     ));
     assert_eq!(pc.report().error.map(|error| error.code), Some(0x8031_005C));
     pc.windows.has_bitlocker.set(false);
-    assert!(pc.round().starts_with("! this Windows has no BitLocker") && pc.report().volumes.is_empty());
+    assert!(pc.round().starts_with("! BitLocker is not available") && pc.report().volumes.is_empty());
 }
 
 #[test]
@@ -288,6 +293,12 @@ fn a_volume_whose_state_cannot_be_read_is_not_changed() {
     for method in ["GetProtectionStatus", "GetConversionStatus", "GetKeyProtectors"] {
         let pc = plain().enforcing(|_| {});
         pc.windows.failing.set(Some((method, 0x8000_4005)));
-        assert_eq!(pc.round(), format!("! C:: {method} failed with 0x80004005"));
+        assert_eq!(
+            pc.round(),
+            format!(
+                "! C:: the BitLocker call {method} failed with 0x80004005. Look up this Windows error code, \
+                 and check the BitLocker-API event log"
+            )
+        );
     }
 }

@@ -44,7 +44,8 @@ pub(crate) fn held_key(profile: &Path) -> Result<Option<HeldKey>, AgentError> {
         let TlsPaths { key, cert, .. } = TlsPaths::profile(profile);
         let (key, cert) = (key.display(), cert.display());
         error.kind.because(format!(
-            "the key of this device: {error}; if it is gone for good, delete {key} and {cert}, and enrol again"
+            "cannot load this device's private key: {error}. If the key is permanently lost, delete {key} \
+             and {cert}, and enrol again"
         ))
     })
 }
@@ -73,13 +74,15 @@ pub(crate) fn first_proof(_profile: &Path) -> Result<Proof, AgentError> {
     match (by_key, &settings.cluster_ca) {
         (Some(Ok(key)), _) => Ok(Proof::Key(Box::new(key))),
         (Some(Err(error)), None) => Err(error.kind.because(format!("EnrolmentKeyFile: {error}"))),
-        (Some(Err(first)), Some(ca)) => {
-            by_computer(ca).map_err(|error| error.kind.because(format!("EnrolmentKeyFile: {first}; and {error}")))
-        }
+        (Some(Err(first)), Some(ca)) => by_computer(ca).map_err(|error| {
+            error.kind.because(format!(
+                "EnrolmentKeyFile: {first}. Enrolment with the computer certificate also failed: {error}"
+            ))
+        }),
         (None, Some(ca)) => by_computer(ca),
         (None, None) => Err(Invalid.because(
-            "this computer is not enrolled; set ClusterCa or EnrolmentKeyFile, or run `strongroom agent enrol \
-             --key-file FILE`",
+            "this computer is not enrolled. Set ClusterCa or EnrolmentKeyFile by group policy or in the \
+             registry, or run `strongroom agent enrol --key-file FILE`",
         )),
     }
 }
@@ -108,10 +111,12 @@ fn computer(ca: &ClusterCa, issuer: Option<&str>) -> Result<Tls, AgentError> {
         }
     }
     Err(first_error.unwrap_or_else(|| {
-        let issuer = issuer.map(|issuer| format!(" from an issuer with \"{issuer}\" in its name")).unwrap_or_default();
+        let issuer =
+            issuer.map(|issuer| format!(" from an issuer with \"{issuer}\" in its name")).unwrap_or_default();
         Invalid.because(format!(
-            "LocalMachine\\{PERSONAL} has no valid certificate for client authentication{issuer} whose only DNS name is \
-             {host}; check autoenrolment and the clock"
+            "the certificate store LocalMachine\\{PERSONAL} has no valid certificate for client \
+             authentication{issuer} whose only DNS name is {host}. Check certificate autoenrolment and the \
+             clock"
         ))
     }))
 }
@@ -120,13 +125,21 @@ impl Stored {
     /// The first certificate in `store` whose DER `is_wanted`.
     pub fn find(store: &str, is_wanted: impl Fn(&[u8]) -> bool) -> Result<Self, AgentError> {
         let found = Self::all(store)?.into_iter().find(|stored| is_wanted(stored.context.as_der()));
-        found.ok_or_else(|| Failed.because(format!(r"its certificate is not in LocalMachine\{store}")))
+        found.ok_or_else(|| {
+            Failed.because(format!(
+                "the device's certificate is not in the certificate store LocalMachine\\{store}"
+            ))
+        })
     }
 
     fn all(store: &str) -> Result<Vec<Self>, AgentError> {
         let all = CertStore::open(CertStoreType::LocalMachine, store).and_then(|store| store.find_all());
-        let all =
-            all.map_err(|error| Failed.because(format!(r"LocalMachine\{store} cannot be read: {error}")))?;
+        let all = all.map_err(|error| {
+            Failed.because(format!(
+                "cannot read the certificate store LocalMachine\\{store}: {error}. Check that the agent \
+                 runs as administrator"
+            ))
+        })?;
         Ok(all.into_iter().map(|context| Self { store: store.to_owned(), context }).collect())
     }
 
@@ -147,7 +160,8 @@ impl Stored {
     fn key(&self) -> Result<HeldKey, AgentError> {
         let unusable = |error: &dyn std::fmt::Display| {
             Failed.because(format!(
-                r"the private key of a certificate in LocalMachine\{} cannot be used: {error}",
+                "cannot use the private key of a certificate in the store LocalMachine\\{}: {error}. Check \
+                 the key's permissions in certlm.msc",
                 self.store
             ))
         };

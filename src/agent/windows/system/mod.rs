@@ -42,7 +42,11 @@ const PROGRAM_OUTPUT_MAX_BYTES: u64 = 4_096;
 /// `System32`, as Windows knows it. A caller can change the search path and the environment.
 fn system_folder() -> Result<PathBuf, AgentError> {
     let folder = winsafe::GetSystemDirectory();
-    folder.map(PathBuf::from).map_err(|error| Failed.because(format!("the system folder: {error}")))
+    folder.map(PathBuf::from).map_err(|error| {
+        Failed.because(format!(
+            "cannot find the Windows system folder: {error}. Check the Windows installation"
+        ))
+    })
 }
 
 /// Runs a program of `System32`.
@@ -74,6 +78,10 @@ fn run_program(name: &str, arguments: &[&str]) -> Result<(), AgentError> {
 fn block_on<T>(work: impl Future<Output = T>) -> Result<T, AgentError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     Ok(runtime
-        .map_err(|error| Failed.because(format!("starting a runtime: {error}")))?
+        .map_err(|error| {
+            Failed.because(format!(
+                "the agent cannot start: {error}. Check that the computer has free memory, and try again"
+            ))
+        })?
         .block_on(Box::pin(work)))
 }

@@ -20,9 +20,12 @@ pub(super) fn settings() -> Result<Settings, AgentError> {
 /// The folder Program Files. It is read from the registry, because a caller can change the environment.
 pub(super) fn program_files() -> Result<PathBuf, AgentError> {
     let folder = text(r"SOFTWARE\Microsoft\Windows\CurrentVersion", "ProgramFilesDir");
-    folder
-        .map(PathBuf::from)
-        .ok_or_else(|| Failed.because("the registry does not name the folder Program Files"))
+    folder.map(PathBuf::from).ok_or_else(|| {
+        Failed.because(
+            "cannot find the Program Files folder. Check the registry value ProgramFilesDir in \
+             HKLM\\SOFTWARE\\Microsoft\\Windows\\CurrentVersion",
+        )
+    })
 }
 
 /// The DNS name that is in effect. A new name counts from the next restart.

@@ -33,7 +33,9 @@ pub fn self_test(print: impl Fn(&str)) -> Result<(), AgentError> {
         bitlocker::self_test(&Computer, &drive, &print)
     });
     match (tested, folder.remove()) {
-        (Err(first), Err(second)) => Err(first.kind.because(format!("{first}; and {second}"))),
+        (Err(first), Err(second)) => {
+            Err(first.kind.because(format!("{first}. The clean-up also failed: {second}")))
+        }
         (tested, removed) => tested.and(removed),
     }
 }
@@ -53,12 +55,12 @@ fn describe_computer(print: &impl Fn(&str)) -> Result<Vec<Drive>, AgentError> {
     bitlocker::print_drives(&Computer, print);
     let drives = Computer.drives().map_err(|Fault(code)| {
         Invalid.because(format!(
-            "BitLocker does not list its drives (0x{code:08X}); run this as administrator, on an edition of Windows that has \
-             BitLocker"
+            "cannot list the BitLocker drives (0x{code:08X}). Run the command as administrator, on an \
+             edition of Windows that has BitLocker"
         ))
     })?;
     for drive in drives.iter().filter(|drive| drive.is_virtual) {
-        print(&format!("left alone: {}", describe(drive)));
+        print(&format!("not managed: {}", describe(drive)));
     }
     Ok(drives)
 }
@@ -87,7 +89,8 @@ impl ScratchFolder {
             .create(true)
             .open(path.join(LOCK_FILE))
             .map_err(at(&path))?;
-        lock.try_lock().map_err(|_| Failed.because("another self-test is running"))?;
+        lock.try_lock()
+            .map_err(|_| Failed.because("another self-test is running. Wait until it has finished"))?;
         Ok(Self { path, lock: Some(lock) })
     }
 
@@ -102,7 +105,12 @@ impl ScratchFolder {
              attach vdisk\ncreate partition primary\nformat fs=ntfs label=self-test quick\nassign\n"
         ))?;
         for _ in 0..LOOKS_MAX {
-            let failed = |Fault(code)| Failed.because(format!("listing the disks failed with 0x{code:08X}"));
+            let failed = |Fault(code)| {
+                Failed.because(format!(
+                    "the self-test cannot list the disks (0x{code:08X}). Run it as administrator, and check \
+                     that the WMI service is running"
+                ))
+            };
             let (disks, mut drives) = (disks().map_err(failed)?, Computer.drives().map_err(failed)?);
             // Windows itself must say that the volume is in our file, whose name nobody else knows.
             drives.retain(|drive| {
@@ -115,7 +123,10 @@ impl ScratchFolder {
             }
             std::thread::sleep(LOOK_PAUSE);
         }
-        Err(Failed.because(format!("Windows does not show the volume of {file}, so nothing was tested")))
+        Err(Failed.because(format!(
+            "nothing was tested, because Windows does not show the volume of the virtual test disk {file}. \
+             Check that Windows can attach VHD files, and run the self-test again"
+        )))
     }
 
     /// Detaches and deletes every disk in the folder, and the folder.
@@ -149,5 +160,8 @@ impl Drop for ScratchFolder {
 
 fn left_behind(file: &Path, error: &io::Error, detached: Result<(), AgentError>) -> AgentError {
     let cause = detached.err().map_or_else(|| error.to_string(), |error| error.message);
-    Failed.because(format!("{} was not deleted: {cause}; the next self-test tries again", file.display()))
+    Failed.because(format!(
+        "the virtual test disk {} was not deleted: {cause}. Run the self-test again to remove it",
+        file.display()
+    ))
 }

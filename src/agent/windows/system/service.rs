@@ -50,7 +50,8 @@ pub fn run_service() -> Result<(), AgentError> {
     define_windows_service!(entry, service_main);
     service_dispatcher::start(NAME, entry).map_err(|error| {
         Invalid.because(format!(
-            "only Windows can start the service ({}); run `sc start {NAME}`, or `strongroom agent run`",
+            "only the Windows service manager can run this command ({}). Run `sc start {NAME}`, or \
+             `strongroom agent run`",
             chain(&error)
         ))
     })
@@ -67,7 +68,9 @@ fn service_main(_: Vec<OsString>) {
     start_logging(false);
     // Only the place: the message of a panic may quote a value.
     std::panic::set_hook(Box::new(|panic| {
-        crash(&panic.location().map_or("a panic".to_owned(), |place| format!("a panic at {place}")))
+        crash(&panic.location().map_or("a panic".to_owned(), |place| {
+            format!("an internal error at {place}. Report this bug, with the event log")
+        }))
     }));
     if let Err(error) = run_until_stopped() {
         crash(&chain(&error));
@@ -125,7 +128,7 @@ fn wake_until_stopped(broker: &PromptBroker, signals: &Receiver<Signal>) {
     let mut wakes = WakeLimiter::default();
     loop {
         if super::wmi::time_of_call() > WMI_CALL_MAX {
-            crash("a call to WMI does not return");
+            crash("a WMI call is not responding. If this happens again, restart the computer");
         }
         match signals.recv_timeout(wakes.wait(Instant::now()).unwrap_or(WMI_CALL_MAX)) {
             Ok(Signal::Wake) => wakes.want(),
@@ -173,7 +176,7 @@ fn spawn(work: impl FnOnce() -> Result<Infallible, AgentError> + Send + 'static)
         crash(&error.message)
     });
     if let Err(error) = started {
-        crash(&format!("starting a thread: {error}"));
+        crash(&format!("cannot start a thread: {error}. Check that the computer has free memory"));
     }
 }
 

@@ -89,7 +89,8 @@ impl Installation {
     /// The state, with the reason if no round can begin. Changes nothing, and asks no node.
     pub fn state(&self) -> Result<AgentState, AgentError> {
         let mut state = AgentState::read(&profile()?)?;
-        let waits = "the program has not taken over from the PowerShell module yet; the event log says why";
+        let waits = "the agent has not yet taken over from the Strongroom PowerShell module. See the event \
+            log for the reason";
         let problem = match self.settings() {
             Ok(_) => installed_module()?.map(|_| Invalid.because(waits)),
             Err(error) => Some(error),
@@ -123,7 +124,8 @@ impl Installation {
         }
         if settings.endpoints.is_empty() {
             return Err(Invalid.because(format!(
-                r"no node is configured: set Endpoints in HKLM\{} or by group policy, to the API ports (HOST:7420)",
+                "no node is configured. Set Endpoints in HKLM\\{} or by group policy to the nodes' API \
+                 addresses (HOST:7420)",
                 KEYS[1]
             )));
         }

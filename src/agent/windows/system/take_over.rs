@@ -51,9 +51,9 @@ pub(super) fn take_over(agent: &Agent) -> Result<(), AgentError> {
         return Err(error.clone());
     }
     let machine = replace(module, agent).map_err(|error| {
-        let error = error
-            .kind
-            .because(format!("the program has not taken over from the PowerShell module yet: {error}"));
+        let error = error.kind.because(format!(
+            "the agent has not yet taken over from the Strongroom PowerShell module: {error}"
+        ));
         last_failure.insert((Instant::now(), error)).1.clone()
     })?;
     tracing::info!(
@@ -98,7 +98,9 @@ fn replace(module: Module, agent: &Agent) -> Result<MachineId, AgentError> {
 fn lock(folder: &Path) -> Result<File, AgentError> {
     let lock = File::options().append(true).create(true).share_mode(0).open(folder.join("lock"));
     lock.map_err(|error| match error.raw_os_error() {
-        Some(ERROR_SHARING_VIOLATION) => Away.because("the module is in a round"),
+        Some(ERROR_SHARING_VIOLATION) => {
+            Away.because("the module's scheduled task is running. The agent will try again later")
+        }
         _ => at(folder)(error),
     })
 }

@@ -24,7 +24,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// It serves root, its own user, and each user who is signed in at the computer itself.
 pub async fn serve(questions: Arc<impl Questions>, socket: &Path) -> io::Result<Infallible> {
     let listener = listen(socket).await.map_err(|error| {
-        io::Error::new(error.kind(), format!("cannot listen on {}: {error}", socket.display()))
+        io::Error::new(
+            error.kind(),
+            format!(
+                "the agent cannot show prompts to users, because it cannot listen on {}: {error}",
+                socket.display()
+            ),
+        )
     })?;
     let (mut service, mut seats) = (Service::new(questions), Seats::default());
     loop {
@@ -69,12 +75,16 @@ pub async fn offer(socket: &Path) -> io::Result<Offer> {
     let offer = async { protocol::offer(&mut connect(socket).await?).await };
     offer.await.map_err(|error| {
         let reason = match error.kind() {
-            ErrorKind::NotFound | ErrorKind::ConnectionRefused => "the agent's service does not run".to_owned(),
-            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
-                "the agent's service has hung up; it serves only root and users who are signed in at the computer itself"
+            ErrorKind::NotFound | ErrorKind::ConnectionRefused => {
+                "the agent service is not running. Start it with `sudo systemctl start strongroom-agent`"
                     .to_owned()
             }
-            _ => format!("cannot ask the agent's service: {error}"),
+            ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
+                "the agent service closed the connection. It accepts only root and users who are signed in \
+                 at the computer itself, so use sudo in a remote session"
+                    .to_owned()
+            }
+            _ => format!("cannot connect to the agent service: {error}"),
         };
         io::Error::new(error.kind(), format!("{reason} ({})", socket.display()))
     })
@@ -91,7 +101,11 @@ pub async fn submit(socket: &Path, answer: &Answer) -> Option<Outcome> {
 async fn connect(socket: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(socket).await?;
     if !is_root_or_self(stream.peer_cred()?.uid()) {
-        return Err(io::Error::new(ErrorKind::PermissionDenied, "another user listens on its socket"));
+        return Err(io::Error::new(
+            ErrorKind::PermissionDenied,
+            "its socket belongs to a process that does not run as root. Have an administrator check that \
+             process, and restart the agent service",
+        ));
     }
     Ok(stream)
 }

@@ -65,7 +65,7 @@ async fn a_stale_socket_is_replaced_and_both_secrets_arrive() {
     assert_eq!(fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o666);
 
     assert_eq!(submit(&socket, &answer).await, Some(Outcome::Failed));
-    assert!(offer(&socket).await.unwrap_err().to_string().contains("does not run"));
+    assert!(offer(&socket).await.unwrap_err().to_string().contains("is not running"));
 }
 
 #[tokio::test]
