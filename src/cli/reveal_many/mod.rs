@@ -115,7 +115,7 @@ impl ManyMachines {
             .map(|path| machine::list::read(path, computer_list::Purpose::Reveal))
             .transpose()?;
         if let Some(list) = &list {
-            warn(list.skipped.iter().map(|fault| format!("{fault}, so the row is skipped")), printer);
+            warn(list.skipped.iter().map(|fault| format!("skipped {fault}")), printer);
         }
         let (machines, serials) = list.map(|list| (list.names(), list.serials())).unwrap_or_default();
         if machines.is_empty() && [&pattern, &group, &unit].iter().all(|filter| filter.trim().is_empty()) {

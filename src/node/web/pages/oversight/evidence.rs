@@ -17,7 +17,7 @@ use crate::service::evidence::EvidenceReport;
 use crate::service::{ServiceError, now};
 use crate::web::form_encoded;
 use crate::web::oversight::audit::{RecordAnswer, TrailAnswer};
-use crate::web::oversight::{UtcTime, evidence, words};
+use crate::web::oversight::{UtcTime, evidence};
 use crate::web::pages::PageResult;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;

@@ -11,7 +11,7 @@ use strongroom_protocol::proto::{Exemption, ListExemptionsResponse};
 use super::{answer, confirm, exemption_lists, or_problem};
 use crate::service::ServiceError;
 use crate::web::oversight::fleet::MachineSummary;
-use crate::web::oversight::{machine, rules, words};
+use crate::web::oversight::{machine, rules};
 use crate::web::pages::frame::unrendered;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;

@@ -15,7 +15,7 @@ use strongroom_domain::values::ids::{Invalid, MachineId};
 use super::{answer, or_problem};
 use crate::service::{ErrorKind, ServiceError};
 use crate::web::oversight::fleet::{self, FILTERS, FleetFilter, LIST_MACHINES_MAX};
-use crate::web::oversight::{Overseer, access, machine, rules, words};
+use crate::web::oversight::{Overseer, access, machine, rules};
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
 use crate::web::pages::{PageResult, redirect};

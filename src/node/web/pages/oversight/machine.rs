@@ -13,7 +13,7 @@ use super::{answer, confirm, or_problem, shell_word};
 use crate::service::ServiceError;
 use crate::web::oversight::audit::{self, TrailAnswer};
 use crate::web::oversight::machine::{self, KeptKeyAnswer, MachineAnswer, VolumeAnswer};
-use crate::web::oversight::{access, rules, words};
+use crate::web::oversight::{access, rules};
 use crate::web::pages::PageResult;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;

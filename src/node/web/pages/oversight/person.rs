@@ -7,7 +7,7 @@ use strongroom_protocol::proto::latest::PersonFacts;
 use super::assignments::AssignmentRow;
 use super::{answer, confirm, or_problem};
 use crate::service::{ErrorKind, ServiceError};
-use crate::web::oversight::{access, words};
+use crate::web::oversight::access;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;
 use crate::web::pages::{PageResult, redirect};
