@@ -30,7 +30,7 @@ spec:
     - {name: api, port: 7420, targetPort: api}
     - {name: web, port: 7443, targetPort: web}
 ---
-# One at a time: of three voters, one may be away.
+# One at a time: of three voters, one may be offline.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -60,7 +60,7 @@ groups:
           severity: warning
         annotations:
           summary: "One more voter lost stops all writes"
-          description: "As many voters are away as the cluster tolerates, or it has too few: see strongroom status."
+          description: "As many voting nodes are offline as the cluster tolerates, or it has too few. Run strongroom status."
 
       - alert: StrongroomLeaderFlapping
         expr: max(increase(strongroom_leader_changes_total{job="strongroom"}[15m])) > 4
@@ -140,7 +140,7 @@ groups:
           severity: warning
         annotations:
           summary: "Node {{ $labels.peer }} lacks {{ $value }} entries of the leader's log"
-          description: "It is away, slow, or is sent a snapshot. While it lags it cannot stand in for another."
+          description: "The node is offline, slow, or receiving a snapshot. Until it catches up, it cannot stand in for another node."
 
       - alert: StrongroomSlowDisk
         expr: >-
@@ -195,8 +195,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The overlay of {{ $labels.instance }} is nearly full"
-          description: "The disk does not keep up with the base, or a snapshot takes long. Past its bound applying waits."
+          summary: "The write buffer of {{ $labels.instance }} is nearly full"
+          description: "The disk is too slow, or a snapshot is taking a long time. When the buffer is full, the node waits for its disk."
 
       - alert: StrongroomCertificateExpiring
         # As the nodes themselves have it: a fixed time before the end, or a share of a short life.
@@ -324,7 +324,7 @@ groups:
           severity: critical
         annotations:
           summary: "Escrows do not succeed"
-          description: "More than one in twenty is turned away. Agents try again by themselves, and do not encrypt meanwhile."
+          description: "More than one in twenty is rejected. Agents try again by themselves, and do not encrypt meanwhile."
 
       # Even one, and for any reason: some clients ignore the answer and do not send their key again.
       - alert: StrongroomCheckinsRefused
@@ -368,8 +368,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} kept keys cannot be opened at {{ $labels.instance }}"
-          description: "status and the node's log name them. Ask custody whether another node opens them (docs/reference/messages.md)."
+          summary: "{{ $labels.instance }} cannot decrypt {{ $value }} of the escrowed keys"
+          description: "status and the node's log name them. Ask custody whether another node can decrypt them (docs/reference/messages.md)."
 
       - alert: StrongroomKeyringUnusable
         expr: strongroom_keyring_usable{job="strongroom"} == 0
@@ -377,7 +377,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} can open no key"
+          summary: "{{ $labels.instance }} cannot decrypt any keys"
           description: "status says why. Stop the node, and run strongroom restore --identity - on its host. If that does not help, replace the node (docs/reference/identity.md)."
 
       # Twice the longest period of a node, or two days if no node has a schedule.
@@ -407,7 +407,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The background duty {{ $labels.duty }} of {{ $labels.instance }} keeps failing"
+          summary: "The background task {{ $labels.duty }} of {{ $labels.instance }} keeps failing"
           description: "status shows its last error, and since when it fails (docs/servers/alerts.md)."
 
       - alert: StrongroomReceiverLagging

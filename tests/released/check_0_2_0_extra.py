@@ -118,7 +118,8 @@ def check_successor(cluster: Cluster, is_interrupted: bool) -> None:
             wrong = cluster.stop(1)
             check("the node ends in order", not wrong, wrong)
         else:
-            until("node 1 alone knows that it must not serve", lambda: "has ended" in str(cluster.run(*find)[1]))
+            ended = "an earlier release took"
+            until("node 1 alone knows that it must not serve", lambda: ended in str(cluster.run(*find)[1]))
     cluster.start(2)
     status, error = cluster.ask("deputy", "status", nodes=[2])
     check("the successor has its id", not error and status[0]["cluster"] == expected["successor"], error or status)

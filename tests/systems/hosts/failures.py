@@ -96,31 +96,32 @@ class Failures(FirstHour):
 
     def rows(self):
         one, nodes, dns, (dc1, _) = self.one, self.nodes, self.name_servers, self.controllers
-        slow, unresolved = "name server is probably not answering", "since .*, the name .* did not resolve"
+        slow, unresolved = "DNS lookups take several seconds", "since .*, the name .* could not be resolved"
         other_works, no_sign_in = "still works through ldaps://dc2.*dc1.*", "domain accounts cannot sign in.*"
         no_sso, no_mail, expired = "single sign-on fails.*", "receiver mail.*", "certificate expired at"
+        no_room = "is low on disk space"
         return [
             Row("first name server: silent", lambda: self.restarted(switched(SILENT, dns[0]), cold=True), slow),
             Row("all name servers: silent", lambda: self.restarted(switched(SILENT, *dns)), unresolved),
             Row("all name servers: refused", lambda: self.restarted(switched(REFUSED, *dns)), unresolved),
             Row("first controller: refused", lambda: switched(REFUSED, dc1), other_works + "refused"),
-            Row("first controller: silent", lambda: switched(SILENT, dc1), other_works + "did not answer"),
+            Row("first controller: silent", lambda: switched(SILENT, dc1), other_works + "did not respond"),
             Row("first controller: expired", lambda: switched(EXPIRED, dc1), other_works + expired),
             Row("all controllers: silent", lambda: switched(SILENT, *self.controllers), no_sign_in, False),
             Row("identity provider: refused", lambda: switched(REFUSED, self.provider), no_sso + "refused"),
-            Row("identity provider: silent", lambda: switched(SILENT, self.provider), no_sso + "no answer"),
+            Row("identity provider: silent", lambda: switched(SILENT, self.provider), no_sso + "did not answer"),
             Row("identity provider: expired", lambda: switched(EXPIRED, self.provider), no_sso + expired),
             Row("mail relay: refused", lambda: switched(REFUSED, self.relay), no_mail + "refused"),
-            Row("mail relay: silent", lambda: switched(SILENT, self.relay), no_mail + "no answer"),
+            Row("mail relay: silent", lambda: switched(SILENT, self.relay), no_mail + "did not respond"),
             Row("mail relay: expired", lambda: switched(EXPIRED, self.relay), no_mail + expired),
             Row("backup share: full", lambda: full(BACKUPS, one), "backup of node 1 failed.*space"),
             Row("backup share: unreadable", lambda: unreadable(BACKUPS, one), "backup of node 1 failed.*denied"),
-            Row("one data disk: full", lambda: full(DATA, self.two), "disk of node 2|2 is away.*disk was full"),
-            Row("all data disks: full", lambda: self.restarted(full(DATA, *nodes)), "disk of node"),
-            Row("clock: an hour ahead", lambda: self.clock_ahead(self.two), "node 2 takes no commands.*clock"),
+            Row("one data disk: full", lambda: full(DATA, self.two), f"node 2 ({no_room}|is offline.*disk was full)"),
+            Row("all data disks: full", lambda: self.restarted(full(DATA, *nodes)), rf"node \d {no_room}"),
+            Row("clock: an hour ahead", lambda: self.clock_ahead(self.two), "node 2 refuses changes until its clock"),
             Row("portal certificate: expired", self.expired_portal, "node 1, the portal's certificate .* expired"),
             Row("portal key: unreadable", lambda: unreadable(f"{SETTINGS}/portal.pem", one), "portal.pem.*denied"),
-            Row("revocation list: not in use", self.unused_list, "node 1, the revocation list .* is not in use"),
+            Row("revocation list: not in use", self.unused_list, "node 1, .* revocation list .* is not in use"),
             Row(
                 "directory password: unreadable",
                 lambda: unreadable(f"{SETTINGS}/directory-password", *nodes),
@@ -268,7 +269,7 @@ class Failures(FirstHour):
                 f"custody {LATE_KEY_ID}",
                 "status",
             ):
-                expect("has failed" not in (said := node.run(f"strongroom {command}")), said)
+                expect("failed with your profile" not in (said := node.run(f"strongroom {command}")), said)
             for command in f"reveal {LATE_KEY_ID} --reason curious", "access invite eve --role officer":
                 expect(node.attempt(f"strongroom {command}")[0] != 0, f"root can run {command} without --as-node")
 
@@ -295,16 +296,17 @@ class Failures(FirstHour):
     def a_replaced_host_without_the_sign_in_is_not_healthy(self):
         self.two.destroy()
         self.buy(self.four)
-        wait_for("the node is missed", lambda: "2 is away" in self.warnings())
+        wait_for("the node is missed", lambda: "2 is offline" in self.warnings())
         expect("--replace" not in (said := self.one.run("strongroom status")), f"the first step is a new host: {said}")
         invite = re.search(r"strongroom member invite --replace \d+", self.one.run("strongroom status --steps"))[0]
         join = re.search(r"strongroom join \S{100,}", self.one.run(invite))[0]
         self.four.run(f"apt install -y ./strongroom_*.deb && {join}")
-        wait_for("status names the missing sign-in", lambda: "node 4, domain accounts" in self.warnings())
+        no_sign_in = "node 4, users cannot sign in on this node with domain accounts"
+        wait_for("status names the missing sign-in", lambda: no_sign_in in self.warnings())
         self.four.run(f"{CURL} --fail --insecure https://localhost:7443/health/quorum")
         self.four.write(CONFIG, self.four.path(CONFIG).read_text() + '[status]\nignore = ["sign-in-settings"]\n')
         self.four.run(f"{DRY_RUN} && {RESTART} && strongroom health --wait 120")
-        expect("node 4, domain accounts" not in (said := self.warnings()), f"the warning cannot be accepted: {said}")
+        expect(no_sign_in not in (said := self.warnings()), f"the warning cannot be accepted: {said}")
 
     def follows(self, section):
         return False

@@ -62,7 +62,7 @@ class Life:
 
     def open_the_safe(self, shown):
         """Answers the questions for the offline identity and the fingerprint."""
-        if shown.endswith("Offline identity (it is not shown): "):
+        if shown.endswith("Offline identity (input is hidden): "):
             return self.offline_identity
         if shown.endswith("on this host? Type yes: "):
             return "yes"
@@ -186,7 +186,7 @@ class Life:
 
     def a_backup_is_made_tested_and_read(self):
         verified = self.manual.follow("backup", "Make and verify a backup", self.open_the_safe)[-1]
-        expect("every key opens" in verified, verified)
+        expect("every key can be decrypted" in verified, verified)
         shown = self.manual.follow("outages", "Show a key offline", self.open_the_safe)[-1]
         expect(self.key in shown, f"the backup has the laptop's key: {shown}")
         self.manual.follow("backup", "Drills")
@@ -200,7 +200,8 @@ class Life:
             expect(self.key_id in self.four.run("strongroom find --machine laptop"), "the drill has the laptop's key")
             self.four.plug(True)
             wait_for("the drill pauses", lambda: "this node is paused" in warnings(self.four))
-            wait_for("the cluster names it", lambda: f"is paused at {self.four.dns_name}" in warnings(self.one))
+            paused = rf"at {re.escape(self.four.dns_name)}\S* is paused"
+            wait_for("the cluster names it", lambda: re.search(paused, warnings(self.one)))
             expect("paused" in self.four.run("systemctl status strongroom"), "systemd says so too")
             self.expect_reveals(*self.nodes)
 

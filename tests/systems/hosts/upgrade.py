@@ -106,7 +106,7 @@ class Upgrade(Life):
         for node in self.nodes:
             code, _ = node.attempt(f"cp released.cred {CREDENTIAL} && systemctl restart strongroom")
             expect(code and "243/CREDENTIALS" in node.run("journalctl --no-pager -u strongroom"), "it does not start")
-            expect("does not get its identity" in node.attempt("strongroom health")[1], "it says why")
+            expect("cannot load its private key" in node.attempt("strongroom health")[1], "it says why")
         self.offline_identity = self.one.run("grep ^AGE-SECRET-KEY- offline").strip()
         self.manual.follow("identity", "No node starts", self.open_the_safe)
         self.wait_until_healthy()
