@@ -19,7 +19,7 @@ test("an officer invites a person in the browser, and a revocation ends that per
   await press(officer, "Staff");
   await officer.getByLabel("Account name").fill("user1");
   await press(officer, "Create invitation");
-  assert.match(await officer.getByRole("alert").innerText(), /Role/);
+  assert.match(await officer.getByRole("alert").innerText(), /role: .*Expected one or more of/);
   for (const role of ["Advanced help desk", "Auditor"]) await officer.getByLabel(role, { exact: true }).check();
   await press(officer, "Create invitation");
   await inspect(officer, "access");
@@ -43,7 +43,7 @@ test("a second officer approves an invitation through the API", async () => {
   const body = { name: "user2", roles: ["helpdesk"] };
   const { invitation, token } = await cluster.ok("officer", "/api/v1/invitations", { body });
   assert.equal(invitation.state, "waits for approval");
-  await assert.rejects(cluster.cli("user2", "login", token), /second person/);
+  await assert.rejects(cluster.cli("user2", "login", token), /invitation requires approval/);
   const [path, approve] = [`/api/v1/invitations/${invitation.id}`, { body: { decision: "approve" } }];
   assert.equal((await cluster.call("officer", path, approve)).status, 403);
   await cluster.ok(await cluster.issue("officer", "second"), path, approve);

@@ -274,7 +274,7 @@ test("errors name the field, and never repeat a secret", async () => {
     [reveal(2), { reason: secret }, 400, /^invalid reason: /],
     [reveal(2), { reason: "x", package: secret }, 400, /^invalid package: /],
     [reveal(2), ["x", null], 400, /^invalid body: /],
-    [reveal(2), " ".repeat(256 * 1024 + 1), 400, /^invalid body: at most/],
+    [reveal(2), " ".repeat(256 * 1024 + 1), 400, /^invalid body: The request body is too large/],
     [reveal(2), undefined, 405, /^invalid /],
     [reveal(3), { reason: "x" }, 404, /^not-found /],
     ["/api/v1/keys?machin=PC-0002", undefined, 400, /^invalid query: /],

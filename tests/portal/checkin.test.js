@@ -209,7 +209,8 @@ test("the form of a key decides its kind, and rubbish is refused", async () => {
 
 test("a damaged key or an error text is kept aside, and is no escrow", async () => {
   const texts = [`1${key(3).secret.slice(1)}`, fileVault(1).slice(0, -2), "fdesetup: command not found"];
-  for (const text of texts) assert.match((await checkIn("MAC75", text)).json.error.message, /is no escrow/);
+  for (const text of texts)
+    assert.match((await checkIn("MAC75", text)).json.error.message, /does not count as an escrowed key/);
   assert.deepEqual(
     (await keys("MAC75")).map(({ kind, volume }) => `${kind} ${volume}`),
     texts.map(() => "generic crypt-doubtful"),

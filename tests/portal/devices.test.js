@@ -49,7 +49,7 @@ test("a list accepts the only unproved device of each machine, and names the can
 
   const { code, stderr } = await accept("--from", list).catch((error) => error);
   assert.equal(code, 1);
-  assert.match(stderr, /line 3: .*no device has called as PC-0003/);
+  assert.match(stderr, /line 3: .*no device has checked in as PC-0003/);
   const candidates = await devices(2);
   for (const { id } of candidates) assert.ok(stderr.includes(id), stderr);
   assert.deepEqual(await standings(1), ["accepted"]);
@@ -66,7 +66,7 @@ test("the API rejects the only unproved device without a target, and a repeat is
     await cluster.ok("officer", "/api/v1/machines/PC-0004/access", { body: { change: "reject-device" } });
     assert.deepEqual(await standings(4), ["rejected"]);
   }
-  await assert.rejects(accept("PC-0004"), { code: 2, stderr: /no unproved device.*\(rejected\)/s });
+  await assert.rejects(accept("PC-0004"), { code: 2, stderr: /no unverified device.*\(rejected\)/s });
 });
 
 test("a repeated list does not accept a later device while the accepted one is in use", async () => {

@@ -140,9 +140,9 @@ test("status warns until a desk has a profile for emergencies", async () => {
     await cluster.cli(`new-${role}`, "login", token);
   };
   await invite("auditor");
-  assert.match(await status(), /warning: no help desk has a profile/);
+  assert.match(await status(), /warning: there is no emergency help desk account/);
   await invite("helpdesk");
-  assert.doesNotMatch(await status(), /no help desk has a profile/);
+  assert.doesNotMatch(await status(), /no emergency help desk account/);
 });
 
 test("a frozen controller costs seconds, stops no reveal, and shows in the status", async () => {
@@ -152,7 +152,7 @@ test("a frozen controller costs seconds, stops no reveal, and shows in the statu
   samba.server?.kill("SIGSTOP");
   // The page has this text only if a time limit of the node has ended the wait.
   await says(await signIn("user1"), "no domain controller is responding");
-  assert.match(fs.readFileSync(cluster.nodes[0].log, "utf8"), /636 did not answer within 4 s/);
+  assert.match(fs.readFileSync(cluster.nodes[0].log, "utf8"), /636 did not respond within 4 s/);
   await ask(desk, key(1));
   assert.deepEqual(await desk.locator(".digits").allTextContents(), key(1).secret.split("-"));
   samba.server?.kill("SIGCONT");
@@ -160,6 +160,6 @@ test("a frozen controller costs seconds, stops no reveal, and shows in the statu
   // A duty is reported once it has failed for a minute.
   await sleep(60_000);
   await eventually(async () =>
-    assert.match(await status(), new RegExp(`sign-in still works through .*${silent} did not answer`)),
+    assert.match(await status(), new RegExp(`sign-in still works through .*${silent} did not respond`)),
   );
 });

@@ -67,7 +67,7 @@ test("the page of the evidence names the digest of its download, which verifies 
   fs.writeFileSync(file, text);
   assert.ok((await verify()).stdout.includes(digest));
   fs.writeFileSync(file, text.replace('"reveals_approved":1', '"reveals_approved":2'));
-  await assert.rejects(verify(), /altered/, BROKEN);
+  await assert.rejects(verify(), /changed after it was signed/, BROKEN);
   assert.equal((await page.goto("/evidence?since=2999-01-01"))?.status(), 400);
 });
 

@@ -147,7 +147,7 @@ test("three nodes complete a step, and a setting that differs is advice and no w
   assert.equal(await isDone("nodes"), false);
   await addNode(["join", token], { "web.help_contact": "4400", "limits.max_connections": "500" });
   await eventually(async () => assert.ok(await isDone("nodes")));
-  const sentence = /nodes differ in web\.help_contact \(nodes 1, 2 against node 3\)/;
+  const sentence = /nodes differ in web\.help_contact \(nodes 1, 2 versus node 3\)/;
   await eventually(async () => {
     const { advice, warnings, health } = JSON.parse(await cluster.cli("admin", "status", "--output", "json"));
     assert.match(advice.join(), sentence);

@@ -123,8 +123,9 @@ test("a node with a damaged journal, and one that belongs to no cluster, say why
   const data = fs.readFileSync(config, "utf8").match(/^data_dir = "(.*)"/m)?.[1] ?? "";
   fs.writeFileSync(new URL(`${data}/journal/own`, `file://${config}`), "damaged");
   await cluster.launch([1]);
-  await eventually(async () => assert.equal(await health(), "503 cannot reveal: this node cannot write its journal"));
+  const why = "this node cannot write to its journal of reveals. Check its disk space, and run `strongroom status`";
+  await eventually(async () => assert.equal(await health(), `503 cannot reveal: ${why}`));
   const empty = `${cluster.dir}/empty`;
   await cluster.launch([1], { data_dir: empty, "identity.node_key": `${empty}/identity.key` });
-  await eventually(async () => assert.match(await health(), /^503 .* waits to be added/));
+  await eventually(async () => assert.match(await health(), /^503 .* has not been added to a cluster/));
 });

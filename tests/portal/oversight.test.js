@@ -248,7 +248,7 @@ test("an operator asks for an exemption, and an officer approves and ends it", a
   await press(operator, "PC-0058");
   await act(operator, "Ask for an exemption");
   await press(operator, "Request the exemption");
-  assert.match(await operator.getByRole("alert").innerText(), /Reason/);
+  assert.match(await operator.getByRole("alert").innerText(), /The reason is missing/);
   await operator.getByLabel("Why it cannot").fill(HOSTILE);
   await operator.getByLabel("Last day").fill(day);
   await press(operator, "Request the exemption");
@@ -392,7 +392,7 @@ test("an officer gives a group other settings, and a later change keeps the grou
   await page.goto("/rules/compliance");
   await page.getByLabel("Other settings for groups of computers").fill("pilots: grace_days=9");
   await press(page, "Preview");
-  assert.match(await page.locator(".problem").innerText(), /the group pilots in the policy of reveals/);
+  assert.match(await page.locator(".problem").innerText(), /group pilots, but the access policy does not define/);
   await page.getByLabel("Other settings for groups of computers").fill("pilot: grace_days=9, os_protectors=tpm-pin");
   await press(page, "Preview");
   await says(page, "The rules for the group pilot apply");

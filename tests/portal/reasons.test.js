@@ -54,7 +54,7 @@ test("the desk is told not to give a removed user the key, and is shown no other
 
   const { code, stderr } = await reveal("helpdesk", "--user", key(1).user).catch((error) => error);
   assert.equal(code, 4);
-  assert.ok(oneLine(stderr).includes(REMOVED) && oneLine(stderr).includes("do not give this person the key"), stderr);
+  assert.ok(oneLine(stderr).includes(REMOVED) && oneLine(stderr).includes(DO_NOT_GIVE), stderr);
   assert.doesNotMatch(oneLine(stderr), /machine user add/);
 
   const trail = await signedIn(cluster, "auditor");

@@ -105,7 +105,7 @@ after(() => cluster.stop());
 test("a new exception overrules an older group, after a preview that counts the effect", async () => {
   const page = await signedIn(cluster, "officer");
   await previewGroup(page, "berlin", {});
-  assert.match(await page.getByRole("alert").innerText(), /names of computers/);
+  assert.match(await page.getByRole("alert").innerText(), /The group is empty.*computer names/);
   await inspect(page, "policy-new-group");
   await previewGroup(page, "berlin", { "organisational unit": "corp.example/Berlin" });
   await says(page, "4\nIn the new group berlin");

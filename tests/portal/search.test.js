@@ -96,7 +96,7 @@ test("a recovery key is not repeated, even in part or with a wrong digit", async
   }
   await assert.rejects(cluster.cli("helpdesk", "find", ...LAPTOP.secret.split("-")), (error) => {
     const { code, stderr } = /** @type {{code: number, stderr: string}} */ (error);
-    return code === 2 && stderr.includes("not a recovery key") && !stderr.includes(first);
+    return code === 2 && stderr.includes("This is a recovery key") && !stderr.includes(first);
   });
 });
 

@@ -281,13 +281,13 @@ test("a client secret that the provider refuses is named as the cause, and a new
   fs.writeFileSync(`${cluster.dir}/secret`, "has-expired");
   await says(await signIn(DESK), "Trying again will not help");
   const log = fs.readFileSync(cluster.nodes[0].log, "utf8");
-  assert.match(log, /refuses the portal's client id or secret.*client authentication failed/);
+  assert.match(log, /refused the portal's client ID or secret.*client authentication failed/);
   // A duty is reported once it has failed for a minute.
   if (process.env.STRONGROOM_LONG) {
     await sleep(60_000);
     const status = () => cluster.cli("operator", "status").catch((error) => error.stdout);
     const unwrapped = async () => (await status()).replaceAll(/\n +/g, " ");
-    await eventually(async () => assert.match(await unwrapped(), /single sign-on fails: .* refuses the portal/));
+    await eventually(async () => assert.match(await unwrapped(), /single sign-on fails: .* refused the portal/));
   }
   fs.writeFileSync(`${cluster.dir}/secret`, CLIENT_SECRET);
   await says(await signIn(DESK), "Sign out");
@@ -322,7 +322,7 @@ test("the session of a certificate needs that certificate, and ends when it is r
   await cluster.ok(profile, "/approvals", { headers, node: 2 });
   for (const other of [null, "officer"])
     assert.equal((await cluster.call(other, "/approvals", { headers })).status, 401, BROKEN);
-  await assert.rejects(cluster.cli(profile, "portal"), /gives out no sign-in links/);
+  await assert.rejects(cluster.cli(profile, "portal"), /Sign-in links for the portal are turned off/);
   await cluster.cli("operator", "cert", "revoke", "--dir", `${cluster.dir}/ca`, "--file", cluster.profile(profile));
   await eventually(() => assert.rejects(cluster.ok(profile, "/approvals", { headers })));
   assert.match((await cluster.call(profile, "/")).text, /<h1>Sign in/);
@@ -343,7 +343,7 @@ test("a web certificate of another CA is served, and replaced without a restart"
   await eventually(() => cluster.ok("helpdesk", "/api/v1/me", renewed));
   fs.writeFileSync(cert, "half a file");
   await eventually(() =>
-    assert.match(fs.readFileSync(cluster.nodes[1].log, "utf8"), /old web certificate stays in use/),
+    assert.match(fs.readFileSync(cluster.nodes[1].log, "utf8"), /certificate .* previous one stays in use/),
   );
   await cluster.ok("helpdesk", "/api/v1/me", renewed);
 });
