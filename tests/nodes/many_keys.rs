@@ -116,7 +116,7 @@ async fn a_list_is_approved_once_and_an_interrupted_file_is_continued() {
     assert_eq!(shown["machines"].as_array().unwrap().len() as u64, KEYS);
     done(&by(&test, "officer", &format!("approval grant {id}")));
 
-    refused(&with_a_full_disk(&test, reveal), 1, &["the same command continues it"]);
+    refused(&with_a_full_disk(&test, reveal), 1, &["Run the same command again to continue"]);
     let before = keys_in(&test, "keys.csv");
     assert!((1..KEYS - 1).contains(&before), "{before}");
     let output = by(&test, DESK, reveal);

@@ -44,7 +44,7 @@ async fn a_mistyped_address_is_named_and_costs_no_quorum() {
     }
     for node in ALL {
         let wrong = addresses(&test, node).2;
-        warned(&test, 1, &format!("node {node} announces the address {wrong}, but node"), 1).await;
+        warned(&test, 1, &format!("node {node} advertises the address {wrong}, but node"), 1).await;
         test.logs(node, "cannot reach it there").await;
     }
     let kept = escrow(&test, &ALL, 1, 2).await;
@@ -64,14 +64,14 @@ async fn clients_get_no_address_at_which_a_single_voter_does_not_answer() {
     let (peer, api, elsewhere) = addresses(&test, 1);
     configure(&test, 1, "advertise", "peer", &elsewhere);
     restart(&mut test, 1).await;
-    warned(&test, 1, &format!("announces the address {elsewhere}"), 1).await;
+    warned(&test, 1, &format!("advertises the address {elsewhere}"), 1).await;
     assert_eq!(of(&status(&test, 1).await, 1).peer_address, peer);
 
     let wrong = api.replace("127.0.0.1", "127.0.0.2");
     configure(&test, 1, "listen", "peer", &elsewhere);
     configure(&test, 1, "advertise", "api", &wrong);
     restart(&mut test, 1).await;
-    warned(&test, 1, &format!("announces the API address {wrong}"), 1).await;
+    warned(&test, 1, &format!("advertises the API address {wrong}"), 1).await;
     let recorded = of(&status(&test, 1).await, 1);
     assert_eq!((&recorded.peer_address, recorded.api_address), (&elsewhere, api));
 
@@ -148,7 +148,7 @@ async fn a_removed_node_does_not_return_at_another_address() {
     test.logs(3, "was removed from the cluster").await;
     let locate = |profile| failure(&test.strongroom(profile, &[1], &["member", "locate", &elsewhere]));
     let (code, error) = locate("operator");
-    assert!(code == 5 && error.to_string().contains("is no member"), "{error}");
+    assert!(code == 5 && error.to_string().contains("is not a member"), "{error}");
     assert_eq!(locate("helpdesk").0, 4);
     assert_eq!(status(&test, 1).await.nodes.len(), 2);
 }

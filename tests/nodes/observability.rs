@@ -523,7 +523,9 @@ async fn wait_status(test: &TestCluster, asked: NodeId, what: &str, holds: impl 
 fn warnings(status: &Value) -> Vec<String> {
     let all = status["warnings"].as_array().expect("warnings").iter();
     let all = all.map(|warning| warning.as_str().expect("a sentence").to_owned());
-    all.filter(|warning| !warning.starts_with("the disk of node")).collect()
+    let is_about_the_disk =
+        |warning: &str| warning.starts_with("the disk of node") || warning.contains("is low on disk space");
+    all.filter(|warning| !is_about_the_disk(warning)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -550,7 +552,7 @@ async fn status_and_readiness_follow_nodes_that_fail_and_return() {
     }
 
     test.cluster.kill(followers[0]).await.expect("killed");
-    let away = format!("voter {} is away: last heard from", followers[0]);
+    let away = format!("node {} is offline: last contact", followers[0]);
     let degraded = wait_status(&test, leader, "a voter away degrades", |status| {
         status["health"] == "degraded" && warnings(status).iter().any(|warning| warning.starts_with(&away))
     });
@@ -607,8 +609,10 @@ async fn an_expired_portal_certificate_is_in_the_status_and_the_metrics_and_the_
     test.cluster.stop(2).await.expect("stopped");
     test.cluster.start(2).await.expect("it starts with an expired certificate");
     let path = file.path().display();
-    let expected =
-        format!("at node 2, the portal's certificate {path} expired at 2020-01-01T00:00:00Z: replace it");
+    let expected = format!(
+        "at node 2, the portal's certificate {path} expired at 2020-01-01T00:00:00Z. Replace the file with a \
+         renewed certificate"
+    );
     wait_status(&test, 1, "another node has the warning", |status| warnings(status) == [expected.as_str()])
         .await;
     let scrape = Scrape::parse(&test.page(2, "/metrics").await.1);

@@ -115,7 +115,8 @@ fn the_tour_runs_unchanged() {
     needs!("curl", "python3");
     let tour = Tour::run(&["docs/start/tour.md", "docs/reference/api.md"], "tour");
     let text = shown(&tour.dir, "second.txt");
-    for expected in ["the receipt holds", "exit code 4", "1 of 3 voting nodes is offline", "1 node can fail"]
+    for expected in
+        ["the receipt is valid", "exit code 4", "1 of 3 voting nodes is offline", "1 node can fail"]
     {
         assert!(text.contains(expected), "{expected} is missing: {text}");
     }

@@ -165,7 +165,7 @@ async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
     }
 
     // The plan needs no stop, and --apply does.
-    let plan = quorum_given_up(&test, 1, &["this node is running"]).await;
+    let plan = quorum_given_up(&test, 1, &["this node is still running"]).await;
     assert_eq!((&plan["running"], &plan["most"]), (&true.into(), &1.into()));
     assert_eq!((&plan["survivors"], &plan["quorum"]), (&serde_json::json!([1]), &2.into()));
     assert_eq!(plan["may_lose_after"], plan["members"][0]["last_log"], "{plan}");
@@ -175,7 +175,7 @@ async fn a_lone_survivor_becomes_a_new_cluster_that_old_nodes_cannot_join() {
 
     // Another survivor, started again, makes a quorum with this one.
     test.cluster.start(2).await.expect("comes back");
-    assert_refused(&test, 1, &["--confirm", &before], "which is a quorum: start them");
+    assert_refused(&test, 1, &["--confirm", &before], "are a majority. Start them");
     test.cluster.kill(2).await.expect("killed for good");
 
     // It is said what would be done; nothing is done without the id of the cluster that ends.
@@ -267,7 +267,7 @@ async fn apply_through_a_crash(test: &mut TestCluster, before: &str) -> String {
     let promised: Value = serde_json::from_str(&text).expect("JSON");
 
     let error = test.cluster.start(1).await.expect_err("it is not served half done").to_string();
-    assert!(error.contains("is not complete: run it again"), "{error}");
+    assert!(error.contains("incomplete. Run the same command again"), "{error}");
     let plan = plan_of(test, 1);
     assert_eq!(plan["begun"], promised["cluster"], "{plan}");
 
@@ -277,7 +277,7 @@ async fn apply_through_a_crash(test: &mut TestCluster, before: &str) -> String {
     assert_eq!(done["cluster"], promised["cluster"], "the identity of the first attempt");
     assert_eq!(done["lost"], serde_json::json!([2, 3]));
     assert!(!note.exists());
-    assert_refused(test, 1, &["--confirm", before], "which is a quorum: start them");
+    assert_refused(test, 1, &["--confirm", before], "are a majority. Start them");
     done["cluster"].as_str().expect("an id").to_owned()
 }
 
@@ -319,7 +319,7 @@ async fn of_two_survivors_of_five_the_one_with_more_of_the_log_goes_on() {
     }
 
     // The lesser one sees who has more, whether that one runs or not; it must not go on without it unnoticed.
-    let ahead = format!("node {greater} has more of the log");
+    let ahead = format!("node {greater} has newer data than this node");
     let plan = quorum_given_up(&test, lesser, &[&ahead]).await;
     assert_eq!((&plan["most"], &plan["quorum"]), (&greater.into(), &3.into()), "{plan}");
     let before = plan["cluster"].as_str().expect("an id").to_owned();
@@ -340,7 +340,12 @@ async fn of_two_survivors_of_five_the_one_with_more_of_the_log_goes_on() {
 
     // The other one must not begin a history of its own beside it.
     assert!(test.cluster.stop(lesser).await.expect("stopped"), "by itself");
-    assert_refused(&test, lesser, &["--confirm", &before], &format!("belongs to cluster {after} now"));
+    assert_refused(
+        &test,
+        lesser,
+        &["--confirm", &before],
+        &format!("already restored on node {greater}, as cluster {after}"),
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -348,7 +353,7 @@ async fn a_wrong_directory_is_not_made_into_a_node() {
     let test = cluster_of(&[1], 2).await;
     let (code, error) = failure(&recover_cluster(&test, 2, &["--plan"]));
     assert_eq!(code, 1, "{error}");
-    assert!(error["message"].as_str().expect("a message").contains("holds no data"), "{error}");
+    assert!(error["message"].as_str().expect("a message").contains("contains no node data"), "{error}");
     assert!(!test.cluster.layout().node(2).expect("a node").data_path().exists());
 }
 
@@ -416,11 +421,11 @@ async fn a_quarantined_or_removed_node_cannot_recover_the_cluster() {
     assert!(test.cluster.stop(1).await.expect("stopped"), "by itself");
     let data = test.cluster.layout().node(1).expect("a node").data_path();
     for (note, content, why) in [
-        ("quarantine.json", "{", "a note of an earlier quarantine cannot be read"),
+        ("quarantine.json", "{", "its record of an earlier quarantine cannot be read"),
         ("removed", "node 1 was removed", "node 1 was removed"),
     ] {
         std::fs::write(data.join(note), content).expect("written");
-        let why = format!("this node is not fit to go on from ({why}");
+        let why = format!("the cluster cannot be restored from this node ({why}");
         assert_refused(&test, 1, &["--confirm", &cluster], &why);
         std::fs::remove_file(data.join(note)).expect("removed");
     }

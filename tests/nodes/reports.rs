@@ -198,11 +198,11 @@ async fn a_report_is_either_finished_or_marked_incomplete_when_its_node_ends() {
     printing.stdout.as_mut().expect("piped").read_exact(&mut first).expect("it begins");
     assert_eq!(&first, b"\"machine\"");
     test.cluster.kill(2).await.expect("killed");
-    unavailable(rest(&mut report).await, "the report: ");
+    unavailable(rest(&mut report).await, "lost during the download of the report");
     // It is not taken for whole, although rows came.
     let printed = printing.wait_with_output().expect("it ends");
     assert!((printed.stdout.iter().filter(|byte| **byte == b'\n').count() as u64) < MACHINES);
-    assert_unavailable(&printed, "the report: ");
+    assert_unavailable(&printed, "lost during the download of the report");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -302,9 +302,9 @@ async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
         reports.push(begun(&one).await);
     }
     let hasty = test.cluster.client_within("officer", &[1], Duration::from_secs(1)).expect("a client");
-    unavailable(hasty.report(&details()).await, "4 reports are served here already");
+    unavailable(hasty.report(&details()).await, "the maximum number of reports (4)");
     let command = ["report", "enterprise", "--timeout", "2"];
-    assert_unavailable(&test.strongroom("officer", &[1], &command), "4 reports are served here already");
+    assert_unavailable(&test.strongroom("officer", &[1], &command), "the maximum number of reports (4)");
     assert_eq!(begun(&both).await.header().freshness.as_ref().expect("said").node, 2);
     // One that was left gives its place back, and the others are whole.
     drop(reports.pop());
@@ -323,7 +323,7 @@ async fn a_client_that_finds_no_free_slot_goes_to_another_node() {
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
     let hasty = test.cluster.client_within("importer", &[1], Duration::from_secs(1)).expect("a client");
     let documents = documents(1);
-    unavailable(hasty.put_compliance_many(&documents).await, "16 streams of uploads are served here already");
+    unavailable(hasty.put_compliance_many(&documents).await, "the maximum number of compliance uploads (16)");
     let outcomes = test.client("importer", &[1, 2]).put_compliance_many(&documents).await;
     assert_all_taken(&outcomes.expect("at the other"), 1);
     drop(streams.pop());
@@ -379,8 +379,8 @@ async fn a_full_disk_stops_reports_that_need_files_but_not_escrows() {
     let filler = data.join("filler");
     let mut file = std::fs::File::create(&filler).expect("room");
     file.write_all(&vec![0; 4 * MIB as usize]).expect("room");
-    unavailable(officer.report(&by_a_pass()).await, "of the disk are free");
-    assert_unavailable(&test.strongroom("officer", &[1], &["report", "stale"]), "of the disk are free");
+    unavailable(officer.report(&by_a_pass()).await, "of disk space are free");
+    assert_unavailable(&test.strongroom("officer", &[1], &["report", "stale"]), "of disk space are free");
     assert_eq!(rest(&mut begun(&officer).await).await.expect("from memory"), 100);
     let importer = test.client("importer", &[1]);
     for n in 1..=20 {

@@ -197,7 +197,7 @@ async fn the_desk_finds_by_the_first_digits_and_gets_key_package_and_receipt() {
     };
     let listed = recover(&whole[..8], &[]);
     assert_eq!(failure(&listed).0, 2);
-    assert!(failure(&listed).1["hint"].as_str().expect("a hint").contains("whole id"));
+    assert!(failure(&listed).1["hint"].as_str().expect("a hint").contains("full key ID"));
     let document: serde_json::Value = serde_json::from_slice(&listed.stdout).expect("JSON");
     assert_eq!(document["keys"].as_array().expect("keys").len(), 2);
     assert!(!String::from_utf8_lossy(&listed.stdout).contains(&secret));

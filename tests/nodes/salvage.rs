@@ -85,7 +85,7 @@ async fn missing_keys_are_salvaged_from_the_disk_of_an_old_node() {
     let table = salvage(&test, "officer", &disk, &identity, &["--output", "table"]);
     let table = String::from_utf8(table.stdout).expect("text");
     assert!(table.lines().all(|line| line.chars().count() <= 80), "{table}");
-    for words in ["lacks 71 of 76 keys", "the cluster was not changed: run this again with", "new id "] {
+    for words in ["is missing 71 of 76 keys", "the cluster was not changed: run this again with", "new ID "] {
         assert!(table.contains(words), "{words:?} is not said: {table}");
     }
 
@@ -158,14 +158,22 @@ async fn a_disk_that_is_not_from_this_cluster_is_refused_unchanged() {
     let (disk, identity) = (data(&test, 1), test.cluster.layout().offline_identity());
     refused(&salvage(&test, "officer", &disk, &identity, &[]), 5, &["in use by another process"]);
     let nowhere = test.dir.path().join("nowhere");
-    refused(&salvage(&test, "officer", &nowhere, &identity, &[]), 1, &["holds no data of a node"]);
+    refused(
+        &salvage(&test, "officer", &nowhere, &identity, &[]),
+        1,
+        &["contains no data of a Strongroom node"],
+    );
     assert!(!nowhere.exists());
 
     assert!(other.cluster.stop(1).await.expect("stopped"), "by itself");
     let (disk, its_identity) = (data(&other, 1), other.cluster.layout().offline_identity());
-    refused(&salvage(&test, "officer", &disk, &identity, &[]), 2, &["not sealed to this identity"]);
+    refused(
+        &salvage(&test, "officer", &disk, &identity, &[]),
+        2,
+        &["this private key cannot decrypt the keyring"],
+    );
     refused(&salvage(&test, "officer", &disk, &nowhere, &[]), 2, &["identity"]);
-    let words = ["the keys are of another cluster", "the disk is of cluster test"];
+    let words = ["to another cluster", "the disk or backup belongs to cluster test"];
     refused(&salvage(&test, "officer", &disk, &its_identity, &["--apply"]), 5, &words);
 }
 

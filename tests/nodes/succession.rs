@@ -28,9 +28,9 @@ use crate::common::network::{Cut, Network};
 use crate::common::steps::{escrow, make, remove};
 use crate::common::*;
 
-pub const HANDED_OVER: &str = "has handed over its keys and reveals";
-const PAUSED: &str = "this node is paused while cluster";
-const ALARM: &str = "only one of the two may run";
+pub const HANDED_OVER: &str = "has handed over its keys and audit records";
+const PAUSED: &str = "this node is paused because cluster";
+const ALARM: &str = "Only one of the two clusters may run";
 
 fn restore_on(node: NodeId) -> String {
     format!("backup restore saved --config node-{node}/node.toml --identity offline-identity.txt")
@@ -96,8 +96,8 @@ async fn old_nodes_that_return_after_a_restore_only_hand_over_their_data() {
     test.cluster.start(1).await.expect("started");
     let led = test.cluster.wait_for("a leader", SOON, &[1], |status| status.leader.is_some()).await;
     assert_eq!(led.expect("led").health, "degraded");
-    warned(&test, 1, "has one voter", 1).await;
-    refused(&test, &format!("{} --set data_dir=elsewhere", restore_on(2)), 5, "join that one");
+    warned(&test, 1, "has only one voting node", 1).await;
+    refused(&test, &format!("{} --set data_dir=elsewhere", restore_on(2)), 5, "join its cluster instead");
 
     for node in [2, 3] {
         test.cluster.start(node).await.expect("started");
@@ -114,7 +114,7 @@ async fn old_nodes_that_return_after_a_restore_only_hand_over_their_data() {
         let found = test.client("auditor", &[1]).find(&request).await.expect("found");
         assert_eq!(found.keys[0].state, KeyState::Disclosed.as_str());
     }
-    assert!(!test.log(1).contains("its disk was replaced or wiped"));
+    assert!(!test.log(1).contains("was replaced or wiped"));
 
     // An old node has the keyring, but cannot pass for a descendant of the new cluster.
     let keyring = keyring_of_backup(&test);
@@ -136,7 +136,7 @@ async fn old_nodes_that_return_after_a_restore_only_hand_over_their_data() {
         fs::remove_dir_all(trail::data(&test, node)).expect("wiped");
     }
     test.cluster.form().await.expect("they join under their old ids");
-    warned(&test, 2, "has one voter", 0).await;
+    warned(&test, 2, "has only one voting node", 0).await;
     assert_all_readable(&test, 3, &kept[69..]).await;
 }
 
@@ -211,7 +211,7 @@ async fn a_drill_that_is_connected_pauses_and_never_stops_the_original() {
     let paused = warned(&test, 4, PAUSED, 1).await;
     assert!(paused.warnings.concat().contains(&peer_address(&test, 1)), "{paused:?}");
     assert_serves_nobody(&test, 4).await;
-    let at = format!("is paused at {}", peer_address(&test, 4));
+    let at = format!("at {} is paused", peer_address(&test, 4));
     warned(&test, 1, &at, 1).await;
     // Nothing is written, so only their notes tell the members after a power cut that they have outlived the drill.
     for node in ALL {
@@ -334,7 +334,7 @@ async fn nodes_that_0_2_0_has_ended_form_no_quorum() {
     for node in ALL {
         test.cluster.start(node).await.expect("started");
     }
-    test.logs(1, "an earlier release has ended this node").await;
+    test.logs(1, "an earlier release took this node out of service").await;
     assert_serves_nobody(&test, 2).await;
     assert_eq!(test.client("operator", &[1]).status().await.expect("answered").leader, None);
 }
@@ -375,11 +375,11 @@ async fn clients_that_reach_both_clusters_pass_over_an_old_node() {
 
     let new = restore(&test, 1);
     test.cluster.start(1).await.expect("started");
-    warned(&test, 1, "has one voter", 1).await;
+    warned(&test, 1, "has only one voting node", 1).await;
     let status: serde_json::Value =
         serde_json::from_slice(&test.strongroom("operator", &[2, 1], &["status"]).stdout).expect("JSON");
     assert_eq!(status["cluster"], new.to_string());
-    assert!(status["warnings"].to_string().contains("is not used: the related cluster"), "{status}");
+    assert!(status["warnings"].to_string().contains("is not used, because the related cluster"), "{status}");
     device.agent("run --once --timeout 60", 0);
     let second = device.id("key");
     assert_ne!(second, first);

@@ -37,7 +37,10 @@ async fn the_feature_level_rises_when_the_last_node_is_upgraded() {
     let (code, error) = failure(&test.strongroom("operator", &ALL, &remove));
     let message = error["message"].as_str().expect("a message");
     assert_eq!(code, 5, "{error}");
-    assert!(message.contains("feature level 2") && message.contains("the cluster is at 1"), "{message}");
+    assert!(
+        message.contains("feature level 2") && message.contains("the cluster is at level 1"),
+        "{message}"
+    );
     let load = Load::start(&test, 3).with_readers(&test, &ALL);
     for node in ALL {
         load.progress(20).await;
@@ -53,7 +56,7 @@ async fn the_feature_level_rises_when_the_last_node_is_upgraded() {
         if node != 3 {
             let holding = |status: &StatusResponse| {
                 status.feature_level == 1
-                    && status.warnings.iter().any(|why| why.contains("node 3 supports feature level 1 only"))
+                    && status.warnings.iter().any(|why| why.contains("node 3 supports only feature level 1"))
             };
             test.cluster
                 .wait_for("a warning of who holds the level back", SOON, &ALL, holding)
@@ -62,7 +65,7 @@ async fn the_feature_level_rises_when_the_last_node_is_upgraded() {
         }
     }
     let raised = |status: &StatusResponse| {
-        let told = status.warnings.iter().any(|why| why.contains("supports feature level"));
+        let told = status.warnings.iter().any(|why| why.contains("supports only feature level"));
         status.feature_level == FeatureLevel::SUPPORTED.0 && !told
     };
     test.cluster.wait_for("the new feature level", SOON, &ALL, raised).await.expect("raised");
@@ -80,7 +83,7 @@ async fn the_feature_level_rises_when_the_last_node_is_upgraded() {
     let error = test.cluster.start(2).await.expect_err("it supports less than its data").to_string();
     assert!(error.contains("upgrade.hold_feature_level keeps this node at feature level 1"), "{error}");
     let level = FeatureLevel::SUPPORTED;
-    assert!(error.contains(&format!("its cluster is at level {level} already")), "{error}");
+    assert!(error.contains(&format!("the cluster is already at level {level}")), "{error}");
     assert!(error.contains("exit status: 1"), "{error}");
 }
 
@@ -208,8 +211,8 @@ async fn a_data_directory_of_another_format_is_refused_and_left_as_it_is() {
     let path = stopped.data.join("storage.json");
     let text = fs::read_to_string(&path).expect("an identity");
     let formats = [
-        ("format", "is of a data directory", DIRECTORY_FORMAT),
-        ("records", "holds records", VERSION.into()),
+        ("format", "belongs to a data directory", DIRECTORY_FORMAT),
+        ("records", "contains records", VERSION.into()),
     ];
     for (field, what, ours) in formats {
         let newer = text.replace(&format!("\"{field}\": {ours}"), &format!("\"{field}\": {}", ours + 1));
@@ -238,7 +241,7 @@ async fn a_snapshot_of_a_newer_format_is_refused_and_not_set_aside() {
     newer[VERSION_AT] += 1;
     fs::write(&snapshot, newer).expect("written");
     let name = snapshot.file_name().expect("a name").to_string_lossy().into_owned();
-    stopped.assert_refuses_newer(&name, "is a snapshot", VERSION.into());
+    stopped.assert_refuses_newer(&name, "is a database snapshot", VERSION.into());
     fs::write(&snapshot, bytes).expect("written");
     stopped.assert_starts().await;
 }
@@ -254,7 +257,7 @@ async fn a_log_with_entries_of_a_newer_format_is_refused() {
     storage.log.append(vec![(next, record)], drop).await.expect("appended");
     storage.close().await.expect("closed");
     drop(storage);
-    stopped.assert_refuses_newer("/log", "holds entries", VERSION.into());
+    stopped.assert_refuses_newer("/log", "contains log entries", VERSION.into());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -274,7 +277,7 @@ async fn a_database_of_a_newer_format_is_refused_and_not_set_aside() {
     let rows = bump(1);
     // sled writes to its files when it opens them, so what is compared is what lies in them.
     let said = stopped.refuses(1);
-    for part in [number.trim(), "holds rows of format 2", "up to format 1", "newer release"] {
+    for part in [number.trim(), "contains a database of format 2", "up to format 1", "newer release"] {
         assert!(said.contains(part), "{said:?} does not say {part:?}");
     }
     assert_eq!(fs::read_to_string(base.join("current")).expect("read"), number);
@@ -308,7 +311,7 @@ async fn a_command_of_a_newer_release_stops_the_replica_and_says_why() {
     storage.close().await.expect("closed");
     drop(storage);
     let said = stopped.refuses(1);
-    for part in [&format!("entry {}", next.index), "this release is too old"] {
+    for part in [&format!("entry {}", next.index), "is too old to read it"] {
         assert!(said.contains(part), "{said:?} does not say {part:?}");
     }
 }

@@ -80,7 +80,8 @@ async fn reveals_of_a_restarted_lone_survivor_are_audited_in_the_new_cluster() {
     assert_eq!((consistency(&second), second.details.journal_sequence), ("degraded", 3));
     let alone = test.client("operator", &[1]).status().await.expect("status");
     assert_eq!(of(&alone, 1).journal_own, 3);
-    assert!(alone.warnings.iter().any(|warning| warning.contains("3 reveals in the journal of node 1")));
+    let waiting = "the journal of node 1 has reveals from an outage that are not in the audit trail yet (3,";
+    assert!(alone.warnings.iter().any(|warning| warning.contains(waiting)));
     let journal = std::fs::read(data(&test, 1).join("journal/own")).expect("the journal");
     for n in [1, 2] {
         let secret = deposit(n).secret.expose().to_vec();
@@ -283,7 +284,7 @@ async fn an_unwritable_journal_means_no_reveal() {
     test.cluster.start(1).await.expect("it serves what it can");
     refused(&test, "damaged");
     let status = test.client("operator", &[1]).status().await.expect("status");
-    assert!(of(&status, 1).journal_fault.contains("hash"), "{:?}", of(&status, 1).journal_fault);
+    assert!(of(&status, 1).journal_fault.contains("checksum"), "{:?}", of(&status, 1).journal_fault);
 
     // Whole again, it goes on where it was, and is audited with a quorum, whatever became of what others told it.
     test.cluster.kill(1).await.expect("killed");
@@ -383,7 +384,7 @@ async fn a_rolled_back_journal_loses_no_reveal() {
     test.cluster.start(1).await.expect("comes back");
     let renewed = |status: &StatusResponse| of(status, 1).journal_begun_anew;
     let status = test.cluster.wait_for("a new journal", SOON, &[1], renewed).await.expect("begun");
-    assert!(status.warnings.iter().any(|warning| warning.contains("put back")), "{:?}", status.warnings);
+    assert!(status.warnings.iter().any(|warning| warning.contains("rolled back")), "{:?}", status.warnings);
     all_on_record(&test, &ALL).await;
     let last = alone_and_back(&mut test, "in the new one").await;
     assert_eq!(last.journal_sequence, 1);
@@ -482,7 +483,10 @@ async fn an_approval_at_a_lone_survivor_is_used_and_audited_once() {
     let recover = ["recover", &id, "--reason", "roof on fire"];
     let (code, error) = failure(&test.strongroom("helpdesk-advanced", &[alone], &recover));
     assert_eq!(code, 4, "{error}");
-    assert!(error["message"].as_str().expect("words").contains(&format!("at node {alone}")), "{error}");
+    assert!(
+        error["message"].as_str().expect("words").contains(&format!("Only node {alone} has the request")),
+        "{error}"
+    );
     let asked = asked_for(&error);
     power_cut(&mut test, alone).await;
 
@@ -493,7 +497,7 @@ async fn an_approval_at_a_lone_survivor_is_used_and_audited_once() {
     let (code, error) =
         failure(&test.strongroom("helpdesk-advanced", &[alone], &["approval", "grant", &asked]));
     assert_eq!(code, 4, "{error}");
-    assert!(error["message"].as_str().expect("words").contains("asked for themselves"), "{error}");
+    assert!(error["message"].as_str().expect("words").contains("cannot approve your own request"), "{error}");
     power_cut(&mut test, alone).await;
     let (code, error) = failure(&test.strongroom("helpdesk-advanced", &[alone], &recover));
     assert_eq!((code, asked_for(&error)), (4, asked.clone()), "it waits still: {error}");

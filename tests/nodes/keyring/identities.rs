@@ -24,14 +24,17 @@ async fn the_loss_of_one_node_s_identity_costs_that_node_and_nothing_else() {
     let path = data(&test, lost).join("identity.key");
     std::fs::remove_file(&path).expect("its identity is gone");
     let refusal = test.cluster.start(lost).await.expect_err("it is told before it serves").to_string();
-    assert!(refusal.contains("identity.key is missing") && refusal.contains("bring it back"), "{refusal}");
+    assert!(
+        refusal.contains("identity.key is missing") && refusal.contains("restore access to that key"),
+        "{refusal}"
+    );
     // With another one it votes and replicates, and opens nothing.
     assert_ne!(NodeKey::load_or_create(&path).expect("drawn").recipient(), "");
     test.cluster.start(lost).await.expect("starts");
     let back = |status: &strongroom::proto::StatusResponse| status.nodes.iter().all(|node| node.reachable);
     test.cluster.wait_for("its return", SOON, &others, back).await.expect("back");
     let told = |status: &strongroom::proto::StatusResponse| {
-        let warning = format!("node {lost} can open no key: ");
+        let warning = format!("node {lost} cannot decrypt any keys: ");
         status.warnings.iter().any(|told| told.starts_with(&warning))
     };
     test.cluster.wait_for("its alarm", SOON, &others, told).await.expect("it says so by itself");
@@ -44,10 +47,10 @@ async fn the_loss_of_one_node_s_identity_costs_that_node_and_nothing_else() {
     };
     let key_id = kept[0].1.key_id.to_string();
     let output = alone("helpdesk-advanced", &["recover", &key_id, "--reason", "locked out"], "");
-    refused(&output, 75, &["the keyring is not sealed to it"]);
+    refused(&output, 75, &["its private key cannot decrypt the cluster's keyring"]);
     let output =
         alone("importer", &["escrow", "--machine", "PC-7", "--volume", "C:", "--kind", "generic"], "s3cret");
-    refused(&output, 75, &["the keyring is not sealed to it"]);
+    refused(&output, 75, &["its private key cannot decrypt the cluster's keyring"]);
     let custody = test.strongroom("auditor", &others, &["custody", &key_id]);
     let report: serde_json::Value = serde_json::from_slice(&custody.stdout).expect("JSON");
     for answer in report["nodes"].as_array().expect("nodes") {
@@ -128,7 +131,7 @@ async fn the_offline_identity_alone_opens_the_disk_of_any_node() {
         // Anybody else's identity opens nothing.
         let stranger = test.dir.path().join(format!("stranger-{node}"));
         NodeKey::load_or_create(&stranger).expect("drawn");
-        refused(&open(&stranger, &[]), 2, &["not sealed to this identity"]);
+        refused(&open(&stranger, &[]), 2, &["this private key cannot decrypt the keyring"]);
         std::fs::rename(test.dir.path().join(format!("node-{node}.key")), &mine).expect("brought back");
     }
     // Looking changed nothing that matters: the cluster goes on.

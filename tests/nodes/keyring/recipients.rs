@@ -101,7 +101,7 @@ impl Site {
         identities.map(|identity| {
             let output = run(self.command("operator", "backup verify saved --identity -"), identity);
             if !output.status.success() {
-                refused(&output, 2, &["not sealed to this identity"]);
+                refused(&output, 2, &["this private key cannot decrypt the keyring"]);
             }
             output.status.success()
         })
@@ -128,7 +128,10 @@ async fn a_removal_that_the_cluster_has_lost_comes_back_from_a_disk() {
     site.test.cluster.start(1).await.expect("started");
     let untested = site.recipient("ann", "remove", &recipient);
     done(&untested);
-    assert!(String::from_utf8_lossy(&untested.stderr).contains("no remaining identity was tested"));
+    assert!(
+        String::from_utf8_lossy(&untested.stderr)
+            .contains("none of the remaining offline identities was tested")
+    );
     let later = image_of_first(&mut site.test, "later").await;
     restart_with(&mut site.test, 1, &earlier).await;
     assert_eq!(site.opens([&identity]), [true]);
@@ -155,9 +158,13 @@ async fn a_replaced_offline_identity_opens_no_later_backup() {
         &["recipient", "typing error"],
     );
     let secret = second.lines().last().expect("a line");
-    let slip = refused(&site.recipient("ann", "add", secret), 2, &["not the identity"]);
+    let slip = refused(&site.recipient("ann", "add", secret), 2, &["This is a private key"]);
     assert!(!slip.to_string().to_uppercase().contains(secret));
-    refused(&site.recipient("ann", "remove", &recipient), 3, &["no offline recipient"]);
+    refused(
+        &site.recipient("ann", "remove", &recipient),
+        3,
+        &["is not one of the cluster's offline recipients"],
+    );
     for _ in 0..2 {
         assert!(done(&site.recipient("ann", "add", &recipient))["recipients"][1]["waits_until"].is_string());
     }
@@ -172,7 +179,7 @@ async fn a_replaced_offline_identity_opens_no_later_backup() {
 
     let remove = format!("keyring recipient remove {first_recipient} --identity -");
     for wrong in [&first, &Site::identity().0] {
-        refused(&run(site.command("bob", &remove), wrong), 2, &["nothing was removed"]);
+        refused(&run(site.command("bob", &remove), wrong), 2, &["Nothing was removed"]);
     }
     assert_eq!(done(&run(site.command("bob", &remove), &second))["key_version"], 3);
     site.until_resealed().await;
@@ -226,12 +233,15 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
         &["wrong PIN"],
     );
     let (code, shown) =
-        at_terminal(&verify, &[("not shown", &format!("{TOY_IDENTITY}\n")), ("PIN:", "1234\n")]);
+        at_terminal(&verify, &[("input is hidden", &format!("{TOY_IDENTITY}\n")), ("PIN:", "1234\n")]);
     assert!(code == 0 && !shown.contains("1234\r"), "{shown}");
 
     site.plugin(None);
     let lacks = |status: &StatusResponse| {
-        status.warnings.iter().any(|text| text.contains("node 1 lacks age-plugin-toy"))
+        status.warnings.iter().any(|text| {
+            text.contains("node 1 cannot encrypt the keyring")
+                && text.contains("not installed: age-plugin-toy")
+        })
     };
     site.until(lacks).await;
     site.test.cluster.start(2).await.expect("started");
@@ -264,7 +274,10 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
     site.plugin(None);
     let recovered = site.run("operator", &recover);
     let said = String::from_utf8_lossy(&recovered.stderr);
-    assert!(recovered.status.success() && said.contains("until its plugin works: age-plugin-toy"), "{said}");
+    assert!(
+        recovered.status.success() && said.contains("until its plugin works on this node: age-plugin-toy"),
+        "{said}"
+    );
 
     fs::remove_dir_all(&data).expect("removed");
     let restored =
@@ -312,7 +325,7 @@ async fn a_removed_identity_and_an_old_image_give_no_later_key_and_a_wrong_ident
     put_back(&today);
     strongroom::private_file::write(&file, Site::identity().0.as_bytes(), 0o600, false).expect("written");
     site.test.cluster.start(1).await.expect("started");
-    site.until(|status| status.warnings.iter().any(|told| told.contains("can open no key"))).await;
+    site.until(|status| status.warnings.iter().any(|told| told.contains("cannot decrypt any keys"))).await;
     site.test.cluster.kill(1).await.expect("killed");
     assert_eq!(failure(&run(site.command("operator", unseal), &first)).0, 2);
     done(&run(site.command("operator", unseal), &second));

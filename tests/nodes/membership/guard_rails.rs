@@ -26,7 +26,12 @@ async fn a_change_that_would_lose_the_quorum_is_refused_and_says_what_to_do() {
     test.cluster.kill(dead).await.expect("killed");
     let up: Vec<NodeId> = ALL.into_iter().filter(|id| *id != dead).collect();
 
-    let why = ["quorum", &format!("node {dead} cannot be reached"), "bring back", "member replace"];
+    let why = [
+        "quorum",
+        &format!("node {dead} cannot be reached"),
+        "bring the missing nodes back",
+        "member replace",
+    ];
     for arguments in [
         &["remove", &alive, "--any-voter-count"][..],
         &["remove", &alive, "--any-voter-count", "--dry-run"],
@@ -102,13 +107,13 @@ async fn invalid_or_denied_changes_and_dry_runs_change_nothing() {
         refused(&member_as(&test, profile, &ALL, &["transfer", "--dry-run"]).await, 4, &[]);
     }
     let nobody = "127.0.0.1:1";
-    refused(&member(&test, &ALL, &["add", nobody]).await, 75, &[nobody, "cannot be reached", "start it"]);
-    let api = test.cluster.layout().node(4).expect("planned").api_address();
     refused(
-        &member(&test, &ALL, &["add", &api]).await,
-        5,
-        &[&api, "is the API port", "give the node's peer port"],
+        &member(&test, &ALL, &["add", nobody]).await,
+        75,
+        &[nobody, "cannot be reached", "start the node"],
     );
+    let api = test.cluster.layout().node(4).expect("planned").api_address();
+    refused(&member(&test, &ALL, &["add", &api]).await, 5, &[&api, "is the API port", "use the peer port"]);
 
     for (arguments, voters) in [
         (&["add", &newcomer, "--dry-run"][..], &[1, 2, 3, 4][..]),
@@ -142,7 +147,7 @@ async fn an_id_is_never_used_twice_whatever_disk_it_comes_back_with() {
     let address = peer(&test, 4);
     done(&member(&test, &ALL, &["add", &address]).await);
     done(&member(&test, &ALL, &["remove", "4"]).await);
-    let twice = ["node 4", "never used twice", "id never used before", "empty data directory"];
+    let twice = ["node 4", "never used twice", "an unused node_id", "empty data directory"];
     refused(&member(&test, &ALL, &["add", &address]).await, 5, &twice);
     refused(&member(&test, &ALL, &["add", &address, "--learner", "--dry-run"]).await, 5, &twice);
     refused(&member(&test, &ALL, &["replace", "1", &address]).await, 5, &twice);
@@ -157,7 +162,7 @@ async fn an_id_is_never_used_twice_whatever_disk_it_comes_back_with() {
     wipe(&mut test, wiped).await;
     let up: Vec<NodeId> = ALL.into_iter().filter(|id| *id != wiped).collect();
     let address = peer(&test, wiped);
-    let words = [&format!("node id {wiped}") as &str, "another data directory", "never used twice"];
+    let words = [&format!("node ID {wiped}") as &str, "another data directory", "never used twice"];
     refused(&member(&test, &up, &["add", &address]).await, 5, &words);
     let status = test.client("operator", &up).status().await.expect("a status");
     assert_eq!(voters_of(&status), ALL);
@@ -217,7 +222,7 @@ async fn a_second_change_while_one_is_under_way_is_refused() {
             continue;
         }
         let address = peer(&test, 4);
-        let busy = ["another membership change is under way", "try again when it is done"];
+        let busy = ["another membership change is in progress", "try again when it has finished"];
         refused(&member(&test, &ALL, &["add", &address]).await, 5, &busy);
         refused(&member(&test, &ALL, &["transfer"]).await, 5, &busy);
         signal(&test, newcomer, Signal::CONT);

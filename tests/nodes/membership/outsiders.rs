@@ -35,6 +35,6 @@ async fn a_node_that_waits_to_be_added_sends_callers_on_at_once() {
         &["recover", &receipt.key_id.to_string(), "--reason", "locked out", "--timeout", "5"],
     ] {
         let output = test.strongroom("helpdesk-advanced", &[4], arguments);
-        refused(&output, 75, &["this node belongs to no cluster yet"]);
+        refused(&output, 75, &["this node has not joined a cluster yet"]);
     }
 }

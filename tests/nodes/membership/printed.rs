@@ -55,9 +55,13 @@ async fn a_real_change_prints_voters_quorum_and_failure_tolerance_before_and_aft
         assert!(leaders.0.is_u64() && leaders.1.is_u64(), "{result}");
         let after = members(&left, 3, 1, leaders.1);
         let (before, warning) = if already {
-            (members(&left, 3, 1, leaders.0), format!("there is nothing to change: node {gone} left already"))
+            (
+                members(&left, 3, 1, leaders.0),
+                format!("there is nothing to change: node {gone} was already removed"),
+            )
         } else {
-            let warning = "4 voters tolerate no more failures than 3: an odd number is better".to_owned();
+            let warning =
+                "4 voting nodes tolerate no more failures than 3, so an odd number is better".to_owned();
             (members(&[1, 2, 3, 4, 5], 3, 2, leaders.0), warning)
         };
         let expected = json!({

@@ -36,7 +36,7 @@ async fn assert_serves_nobody(test: &TestCluster, node: NodeId) {
     removed("status", client("operator").status().await.expect_err("it is no part of a cluster"));
 
     let output = test.strongroom("helpdesk", &[node], &["find", "--machine", "PC-00001", "--timeout", "2"]);
-    refused(&output, 75, &[&format!("node {node} was removed from the cluster"), "new id"]);
+    refused(&output, 75, &[&format!("node {node} was removed from the cluster"), "as a new node"]);
     let (code, reasons) = test.page(node, "/readyz").await;
     assert!(code == 503 && reasons.contains("was removed from the cluster"), "{code} {reasons}");
     assert_eq!(test.page(node, "/livez").await.0, 200, "it lives, so that it can say so");
@@ -101,7 +101,7 @@ async fn a_node_removed_while_it_was_down_never_serves_again() {
             let status = answer.expect_err(call);
             let (code, why) = match known {
                 true => (Code::PermissionDenied, "node 4 was removed from the cluster"),
-                false => (Code::FailedPrecondition, "which data directory"),
+                false => (Code::FailedPrecondition, "did not send the ID of this node's data directory"),
             };
             assert_eq!(status.code(), code, "{call}: {status}");
             assert!(status.message().contains(why), "{call}: {status}");

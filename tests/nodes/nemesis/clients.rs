@@ -287,7 +287,7 @@ fn not_shown(reason: &str, error: &ClientError) -> (Told, Reveal) {
         {
             (Told::MaybeShown, Reveal::Unknown)
         }
-        ClientError::Denied(answer) if answer.to_string().contains("was not looked at") => {
+        ClientError::Denied(answer) if answer.to_string().contains("your account is blocked") => {
             (Told::MaybeShown, Reveal::Unknown)
         }
         ClientError::NotFound(_) => (Told::NotThere, Reveal::Denied),
@@ -301,7 +301,7 @@ fn not_shown(reason: &str, error: &ClientError) -> (Told, Reveal) {
 pub fn is_silence(error: &ClientError) -> bool {
     match error {
         ClientError::Unavailable { .. } | ClientError::Temporary(_) => true,
-        ClientError::Refused { reason, .. } => reason.contains("by the other side's clock"),
+        ClientError::Refused { reason, .. } => reason.contains("it has expired or is not yet valid"),
         _ => false,
     }
 }

@@ -56,7 +56,7 @@ async fn a_node_that_cannot_sync_its_log_ends_and_catches_up_when_it_is_started_
         let said = ends(&mut trial, node).await;
         // Whichever comes first: the write that failed, or what was to be written behind it.
         let names_the_log =
-            said.contains("Write Log") || said.contains("the log stopped after an earlier error");
+            said.contains("Write Log") || said.contains("writing stopped after an earlier error");
         assert!(names_the_log && said.contains(CAUSE), "{said}");
         assert_eq!(trial.shims[&node].struck(), 1);
         load.progress(20).await;
@@ -118,7 +118,7 @@ async fn a_database_that_cannot_be_synced_is_checked_at_the_next_start() {
     trial.shims[&node].fail(Fails::Syncs, &trial.data(node).join("base"), Times::Once);
     let load = Load::start(&trial.test, 4);
     let said = ends(&mut trial, node).await;
-    assert!(said.contains("base: ") && said.contains(CAUSE), "{said}");
+    assert!(said.contains("the database of this node") && said.contains(CAUSE), "{said}");
     assert!(!witness.exists(), "it is read through before it is used again");
     load.progress(20).await;
     trial.test.cluster.start(node).await.expect("comes back");
@@ -180,7 +180,7 @@ async fn a_journal_that_cannot_be_synced_means_no_reveal() {
     let (code, error) = failure(&output);
     assert_eq!((code, output.stdout.len()), (75, 0), "{error}");
     let message = error["message"].as_str().expect("words");
-    assert!(message.contains("journal of reveals cannot be written") && message.contains(CAUSE), "{error}");
+    assert!(message.contains("audit journal cannot be written") && message.contains(CAUSE), "{error}");
     assert!(trial.shims[&1].struck() > 0);
 
     trial.shims[&1].mend();
@@ -240,7 +240,7 @@ async fn unreadable_data_is_an_error_and_never_reported_as_absent() {
     let revealed = desk.recover(receipt.key_id, "locked out", None).await.expect("shown by another");
     assert!(same(&revealed.secret, &deposit.secret));
     let said = ends(&mut trial, node).await;
-    assert!(said.contains("base: ") && said.contains(CAUSE), "{said}");
+    assert!(said.contains("the database of this node") && said.contains(CAUSE), "{said}");
 
     trial.shims[&node].mend();
     trial.test.cluster.start(node).await.expect("comes back");

@@ -187,7 +187,7 @@ async fn low_disk_space_blocks_machines_but_not_people() {
     let (code, error) = failure(&trial.test.strongroom_with_input("importer", &[2], &arguments, &secret));
     let message = error["message"].as_str().expect("words");
     assert_eq!(code, 75, "{error}");
-    assert!(message.contains("has room on its disk") && message.contains("node 3"), "{error}");
+    assert!(message.contains("are out of disk space") && message.contains("node 3"), "{error}");
     for (node, (deposit, receipt)) in ALL.into_iter().zip(&kept) {
         let request = FindRequest {
             key_id_prefix: receipt.key_id.to_string(),

@@ -119,7 +119,7 @@ async fn a_restored_cluster_gets_every_key_whenever_the_old_nodes_return() {
         while let Some(node) = down.pop() {
             if down.len() == old - 2 {
                 network.heal();
-                warned(&test, host, "is paused at", 1).await;
+                warned(&test, host, "is paused because it belongs to cluster", 1).await;
             }
             eprintln!("seed {seed}: node {node} starts; the backup was restored on node {host}");
             test.cluster.start(node).await.expect("started");

@@ -144,7 +144,7 @@ impl Shared {
         let outcome = match answer {
             Ok(recovered) => shown(reason, &recovered),
             Err(ClientError::Unavailable { .. } | ClientError::Temporary(_)) => Outcome::Unknown,
-            Err(ClientError::Denied(answer)) if answer.to_string().contains("was not looked at") => {
+            Err(ClientError::Denied(answer)) if answer.to_string().contains("your account is blocked") => {
                 Outcome::NotLookedAt
             }
             Err(ClientError::Denied(_) | ClientError::NotFound(_)) => Outcome::Refused,

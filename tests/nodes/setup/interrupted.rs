@@ -60,6 +60,6 @@ fn a_setup_that_fails_is_undone() {
         let (host, page) = (Host::new(), tempfile::tempdir().unwrap());
         let mut setup = host.setup();
         Shim::of_command(&mut setup, page.path()).fail(Fails::Syncs, &host.at(failing), Times::Always);
-        host.refuses(setup, 1, "nothing was changed");
+        host.refuses(setup, 1, "Nothing was changed");
     }
 }

@@ -82,7 +82,7 @@ fn a_later_backup_in_a_folder_brings_back_a_revocation() {
     );
     let table = String::from_utf8(run(salvage("--output table"), "").stdout).unwrap();
     assert!(
-        table.contains("access-revoked: 1\n  hanna\n") && table.ends_with("to give them back\n"),
+        table.contains("access-revoked: 1\n  hanna\n") && table.ends_with("to restore them\n"),
         "{table}"
     );
     assert!(restored.hanna_gets_in(), "a dry run changes nothing");
@@ -103,7 +103,10 @@ fn root_on_a_node_salvages_an_old_disk_with_the_offline_identity_only() {
     };
     let output = run(salvage(disk.join("identity.key").to_str().unwrap()), "");
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(2) && said.contains("must also open the running cluster"), "{said}");
+    assert!(
+        output.status.code() == Some(2) && said.contains("that the running cluster also accepts"),
+        "{said}"
+    );
     assert_eq!(
         listed(&done(salvage("offline"))),
         ["reveal kept", "access-revoked kept", "machine-lost kept"]
@@ -181,7 +184,7 @@ fn a_node_that_was_revoked_after_the_backup_stays_out_and_a_changed_backup_is_pa
     site.host.start();
     let at_stolen = format!("status --profile ivan --timeout 1 --endpoints {}", api(&site.host));
     wait_until("the stolen node answers, and is refused", || {
-        failure(&run(restored.command(&at_stolen), "")).1.to_string().contains("we refused the server")
+        failure(&run(restored.command(&at_stolen), "")).1.to_string().contains("the server is not trusted")
     });
 
     let mut bytes = fs::read(&later).unwrap();
@@ -189,5 +192,5 @@ fn a_node_that_was_revoked_after_the_backup_stays_out_and_a_changed_backup_is_pa
     bytes.splice(place + 9..place + 13, *b"false");
     fs::write(&later, bytes).unwrap();
     let (_, error) = failure(&run(restored.command(&salvage), ""));
-    assert!(error.to_string().contains("no whole backup"), "{error}");
+    assert!(error.to_string().contains("no intact backup"), "{error}");
 }

@@ -67,7 +67,11 @@ fn a_repeated_setup_keeps_the_cluster_and_prints_a_new_token() {
     }
     assert_eq!(fs::read(host.at("offline")).unwrap(), identity);
     host.refuses(host.install("setup --cluster other"), 5, "node 1 of cluster acme");
-    host.refuses(host.command("setup --cluster acme --dir node --address 127.0.0.2"), 5, "has the address");
+    host.refuses(
+        host.command("setup --cluster acme --dir node --address 127.0.0.2"),
+        5,
+        "already set up with a different address",
+    );
     done(host.command("keyring open --data node/data --identity offline"));
     host.start();
     host.wait_for_voters(1);
@@ -76,10 +80,14 @@ fn a_repeated_setup_keeps_the_cluster_and_prints_a_new_token() {
     // Neither half of a node is taken for a fresh host.
     host.kill();
     fs::rename(host.at("node/node.toml"), host.at("aside.toml")).unwrap();
-    host.refuses(host.install("setup --cluster acme --offline-identity-out other"), 5, "move it aside");
+    host.refuses(
+        host.install("setup --cluster acme --offline-identity-out other"),
+        5,
+        "move the directory away",
+    );
     fs::rename(host.at("aside.toml"), host.at("node/node.toml")).unwrap();
     fs::rename(host.at("node/data"), host.at("aside")).unwrap();
-    host.refuses(host.setup(), 5, "holds no data");
+    host.refuses(host.setup(), 5, "is empty or missing");
 }
 
 #[test]
@@ -104,7 +112,7 @@ fn a_setup_that_cannot_work_changes_nothing() {
     host.refuses(host.setup(), 1, "--base-port");
     drop(taken);
     fs::write(host.at("offline"), "precious").unwrap();
-    host.refuses(host.setup(), 5, "exists already");
+    host.refuses(host.setup(), 5, "already exists");
 }
 
 #[test]

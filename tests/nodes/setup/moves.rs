@@ -114,7 +114,10 @@ fn a_single_voter_moves_and_is_never_healthy_and_zones_are_taken() {
     first.start();
     let alone = wait_until_at(&first, &["127.0.0.2"]);
     assert_eq!((&alone["health"], &alone["nodes"][0]["zone"]), (&"degraded".into(), &"east".into()));
-    assert!(alone["warnings"].to_string().contains("one voter, and tolerates no failure"), "{alone}");
+    assert!(
+        alone["warnings"].to_string().contains("only one voting node, so it stops if that node fails"),
+        "{alone}"
+    );
     done(first.command(&format!("health --wait 60 --admin 127.0.0.2:{}", first.port + 2)));
 
     let token = first.invite(&format!("member invite {AS_NODE}"));

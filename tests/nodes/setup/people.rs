@@ -42,7 +42,7 @@ fn a_person_acts_in_each_role_without_a_flag_until_revoked() {
     assert_eq!(login["roles"], json!(["helpdesk-advanced", "auditor"]));
     assert_eq!(text(&login["profile"]), host.at("home/.config/strongroom/profile").to_str().unwrap());
     done(hanna(&format!("login {token}")));
-    assert_fails(host.command(&format!("login {token} --profile thief")), 4, "used up");
+    assert_fails(host.command(&format!("login {token} --profile thief")), 4, "has already been used");
 
     done(hanna("status"));
     assert_eq!(done(hanna(&format!("recover {key} --reason test")))["secret"], "correct horse");
@@ -71,7 +71,7 @@ fn a_person_acts_in_each_role_without_a_flag_until_revoked() {
     let mut copy = Command::new("cp");
     copy.current_dir(host.at("")).args(["-r", "home/.config/strongroom/profile", "stolen"]);
     assert!(run(copy, "").status.success());
-    assert_fails(hanna(&format!("login {token}")), 4, "used up");
+    assert_fails(hanna(&format!("login {token}")), 4, "has already been used");
     done(hanna(&format!(
         "login {}",
         host.invite("access invite hanna --role auditor --role helpdesk-advanced")
@@ -92,7 +92,7 @@ fn a_token_waits_for_the_second_officer_unless_root_on_a_node_made_it() {
     let (id, login) =
         (text(&invitation["id"]), format!("login {} --profile hanna", text(&invitation["token"])));
     assert_fails(host.command(&login), 4, &format!("access approve {id}"));
-    assert_fails(host.command(&format!("access approve {id}")), 4, "themselves");
+    assert_fails(host.command(&format!("access approve {id}")), 4, "that you created or that is for you");
 
     let token = host.invite("access invite olga --role officer --as-node node/node.toml");
     assert_fails(host.command(&format!("login {token}")), 5, "belongs to admin");

@@ -41,7 +41,7 @@ fn on_a_complete_cluster_it_changes_nothing_and_prints_no_secret() {
     first.wait_for_voters(2);
     let (mut third, late, token) = (Host::new(), Host::new(), text(&done(first.setup())["join_token"]));
     done(third.join(&token));
-    late.refuses(late.join(&token), 4, "used up");
+    late.refuses(late.join(&token), 4, "has already been used");
     third.start();
     first.wait_for_voters(3);
     let before = done(first.command("access list"));
@@ -102,7 +102,7 @@ fn a_later_token_has_only_the_rights_of_the_profile() {
     let shown =
         String::from_utf8(run(host.install("setup --cluster acme --output table"), "").stdout).unwrap();
     let (second, token) = (Host::new(), after(&shown, "strongroom join --dir DIR "));
-    second.refuses(second.join(token), 4, "second person");
+    second.refuses(second.join(token), 4, "requires approval");
     done(host.command(&format!("access approve {} --profile olga", after(&shown, "access approve "))));
     done(second.join(token));
 }

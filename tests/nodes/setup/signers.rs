@@ -64,11 +64,11 @@ fn the_backup_of_a_removed_node_does_not_restore_where_anything_knows_of_the_rem
     site.host.kill();
 
     for (backup, why) in [
-        ("all/by-first", "its signer, node 1, was removed"),
-        ("crowded/by-first", "its signer, node 1, was removed"),
-        ("flooded/by-first", "too many others"),
+        ("all/by-first", "node 1, which signed this one, was removed"),
+        ("crowded/by-first", "node 1, which signed this one, was removed"),
+        ("flooded/by-first", "there are too many"),
         ("all/other-id", "an unknown key for node 7"),
-        ("alone/newer-state", "its own keyring has withdrawn"),
+        ("alone/newer-state", "the cluster had already withdrawn"),
     ] {
         let (code, error) = failure(&run(site.restore_on(&Host::new(), backup, "offline"), ""));
         assert!(code == 5 && error.to_string().contains(why), "{backup}: {error}");

@@ -25,7 +25,7 @@ fn only_a_whole_and_current_token_of_this_cluster_admits_a_node() {
     let (host, token) = (Host::new(), text(&setup["join_token"]));
 
     host.refuses(host.join(&token[..token.len() - 20]), 2, "token");
-    host.refuses(host.join(&with_another_secret(&token)), 4, "does not know the token");
+    host.refuses(host.join(&with_another_secret(&token)), 4, "does not know the invitation token");
     host.refuses(host.install("join -"), 2, "token");
     host.refuses(host.join(&first.invite("access invite hanna --role helpdesk")), 2, "strongroom login");
     for ahead in [YEAR_SECONDS, -YEAR_SECONDS] {
@@ -44,9 +44,9 @@ fn only_a_whole_and_current_token_of_this_cluster_admits_a_node() {
     let foreign = text(&done(other.setup())["join_token"]);
     first.start();
     first.wait_for_voters(1);
-    host.refuses(host.join(&foreign), 4, "another cluster");
+    host.refuses(host.join(&foreign), 4, "a different cluster");
     let fresh = Host::new();
-    fresh.refuses(fresh.join(&foreign), 4, "another cluster");
+    fresh.refuses(fresh.join(&foreign), 4, "a different cluster");
 }
 
 #[test]

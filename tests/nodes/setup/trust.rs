@@ -111,7 +111,7 @@ impl Site {
     #[track_caller]
     pub fn is_refused(&self, at: &Host) {
         let (_, error) = failure(&run(self.reveal(&format!("--endpoints {}", api(at))), ""));
-        assert!(error.to_string().contains("we refused the server"), "{error}");
+        assert!(error.to_string().contains("the server is not trusted"), "{error}");
         assert!(!self.has_valid_chain(at));
     }
 
@@ -267,7 +267,7 @@ fn clients_refuse_a_copy_and_the_node_that_has_left_a_restored_cluster() {
     copy.start();
     copy.wait_for_voters(1);
     let advice = done(copy.command("status --as-node node/node.toml"))["advice"].to_string();
-    assert!(advice.matches("which `setup` has left").count() <= 1, "{advice}");
+    assert!(advice.matches("which `setup` created").count() <= 1, "{advice}");
     site.is_refused(&copy);
     site.host.kill();
 
@@ -283,7 +283,7 @@ fn clients_refuse_a_copy_and_the_node_that_has_left_a_restored_cluster() {
     wait_until("the stolen node answers", || {
         let (_, error) =
             failure(&run(site.reveal(&format!("--timeout 1 --endpoints {}", api(&restored))), ""));
-        error.to_string().contains("refused the server")
+        error.to_string().contains("the server is not trusted")
     });
     site.is_refused(&restored);
 }
@@ -373,7 +373,7 @@ fn an_upgrade_gives_every_client_a_root_and_a_backup_follows() {
     let mut restored = Host::new();
     let output = run(site.restore_on(&restored, &released, "offline"), "");
     printed(&output);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("had no root yet"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("had no root CA key yet"), "{output:?}");
     restored.start();
     // Clients that call before and after the node makes its root would store different CAs.
     let config = Config::load(&restored.at("node/node.toml")).unwrap();

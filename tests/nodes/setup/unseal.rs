@@ -124,7 +124,7 @@ fn a_node_that_has_lost_its_identity_and_its_quorum_begins_a_new_cluster_in_a_se
     let (key, desk) = (host.store("PC-1"), host.help_desk("hanna"));
     fs::remove_file(host.at(KEY)).unwrap();
     let (code, error) = failure(&run(host.restore("--identity offline"), ""));
-    assert!(code == 5 && error.to_string().contains("still runs") && !host.at(KEY).exists(), "{error}");
+    assert!(code == 5 && error.to_string().contains("is still running") && !host.at(KEY).exists(), "{error}");
     host.kill();
     assert_eq!(done(host.restore("--identity offline"))["origin"], "unsealed");
     assert!(failure(&run(host.restore("--identity offline"), "")).1.to_string().contains("--yes"));

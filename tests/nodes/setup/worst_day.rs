@@ -68,7 +68,7 @@ fn a_folder_yields_the_newest_backup_that_verifies_also_after_an_earlier_restore
     let before = new.files();
     let trial = run(new.restore(&format!("saved {trusted} --dry-run")), "");
     let said = String::from_utf8_lossy(&trial.stderr);
-    for part in ["is damaged", "notes.txt: the file is not a backup", "chose saved/20"] {
+    for part in ["is damaged", "notes.txt: the file is not a Strongroom backup", "chose saved/20"] {
         assert!(trial.status.success() && said.contains(part), "{said}");
     }
     assert!(new.files() == before);
@@ -104,18 +104,18 @@ fn the_disk_of_another_node_is_restored_and_not_changed() {
     old.kill();
     let (mut new, before, disk) = (old.spare(), old.files(), old.at("node/data"));
     let restore = |flags: &str| new.restore(&format!("{} {flags}", disk.display()));
-    new.refuses(new.restore(""), 2, "name a backup");
+    new.refuses(new.restore(""), 2, "give a backup file");
     new.refuses(restore("--yes"), 2, "--identity");
     new.refuses(
         restore(&format!("--identity offline --fingerprint {}", "0".repeat(64))),
         1,
-        "not the given one",
+        "differs from --fingerprint",
     );
 
     let mut asking = restore(&format!("--fingerprint {}", text(&setup["ca_fingerprint"])));
     asking.env("STRONGROOM_OUTPUT", "table");
     let identity = fs::read_to_string(old.at("offline")).unwrap();
-    let (code, shown) = at_terminal(&asking, &[("not shown): ", &identity), ("Type yes: ", "yes\n")]);
+    let (code, shown) = at_terminal(&asking, &[("input is hidden): ", &identity), ("Type yes: ", "yes\n")]);
     assert!(code == 0 && !shown.contains("AGE-SECRET-KEY"), "{shown}");
     for part in ["Not reached: node 1", "strongroom join --dir DIR ", &format!("salvage {}", disk.display())]
     {
@@ -140,7 +140,7 @@ fn a_survivor_begins_a_new_cluster_and_prints_the_command_to_join_it() {
         backup.display(),
         text(&setup["ca_fingerprint"])
     );
-    for (arguments, why) in [("--yes", "is alive"), (slip.as_str(), "serves a cluster that has its quorum")] {
+    for (arguments, why) in [("--yes", "is still working"), (slip.as_str(), "is part of a working cluster")] {
         let (code, error) = failure(&run(first.restore(arguments), ""));
         assert!(code == 5 && error.to_string().contains(why), "{error}");
     }
@@ -198,8 +198,8 @@ fn a_key_of_a_disk_is_shown_only_with_a_record() {
     let show = |flags: &str| host.command(&format!("key show node/data/ --identity offline {flags}"));
     let record = |name: &str| fs::read_to_string(host.at(name)).unwrap();
     assert!(done(show(""))["opened"] == 1 && !host.at("node/data.shown").exists());
-    host.refuses(show("--machine PC-1 --record missing/file"), 1, "without a record");
-    host.refuses(show("--export all --record missing/file"), 1, "without a record");
+    host.refuses(show("--machine PC-1 --record missing/file"), 1, "the access could not be logged");
+    host.refuses(show("--export all --record missing/file"), 1, "the access could not be logged");
     assert_eq!(done(show("--machine pc-1 --reason locked"))["keys"][0]["secret"], "secret of PC-1");
     assert!(record("node/data.shown").contains(&key) && record("node/data.shown").contains("locked"));
 
@@ -242,7 +242,7 @@ fn a_restore_ends_well_if_its_node_refuses_clients_from_the_start() {
         text(&setup["ca_fingerprint"])
     );
     let (_, error) = failure(&run(new.restore(&format!("{flags} --profile offline/unwritable")), ""));
-    assert!(error.to_string().contains("the same command goes on from here"), "{error}");
+    assert!(error.to_string().contains("Run the same command again to continue"), "{error}");
     fs::write(new.at("node/data/removed"), "it is out of service").unwrap();
     let restored = done(new.restore(&flags));
     assert!(

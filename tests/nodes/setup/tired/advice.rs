@@ -127,7 +127,7 @@ impl World {
                 let both =
                     serde_json::from_slice(&self.ask(&[at, other], "status").stdout).unwrap_or_default();
                 warnings(&both)
-                    .find(|warning| warning.starts_with("endpoint") && warning.contains(SALVAGE))
+                    .find(|warning| warning.starts_with("the node at") && warning.contains(SALVAGE))
                     .map(str::to_owned)
             }
         };
