@@ -242,7 +242,10 @@ mod tests {
     fn a_fault_in_a_file_is_said_in_plain_words() {
         let policy = Policy::from_json(r#"{"limits": {"person_per_hour": "many"}}"#).unwrap_err();
         let said = Failure::from(policy).message;
-        assert_eq!(said, "policy.limits.person_per_hour: expected a whole number at line 1 column 37");
+        assert_eq!(
+            said,
+            "policy.limits.person_per_hour: The JSON is not valid here: expected a whole number at line 1 column 37."
+        );
     }
 
     #[test]

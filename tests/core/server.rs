@@ -141,9 +141,9 @@ async fn the_peer_port_accepts_only_members_that_speak_for_themselves() {
     let mut member = fixture.peer(1).await;
     member.read_index(ReadIndexRequest {}).await.expect("a member is answered");
     propose(&mut member, command_from(1)).await.expect("a member proposes for itself");
-    assert_denied(propose(&mut member, command_from(2)).await, "may not speak for node 2");
+    assert_denied(propose(&mut member, command_from(2)).await, "in the name of node 2, which is not allowed");
     let for_another = ForwardedChange { source_node: 2, ..ForwardedChange::default() };
-    assert_denied(member.change_membership(for_another).await, "may not speak for node 2");
+    assert_denied(member.change_membership(for_another).await, "in the name of node 2, which is not allowed");
     let status = propose(&mut member, vec![0xff; 8]).await.expect_err("no command");
     assert_eq!(status.code(), Code::InvalidArgument, "{status}");
 
@@ -162,7 +162,7 @@ async fn a_peer_that_names_no_data_directory_may_only_call_describe() {
     for (call, answer) in peers::every_peer_call(&mut unaddressed).await {
         let status = answer.expect_err(call);
         assert_eq!(status.code(), Code::FailedPrecondition, "{call}: {status}");
-        assert!(status.message().contains("which data directory"), "{call}: {status}");
+        assert!(status.message().contains("the ID of this node's data directory"), "{call}: {status}");
     }
     let mut addressed = fixture.peer(1).await;
     addressed.read_index(ReadIndexRequest {}).await.expect("one that names it is answered");

@@ -19,7 +19,7 @@ test("an officer invites a person in the browser, and a revocation ends that per
   await press(officer, "Staff");
   await officer.getByLabel("Account name").fill("user1");
   await press(officer, "Create invitation");
-  assert.match(await officer.getByRole("alert").innerText(), /role: .*Expected one or more of/);
+  assert.match(await officer.getByRole("alert").innerText(), /Role: .*Expected one or more of/);
   for (const role of ["Advanced help desk", "Auditor"]) await officer.getByLabel(role, { exact: true }).check();
   await press(officer, "Create invitation");
   await inspect(officer, "access");

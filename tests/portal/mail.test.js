@@ -60,7 +60,7 @@ test("a missing and a full mailbox hold up no other mail", async () => {
   await arrived(address(OTHER));
   mail.refusals = {};
   await arrived(address(FULL));
-  await eventually(async () => assert.doesNotMatch(await warnings(), /receiver/));
+  await eventually(async () => assert.doesNotMatch(await warnings(), /channel/));
   assert.deepEqual(mail.taken.sort(), [APPROVERS, address(FULL), address(OTHER)]);
 });
 

@@ -39,7 +39,7 @@ test("a new receiver gets no history, and a test message", async () => {
 test("a receiver that rejects everything loses nothing, and one rejected message blocks no other", async () => {
   hook.answer = () => 400;
   await reveal("waits");
-  await warned(/cannot deliver to the receiver hook: the webhook returned HTTP status 400/);
+  await warned(/cannot deliver to the notification channel hook: the webhook returned HTTP status 400/);
   hook.answer = (body) => (body.includes("poison") ? 400 : 204);
   await reveal("poison");
   await reveal("after");

@@ -137,7 +137,7 @@ class Making(Cluster):
 
         def status() -> Any:
             status = self.settle()[0]
-            return status and all("receiver" in warning for warning in status["warnings"]) and status
+            return status and all("channel" in warning for warning in status["warnings"]) and status
 
         return until("the status has no warnings", status)
 

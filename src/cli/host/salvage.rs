@@ -370,7 +370,7 @@ impl SalvageReport {
         }
         if self.lacking.iter().any(|key| key.state == KeyState::Disputed) {
             text.push_str(
-                "\n\nusers cannot get a disputed (conflicting) key until an officer runs `strongroom key \
+                "\n\nusers get a disputed key only after an officer runs `strongroom key \
                  accept`",
             );
         }

@@ -85,7 +85,7 @@ fn status() -> StatusResponse {
         }),
         health: "degraded".into(),
         warnings: vec![
-            "voter 3 is away: last heard from 61 s ago".into(),
+            "node 3 is offline: last contact 61 seconds ago".into(),
             "node 2 is quarantined and serves no reads: its state differs from that of the others (at \
              index 12345678; to be replaced by a peer's)"
                 .into(),

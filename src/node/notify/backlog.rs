@@ -46,14 +46,14 @@ impl Backlog {
         let lagging = (self.lag >= LAG_WARNING).then(|| {
             let minutes = self.lag.as_secs() / 60;
             format!(
-                "the receiver {name} is {minutes} minutes behind: {} audit records have not been sent yet",
+                "the notification channel {name} is {minutes} minutes behind: {} audit records have not been sent yet",
                 self.records
             )
         });
         let recent = given_up.as_ref().filter(|(last, _)| at.0.saturating_sub(last.0) < GIVEN_UP_WARNING_MS);
         let missed = recent.map(|(_, GivenUp { count, why })| {
             let messages = if *count == 1 { "message" } else { "messages" };
-            format!("the receiver {name} has missed {count} {messages} that could not be delivered; most recently {why}")
+            format!("the notification channel {name} has missed {count} {messages} that could not be delivered; most recently {why}")
         });
         lagging.into_iter().chain(missed).collect()
     }

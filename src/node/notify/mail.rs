@@ -176,7 +176,7 @@ pub(super) fn blame(code: u16, answer: &str) -> Blame {
 pub(super) fn compose(from: &Address, sender: &Sender, message: &Message) -> Result<lettre::Message, String> {
     let to: Address =
         message.mailbox.as_deref().and_then(|to| to.parse().ok()).ok_or(
-            "this is not a valid mail address. Check the receiver's settings `to` and `user_domains`",
+            "this is not a valid mail address. Check the channel's settings `to` and `user_domains`",
         )?;
     // So that nobody's out-of-office reply comes back (RFC 3834).
     let automatic =

@@ -108,7 +108,7 @@ impl Notifier {
             let why = Output::open(receiver).err()?;
             Some(Invalid::new(
                 format!("notify.{}", receiver.name),
-                format!("This receiver cannot be used: {why}."),
+                format!("This notification channel cannot be used: {why}."),
             ))
         };
         self.receivers.values().filter_map(fault).collect()
@@ -149,11 +149,13 @@ impl Notifier {
     pub fn faults(&self, node: &Node) -> Result<Vec<String>, NodeError> {
         let missing = ReceiverRecord::all(&node.view()?)?.into_iter().filter(|known| !self.has(&known.name));
         let missing = missing.map(|ReceiverRecord { name, .. }| {
-            format!("has no [notify.{name}] section in its settings, so the receiver {name} gets no notifications while this \
+            format!("has no [notify.{name}] section in its settings, so the channel {name} gets no notifications while this \
                  node is the leader")
         });
         let failing = self.receivers.iter().filter_map(|(name, receiver)| {
-            lock(&receiver.fault).as_ref().map(|why| format!("cannot deliver to the receiver {name}: {why}"))
+            lock(&receiver.fault)
+                .as_ref()
+                .map(|why| format!("cannot deliver to the notification channel {name}: {why}"))
         });
         Ok(missing.chain(failing).collect())
     }

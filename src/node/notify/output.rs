@@ -19,7 +19,7 @@ use super::webhook::Webhook;
 /// Longest time for one call of [`Output::send`].
 const SEND_TIMEOUT: Duration = Duration::from_secs(20);
 /// How errors name the file with the CAs of a receiver.
-pub(super) const CA_SETTING: &str = "the receiver's `ca` file";
+pub(super) const CA_SETTING: &str = "the channel's `ca` file";
 
 pub(super) enum Output {
     Mail(Box<Mail>),
@@ -94,7 +94,7 @@ impl Output {
                 (Self::Webhook(webhook), [message]) => webhook.send(message).await,
                 _ => Err(SendFailure::new(
                     Blame::Receiver,
-                    "this kind of receiver accepts only one message at a time",
+                    "this kind of channel accepts only one message at a time",
                 )),
             }
         });

@@ -260,7 +260,7 @@ fn records_that_expire_unsent_and_an_unknown_group_cause_warnings() {
     assert_eq!(warnings(&replica, day(1)), "");
     assert_eq!(
         warnings(&replica, day(2)),
-        "the receiver siem is 1440 minutes behind: 2 audit records have not been sent yet"
+        "the notification channel siem is 1440 minutes behind: 2 audit records have not been sent yet"
     );
     let misspelt = ReceiverSettings { groups: vec!["bord".to_owned()], ..wanting("*") };
     assert_eq!(

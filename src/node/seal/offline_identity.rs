@@ -137,8 +137,8 @@ mod tests {
             ("# nothing\n", "empty"),
             (&file.repeat(2), "more than one"),
             (&line[..line.len() - 1], "wrong or missing"),
-            (&key.recipient(), "public half"),
-            (&line[4..], "something else"),
+            (&key.recipient(), "public key"),
+            (&line[4..], "does not look like an age key"),
         ] {
             let error = parse(text).unwrap_err().to_string();
             assert!(error.contains(said) && !error.contains(&line[20..40]), "{error}");

@@ -59,7 +59,7 @@ impl Admin for AdminView {
         match node.cluster() {
             Ok(Some(_)) => {}
             Ok(None) => reasons.push(
-                "this node belongs to no cluster yet: add it with `strongroom join` or `strongroom member \
+                "this node has not joined a cluster yet: add it with `strongroom join` or `strongroom member \
                  add`"
                     .to_owned(),
             ),

@@ -176,8 +176,8 @@ const CERTIFICATE_ALERTS: [(AlertDescription, &str); 9] = [
     ),
     (
         AlertDescription::CertificateUnknown,
-        "it is for another cluster, node or role than expected. Check the address, and which certificate \
-         is in use",
+        "it is for another cluster or node, or it is not a node's and this port is only for nodes. Check the \
+         address and the port, and which certificate is in use",
     ),
     (
         AlertDescription::DecryptError,

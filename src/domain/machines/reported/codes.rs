@@ -126,6 +126,6 @@ mod tests {
         texts.dedup();
         assert_eq!(texts.len(), CODES);
         let error = Code::try_from(17).unwrap_err();
-        assert_eq!(error.to_string(), "code: 0 to 16, not 17");
+        assert_eq!(error.to_string(), "code: The value is not valid. Expected 0 to 16, not 17.");
     }
 }

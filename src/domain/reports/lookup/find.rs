@@ -170,7 +170,9 @@ fn search<'a, S: Rows>(
         (None, Some(_), _) => search.by_machines()?,
         (None, None, Some(_)) => search.by_user()?,
         (None, None, None) => {
-            return Err(Invalid::new("query", "a key id prefix, a machine or a user").into());
+            return Err(
+                Invalid::new("query", "The search is empty. Give a key ID, a computer or a user.").into()
+            );
         }
     };
     search.found.keys.sort_by(|one, other| {

@@ -272,7 +272,7 @@ mod tests {
             "K7QM-2RTB-9XHW-4CEN-6JPD-3VYS",
         ] {
             let refusal = text.parse::<Term>().unwrap_err().to_string();
-            assert!(refusal.contains("not a recovery key") && !refusal.contains("077011"), "{text}");
+            assert!(refusal.contains("This is a recovery key") && !refusal.contains("077011"), "{text}");
         }
         for text in ["123456-78", "00000000-0000-4000-8000-000000000001", "077011"] {
             assert!(text.parse::<Term>().is_ok(), "{text}");

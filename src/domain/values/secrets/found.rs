@@ -268,7 +268,7 @@ mod tests {
         assert_eq!(find(kind, &two, Some(ID)), Ok((ONE.to_owned(), Some(ID.to_owned()))));
         // There is no way to tell which id belongs to the key.
         let mixed = format!("Key ID: {ID}\nDevice ID: {OTHER_ID}\nKey: {ONE}\n");
-        assert!(find(kind, &mixed, None).unwrap_err().starts_with("key_id: given as well"));
+        assert!(find(kind, &mixed, None).unwrap_err().starts_with("key_id: The text has several IDs"));
         assert_eq!(find(kind, &mixed, Some(ID)), known);
     }
 
@@ -310,7 +310,7 @@ mod tests {
     fn an_error_about_a_missing_key_shows_none_of_the_text() {
         let kind = SecretKind::BitlockerPassword;
         let error = find(kind, &format!("Recovery Key:\n{}\n", &ONE[..50]), None).unwrap_err();
-        assert!(error.contains("none is in it") && !error.contains("0000"), "{error}");
+        assert!(error.contains("contains no recovery key") && !error.contains("0000"), "{error}");
         // A mistyped key gets the error about its groups, which says more.
         assert!(find(kind, &ONE[..48], None).unwrap_err().contains("only 7 groups"));
         assert_eq!(find(SecretKind::Generic, "two\nlines", None), Ok(("two\nlines".to_owned(), None)));

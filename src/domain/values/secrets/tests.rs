@@ -16,7 +16,7 @@ fn text(secret: &Secret) -> String {
 }
 
 const PASSWORD: &str = "000011-000022-000033-000044-000055-000066-000077-720885";
-const SHAPE: &str = "secret: 8 groups of 6 digits (0-9): ";
+const NOT_VALID: &str = "secret: The recovery key is not valid: ";
 
 #[test]
 fn every_kind_has_a_name_that_parses_and_the_error_lists_them() {
@@ -26,7 +26,8 @@ fn every_kind_has_a_name_that_parses_and_the_error_lists_them() {
     }
     assert_eq!(
         "BitLocker".parse::<SecretKind>().unwrap_err().to_string(),
-        "kind: one of bitlocker-password, bitlocker-package, tpm-owner, luks-recovery, filevault-recovery, generic"
+        "kind: The value is not valid. Expected one of bitlocker-password, bitlocker-package, tpm-owner, \
+         luks-recovery, filevault-recovery, generic."
     );
 }
 
@@ -45,15 +46,16 @@ fn a_bitlocker_error_names_the_group_and_the_character() {
     for (from, to, fault) in [
         ("000033", "000034", "group 3 has a wrong digit (it is not divisible by 11)"),
         ("720885", "720896", "group 8 is too large (it must be below 720896)"),
-        ("000022", "00O022", "group 2, character 3 is none of them"),
-        ("000022", "00022", "group 2 has 5"),
-        ("000022", "0000220", "group 2 has 7"),
-        ("000022", "\u{0660}00022", "group 2, character 1 is none of them"),
+        ("000022", "00O022", "group 2, character 3 is not allowed"),
+        ("000022", "00022", "group 2 has 5 characters"),
+        ("000022", "0000220", "group 2 has 7 characters"),
+        ("000022", "\u{0660}00022", "group 2, character 1 is not allowed"),
         ("-000022", "", "only 7 groups were given"),
-        ("000022", "000022-000022", "more groups were given"),
-        ("000022-000033-000044", "000022000033000", "group 4 has 3"),
+        ("000022", "000022-000022", "it has too many groups"),
+        ("000022-000033-000044", "000022000033000", "group 4 has 3 characters"),
     ] {
-        assert_eq!(refuse(kind, &PASSWORD.replace(from, to)), format!("{SHAPE}{fault}"), "{to}");
+        let said = format!("{NOT_VALID}{fault}. Expected 8 groups of 6 digits (0-9).");
+        assert_eq!(refuse(kind, &PASSWORD.replace(from, to)), said, "{to}");
     }
 }
 
@@ -64,10 +66,12 @@ fn a_luks_key_is_written_in_lower_case_with_hyphens() {
     assert_eq!(accept(kind, &key.to_uppercase().replace('-', "")), key);
     assert_eq!(
         refuse(kind, &key.replacen("jkln", "jkma", 1)),
-        "secret: 8 groups of 8 modhex letters (cbdefghijklnrtuv): group 2, character 3 is none of them"
+        format!(
+            "{NOT_VALID}group 2, character 3 is not allowed. Expected 8 groups of 8 modhex letters (cbdefghijklnrtuv)."
+        )
     );
-    assert!(refuse(kind, &key[..62]).ends_with("only 7 groups were given"));
-    assert!(refuse(kind, &key[..60]).ends_with("group 7 has 6"));
+    assert!(refuse(kind, &key[..62]).contains(": only 7 groups were given."));
+    assert!(refuse(kind, &key[..60]).contains(": group 7 has 6 characters."));
 }
 
 #[test]
@@ -86,7 +90,9 @@ fn a_filevault_key_is_written_in_upper_case_with_hyphens() {
     assert_eq!(accept(kind, &key.to_lowercase().replace('-', " ")), key);
     assert_eq!(
         refuse(kind, "AB12-CD34-EF5_-GH78-IJ90-KLMN"),
-        "secret: 6 groups of 4 letters or digits (A-Z, 0-9): group 3, character 4 is none of them"
+        format!(
+            "{NOT_VALID}group 3, character 4 is not allowed. Expected 6 groups of 4 letters or digits (A-Z, 0-9)."
+        )
     );
 }
 
@@ -95,41 +101,42 @@ fn base64_is_checked_and_bounded() {
     let kind = SecretKind::TpmOwner;
     assert_eq!(accept(kind, "AAEC\r\n Aw==\n"), "AAECAw==");
     for (input, fault) in [
-        ("AA*C", "character 3 is none of its characters"),
+        ("AA*C", "character 3 is not a base64 character"),
         ("AAECA", "its length is not a multiple of 4"),
         ("AAECAx==", "its padding or last character is wrong, at character 6"),
         ("AA==AAEC", "there is padding before its end"),
-        (" ", "it has 0"),
+        (" ", "the value has 0 bytes"),
     ] {
-        let error = refuse(kind, input);
-        assert!(error.starts_with("secret: base64 of 1 to 64 bytes: "), "{error}");
-        assert!(error.ends_with(fault), "{error}");
+        assert_eq!(refuse(kind, input), format!("secret: Expected 1 to 64 bytes in base64, but {fault}."));
     }
     let bytes = |length| data_encoding::BASE64.encode(&vec![7; length]);
     assert_eq!(accept(kind, &bytes(64)), bytes(64));
-    assert!(refuse(kind, &bytes(65)).ends_with("it has 65"));
+    assert!(refuse(kind, &bytes(65)).ends_with("the value has 65 bytes."));
     assert_eq!(accept(SecretKind::BitlockerPackage, &bytes(65_536)).len(), SECRET_MAX_BYTES);
-    assert!(refuse(SecretKind::BitlockerPackage, &bytes(65_537)).ends_with("it has 65537"));
+    assert!(refuse(SecretKind::BitlockerPackage, &bytes(65_537)).ends_with("the value has 65537 bytes."));
 }
 
 #[test]
 fn a_generic_secret_is_text_of_bounded_length() {
     let kind = SecretKind::Generic;
     assert_eq!(accept(kind, "  line one\n\tline two \r\n\n"), "  line one\n\tline two ");
-    assert_eq!(refuse(kind, "\r\n"), "secret: not empty");
-    assert_eq!(refuse(kind, "ab\u{1b}[2J"), "secret: text without control characters: character 3 is one");
+    assert_eq!(refuse(kind, "\r\n"), "secret: The secret is empty. Provide the recovery key.");
+    assert!(refuse(kind, "ab\u{1b}[2J").starts_with("secret: Character 3 is a control character."));
     assert_eq!(accept(kind, &"x".repeat(4_096)).len(), 4_096);
-    assert_eq!(refuse(kind, &"x".repeat(4_097)), "secret: at most 4096 bytes, not 4097");
+    assert_eq!(
+        refuse(kind, &"x".repeat(4_097)),
+        "secret: The value is not valid. Expected at most 4096 bytes, not 4097."
+    );
     let error = canonical(kind, &Secret::new(vec![0xff])).unwrap_err();
-    assert_eq!(error.to_string(), "secret: UTF-8 text");
+    assert_eq!(error.to_string(), "secret: The value is not valid. Expected UTF-8 text.");
 }
 
 #[test]
 fn a_key_package_is_bounded() {
     assert_eq!(package(&[1]), Ok(()));
     assert_eq!(package(&[0; 65_536]), Ok(()));
-    assert_eq!(package(&[]).unwrap_err().to_string(), "package: 1 to 65536 bytes, not 0");
-    assert_eq!(package(&[0; 65_537]).unwrap_err().to_string(), "package: 1 to 65536 bytes, not 65537");
+    assert_eq!(package(&[]), Err(Invalid::new("package", "1 to 65536 bytes, not 0")));
+    assert_eq!(package(&[0; 65_537]), Err(Invalid::new("package", "1 to 65536 bytes, not 65537")));
 }
 
 proptest! {
@@ -160,7 +167,7 @@ proptest! {
         let digit = &mut digits[group * 7 + position];
         *digit = b'0' + (*digit - b'0' + by) % 10;
         let error = canonical(SecretKind::BitlockerPassword, &Secret::new(digits)).unwrap_err();
-        let group_named = format!("{SHAPE}group {} ", group + 1);
+        let group_named = format!("{NOT_VALID}group {} ", group + 1);
         prop_assert!(error.to_string().starts_with(&group_named));
     }
 

@@ -47,7 +47,7 @@ fn every_pattern_is_a_text_of_the_domain() {
         let (start, placeholders) = parts(pattern);
         for piece in std::iter::once(start).chain(placeholders.map(|(_, after)| after)) {
             // Some texts are joined from several literals, at punctuation.
-            for clause in piece.split([':', ';', ',']).map(str::trim) {
+            for clause in piece.split([':', ';', ',', '.']).map(str::trim) {
                 assert!(sources.contains(clause), "{clause:?} of {pattern:?}");
             }
         }

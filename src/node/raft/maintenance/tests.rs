@@ -65,7 +65,7 @@ async fn the_status_and_a_metric_name_a_duty_that_keeps_failing() {
     let [FailingDuty { node: 2, name, error, since_ms }] = &failing[..] else { panic!("{failing:?}") };
     assert!(name == DUTY && error.contains("directory") && *since_ms > 0, "{failing:?}");
     let names_it = |warning: &String| {
-        warning.starts_with("at node 2 since ") && warning.ends_with(&format!("member-list fails: {error}"))
+        warning.starts_with("on node 2 since ") && warning.ends_with(&format!("member-list fails: {error}"))
     };
     assert!(shown.warnings.iter().any(names_it), "{:?}", shown.warnings);
     let metric = |page: String| {

@@ -52,7 +52,7 @@ async fn root_sees_the_difference_of_a_policy_and_is_the_second_person() {
     let policy = r#"{"limits": {"person_per_day": 900}}"#;
     let id = request_of(officer.set_policy(policy, 0).await);
     let own = officer.request(&id.to_string(), "").await.unwrap().request.unwrap();
-    assert!(own.obstacle.contains("themselves"), "{own:?}");
+    assert!(own.obstacle.contains("your own request"), "{own:?}");
     assert!(matches!(officer.decide_approval(id, true).await, Err(ClientError::Denied(_))));
     let listed = fixture.client("helpdesk-advanced", &[1]).requests(Consistency::Quorum).await.unwrap();
     assert!(listed.requests.is_empty() && listed.control.unwrap().on);

@@ -186,7 +186,13 @@ impl ServiceError {
 
     /// The message and the hint, as a page shows them.
     pub(crate) fn sentences(&self) -> String {
-        let message = sentence(&self.explained_message());
+        let mut message = sentence(&self.explained_message());
+        // The name of a field is also the label in its form.
+        if self.field().is_some_and(|field| field.bytes().all(|letter| letter.is_ascii_lowercase()))
+            && let Some(first) = message.get_mut(..1)
+        {
+            first.make_ascii_uppercase();
+        }
         match self.hint() {
             Some(hint) => format!("{}. {}", message.trim_end_matches('.'), sentence(hint)),
             None => message,

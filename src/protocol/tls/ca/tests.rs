@@ -164,7 +164,7 @@ fn a_revoked_certificate_is_on_the_list_and_cannot_be_renewed() {
     assert_eq!(ca.authority.revoke(&which).unwrap(), revoked, "once revoked, it stays as it was");
     assert!(matches!(ca.authority.renew(&which, None), Err(TlsError::NotRenewable(_))));
     let error = Tls::load(paths.clone()).unwrap_err().to_string();
-    assert!(error.ends_with("is revoked"), "{error}");
+    assert!(error.contains(" is revoked. "), "{error}");
 
     // A new certificate for the same identity is not revoked.
     let again = ca.authority.issue(IssueRequest::new(Role::Agent, "PC-0001")).unwrap();
@@ -373,7 +373,7 @@ fn a_revocation_list_that_is_out_of_date_stays_in_force_and_locks_nobody_else_ou
     (revoked.crl, kept.crl) =
         (RevocationFile::Required(path.clone()), RevocationFile::Required(path.clone()));
     let error = Tls::load(revoked).unwrap_err().to_string();
-    assert!(error.ends_with("is revoked"), "{error}");
+    assert!(error.contains(" is revoked. "), "{error}");
     Tls::load(kept).unwrap();
 
     let trust = TrustAnchors::from_pem(&path, &ca.ca_pem()).unwrap();

@@ -110,7 +110,8 @@ async fn a_client_of_another_cluster_is_refused_though_its_ca_is_trusted() {
     let fault = outcome.server_fault();
     assert_eq!(
         fault.to_string(),
-        "is for spiffe://other/agent/PC-0001, but this is cluster acme",
+        "is for spiffe://other/agent/PC-0001, but this is cluster acme. Check the address, and use a \
+         certificate of the right cluster",
         "{fault:?}"
     );
 }

@@ -94,7 +94,7 @@ async fn an_own_certificate_that_is_revoked_does_not_keep_an_old_revocation_list
     assert!(node.reload().unwrap());
     assert!(matches!(node.check(&live), Err(TlsError::Peer(CertificateFault::Revoked))));
     let restarted = Tls::load(paths).unwrap_err();
-    assert!(restarted.to_string().ends_with("is revoked"), "{restarted}");
+    assert!(restarted.to_string().contains(" is revoked. "), "{restarted}");
 }
 
 #[tokio::test]

@@ -245,13 +245,14 @@ async fn the_status_says_until_when_cluster_time_stands_still() {
     let only = fixture.serve(1).await;
     let client = fixture.client("operator", &[1]);
     let advice = async || client.status_with_additions().await.unwrap().1.advice.concat();
-    assert!(!advice().await.contains("stands still"));
+    assert!(!advice().await.contains("time is frozen"));
     only.node.clock().set_ahead(Duration::from_secs(3_600));
     until("the only clock counts as right", || only.node.clock().is_trusted()).await;
     let ahead = only.node.clock().now();
     only.node.propose_within(&command(&only.node, ahead), CLOCK_BOUND).await.unwrap();
     only.node.clock().set_ahead(Duration::ZERO);
     until("so does the corrected clock", || only.node.clock().is_trusted()).await;
-    assert!(advice().await.contains(&format!("stands still until the clocks reach {ahead}")));
+    let minute = ahead.to_string()[..16].replace('T', " ");
+    assert!(advice().await.contains(&format!("time is frozen until {minute} UTC")));
     only.stop().await;
 }

@@ -269,7 +269,7 @@ fn the_leadership_goes_only_to_a_healthy_voter() {
     refused(
         &with(state, 3, MemberHealth { draining: true, ..HEALTHY }),
         ResolvedChange::Transfer(Some(3)),
-        "stopping",
+        "shutting down",
     );
     refused(&cluster(&[1], &[]), ResolvedChange::Transfer(None), "no other voting node");
 }

@@ -125,7 +125,10 @@ fn a_user_without_a_name_or_an_account_is_not_taken_for_a_service() {
         (OTHER, "", json!({"azp": "app", "sub": "user1@corp.example", "uid": "1"})),
     ] {
         let outcome = read(issuer, more, with_roles(claims, &["Audit"]));
-        assert!(outcome.contains("is missing"), "{outcome}");
+        assert!(
+            outcome.contains("is missing") || outcome.contains("does not contain the account's ID"),
+            "{outcome}"
+        );
     }
 }
 
