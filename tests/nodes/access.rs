@@ -108,12 +108,12 @@ fn other_authorities(access: &Access) {
         let issued = authority.issue(IssueRequest::new(Role::HelpdeskAdvanced, "stranger")).expect("issued");
         authority.write_profile(&profile, &issued).expect("written");
         // By itself it does not trust the nodes …
-        assert_denied(&access.recover_as(&profile, &[]), "not issued by a CA that is trusted here");
+        assert_denied(&access.recover_as(&profile, &[]), "not issued by a CA that this host trusts");
         // … and if it is made to, they do not trust it.
         let ca = profile.join("ca.crt");
         let both = [std::fs::read(&ca), std::fs::read(access.named("helpdesk").join("ca.crt"))];
         std::fs::write(&ca, both.map(|pem| pem.expect("readable")).concat()).expect("written");
-        let refused = if cluster == "test" { "refused our certificate" } else { "cluster" };
+        let refused = if cluster == "test" { "refused this client's certificate" } else { "cluster" };
         assert_denied(&access.recover_as(&profile, &[]), refused);
     }
 }

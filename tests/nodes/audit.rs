@@ -236,7 +236,10 @@ async fn tampering_with_an_export_is_detected() {
     });
     let (code, error) = failure(&desk.verify(&[&desk.file("forged.jsonl", &forged)], &[]));
     assert_eq!(code, 1, "{error}");
-    assert!(error["message"].as_str().expect("said").contains("line 1: the checkpoint of record"), "{error}");
+    assert!(
+        error["message"].as_str().expect("said").contains("line 1: the signed checkpoint for audit record"),
+        "{error}"
+    );
 
     // By somebody who knows how records are hashed; with nothing new in the cluster, and with something new.
     let mut record = line::parse(export.last().expect("one")).expect("a record").record;
@@ -255,7 +258,10 @@ async fn tampering_with_an_export_is_detected() {
         let append = ["export", "--consistency", "quorum", "--append", unsigned.to_str().expect("text")];
         let (code, error) = failure(&desk.audit(&ALL, &append));
         let message = error["message"].as_str().expect("said");
-        assert!(code == 1 && message.contains("the trail does not hold: record"), "{code} {message}");
+        assert!(
+            code == 1 && message.contains("the audit trail failed verification: record"),
+            "{code} {message}"
+        );
         assert_eq!(fs::read(&unsigned).expect("there"), before);
     }
 }
@@ -352,7 +358,7 @@ fn refused(desk: &Desk) {
         (&["list", "--outcome", "maybe"], "outcome"),
         (&["list", "--source", "rumour"], "source"),
         (&["list", "--limit", "0"], "limit"),
-        (&["export", "--after", "999999"], "after: at most"),
+        (&["export", "--after", "999999"], "after: The audit trail of this node ends at record"),
         (&["export", "--after", "1", "--append", "x"], "--append"),
         (&["export", "--append", nonsense], "not an export"),
         (&["verify", nonsense], "not an export"),

@@ -188,7 +188,7 @@ fn the_commands_of_the_pages_run_unchanged() {
         let log = fs::read_to_string(dir.path().join(format!("node-{node}/log"))).expect("its log");
         // The lists come before the CA they are of, and are said to be not used until then; never the other way round.
         let complaint = log.lines().find(|line| {
-            line.contains("revocation list of") && !line.contains("that is no CA that is trusted here")
+            line.contains("revocation list of") && !line.contains("this host does not trust that CA")
         });
         assert_eq!(complaint, None, "node {node} misses a list on the way to another CA");
     }

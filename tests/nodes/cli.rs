@@ -122,7 +122,7 @@ fn a_bad_secret_is_refused_before_anything_is_sent_and_is_not_repeated() {
         ("000011-000011", "secret: "),
         ("", "secret: "),
         ("\n", "secret: "),
-        (&"9".repeat(200_000), "secret: "),
+        (&"9".repeat(200_000), "cannot read the secret from standard input: it is larger"),
     ] {
         let (code, error) = failed(&world.client(&ESCROW, secret));
         assert_eq!((code, &error["code"]), (2, &"invalid".into()), "{error}");
@@ -158,9 +158,12 @@ fn missing_or_broken_credentials_are_bad_usage() {
     let endpoints = ["--endpoints", "127.0.0.1:1", "--output", "json"];
     let run = |rest: &[&str]| failed(&strongroom(&[&["status"], rest].concat(), ""));
     for (arguments, named) in [
-        (vec!["--output", "json"], "endpoints: "),
-        (endpoints.to_vec(), "profile: "),
-        ([&endpoints[..], &["--profile", "/nowhere"]].concat(), "profile: "),
+        (vec!["--output", "json"], "the address of the Strongroom cluster is not known"),
+        (endpoints.to_vec(), "you are not logged in: no profile"),
+        (
+            [&endpoints[..], &["--profile", "/nowhere"]].concat(),
+            "cannot load the credentials in your profile",
+        ),
     ] {
         let (code, error) = run(&arguments);
         assert_eq!(code, 2, "{error}");
@@ -228,7 +231,7 @@ fn a_malformed_receipt_is_bad_input() {
         let (code, error) =
             failed(&strongroom(&["receipt", "verify", &receipt, "--ca", &ca, "--output", "json"], ""));
         assert_eq!(code, 2, "{error}");
-        assert!(error["message"].as_str().unwrap().starts_with("receipt: "), "{error}");
+        assert!(error["message"].as_str().unwrap().starts_with("cannot read the receipt "), "{error}");
     }
 }
 

@@ -12,7 +12,7 @@ use crate::common::steps::escrow;
 use crate::common::*;
 use crate::succession::warned;
 
-pub const CLONE: &str = "two processes claim node";
+pub const CLONE: &str = "two servers are running as node";
 
 /// Makes `spare` a copy of the stopped `original`, whose data is in `data`, at the addresses of `spare`. It stands for
 /// election before the others do.

@@ -224,7 +224,7 @@ async fn a_wiped_voter_that_comes_back_under_its_id_is_refused() {
     let status = client.status().await.expect("it answers for itself");
     assert_eq!(status.cluster, "", "it belongs to no cluster");
     for node in [leader, wiped] {
-        test.logs(node, "its disk was replaced or wiped").await;
+        test.logs(node, &format!("the disk of node {wiped} was replaced or wiped")).await;
     }
 
     let add = test.strongroom("operator", &others, &["member", "add", &plan.peer_address()]);

@@ -239,7 +239,8 @@ async fn a_report_names_what_it_was_made_from_and_keeps_to_its_order_and_limit()
     pages_of_findings_leave_nothing_out(&test);
     let judged = ["report", "recovery-audit", "--at", "2100-03-01T00:00:00Z"];
     let (code, error) = failure(&test.strongroom("auditor", &ALL, &judged));
-    assert!(code == 2 && error["message"].as_str().expect("words").starts_with("at: left out"), "{error}");
+    let message = error["message"].as_str().expect("words");
+    assert!(code == 2 && message.starts_with("at: ") && message.contains("does not apply"), "{error}");
 
     let table = ["report", "enterprise", "--details", "--format", "table"];
     let table = done(test.strongroom("operator", &ALL, &table));
@@ -459,7 +460,7 @@ fn wrong_input_is_refused_by_the_path_of_the_field() {
     document["volumes"][1]["percent"] = 101.into();
     wrong(&["compliance", "put", "-"], &document.to_string(), "volumes[1].percent: ");
     wrong(&["compliance", "put", "-"], "{", "document: ");
-    wrong(&["compliance", "put", "/nowhere/at-all"], "", "document: /nowhere/at-all");
+    wrong(&["compliance", "put", "/nowhere/at-all"], "", "compliance report from /nowhere/at-all");
     wrong(&["compliance", "put", "-", "--from-line", "2"], "", "--many");
     wrong(&["compliance", "get", "a/b\n"], "", "MACHINE");
     wrong(
@@ -467,7 +468,11 @@ fn wrong_input_is_refused_by_the_path_of_the_field() {
         "",
         "a date such as",
     );
-    wrong(&["report", "enterprise", "--sort", "colour"], "", "sort: a column of this report: status,");
+    wrong(
+        &["report", "enterprise", "--sort", "colour"],
+        "",
+        "sort: The value is not valid. Expected a column of this report: status,",
+    );
     wrong(&["report", "enterprise", "--status", "fine"], "", "one of compliant,");
     wrong(&["report", "stale", "--days", "0"], "", "--days");
     wrong(&["report", "findings", "--after", "PC-1", "--sort", "since"], "", "--sort");

@@ -129,7 +129,7 @@ fn a_check_prints_every_value_with_its_source_and_leaves_no_trace() {
         assert!(line.is_some_and(|line| line.ends_with(source)), "{value}{source} is missing in\n{printed}");
     }
     assert!(
-        text(&output.stderr).contains("warning: tls.crl: none is configured"),
+        text(&output.stderr).contains("warning: tls.crl: No certificate revocation list is configured"),
         "{}",
         text(&output.stderr)
     );
@@ -198,13 +198,20 @@ fn every_setting_of_a_released_agent_is_taken() {
 fn each_mistake_is_refused_before_a_socket_opens() {
     let world = World::new();
     for (flags, expected) in [
-        (&["nonsense=1"][..], "nonsense: no such field (--set)"),
-        (&["listen.api=here"], "listen.api: an IP address and a port"),
-        (&["listen.admin=127.0.0.1:17420"], "listen.admin: another port than listen.api"),
-        (&["advertise.peer=127.0.0.1:17420"], "advertise.peer: another address than advertise.api"),
+        (
+            &["nonsense=1"][..],
+            "nonsense: There is no such setting. Check the spelling, or remove it. The setting comes from \
+             --set.",
+        ),
+        (&["listen.api=here"], "listen.api: The value is not valid. Expected an IP address and a port"),
+        (
+            &["listen.admin=127.0.0.1:17420"],
+            "listen.admin: The address 127.0.0.1:17420 uses the same port as listen.api",
+        ),
+        (&["advertise.peer=127.0.0.1:17420"], "advertise.peer: The address is the same as advertise.api"),
         (&["tls.ca=nowhere/ca.crt"], "tls.ca: nowhere/ca.crt: No such file"),
         (&["tls.ca=node.toml"], "tls.ca: node.toml: "),
-        (&["tls.cert=node.toml"], "tls.cert: node.toml: holds no certificate"),
+        (&["tls.cert=node.toml"], "tls.cert: node.toml: the file contains no certificate"),
         (&["tls.key=node.toml"], "tls.key: node.toml has mode 0644"),
         (
             &["tls.key=node-2/node.key"],
@@ -213,23 +220,25 @@ fn each_mistake_is_refused_before_a_socket_opens() {
         (&["tls.crl=nowhere.pem"], "tls.crl: nowhere.pem: No such file"),
         (
             &["node_id=2"],
-            "tls.cert: is for spiffe://acme/node/1, but the configuration says spiffe://acme/node/2",
+            "tls.cert: The certificate was issued to spiffe://acme/node/1, but the configuration describes \
+             spiffe://acme/node/2",
         ),
-        (&["cluster=other"], "tls.cert: is for spiffe://acme/node/1, but"),
+        (&["cluster=other"], "tls.cert: The certificate was issued to spiffe://acme/node/1, but"),
         (
             &["tls.cert=operator-ops/client.crt", "tls.key=operator-ops/client.key"],
-            "tls.cert: is for spiffe://acme/operator/ops, but",
+            "tls.cert: The certificate was issued to spiffe://acme/operator/ops, but",
         ),
-        (&["identity.node_key=nowhere/node.key"], "identity.node_key: nowhere is not a directory"),
+        (&["identity.node_key=nowhere/node.key"], "identity.node_key: The path nowhere is not a directory"),
         (&["identity.node_key=ca/ca.key"], "identity.node_key: "),
-        (&["data_dir=node.toml"], "data_dir: looking at node.toml: "),
+        (&["data_dir=node.toml"], "data_dir: Error while accessing node.toml: "),
         (&["data_dir=node.toml/data"], "data_dir: "),
-        (&["data_dir=ca"], "data_dir: data directory ca: has no storage.json but is not empty"),
+        (&["data_dir=ca"], "data_dir: Data directory ca: it is not empty (it contains "),
     ] {
         let flags: Vec<&str> = flags.iter().flat_map(|flag| ["--set", flag]).collect();
         let problem = world.refused_for(&flags);
         assert!(problem.starts_with(expected), "{flags:?}: {problem}");
     }
+    assert!(world.refused_for(&["--set", "data_dir=ca"]).contains("lacks the file storage.json"));
     assert!(!world.path("data").exists(), "nothing was made");
 }
 
@@ -258,10 +267,10 @@ fn all_mistakes_are_reported_at_once_with_their_sources() {
     let lines = world.refused(&["--set", "zone=a b"], &environment);
     assert_eq!(lines[0], "error: node.toml: 4 problems");
     for (line, field, source) in [
-        (&lines[1], "listen.peer: ", "(environment STRONGROOM_NODE__LISTEN__PEER)"),
-        (&lines[2], "raft.heartbeat_ms: ", "(file)"),
-        (&lines[3], "typo: ", "(file)"),
-        (&lines[4], "zone: ", "(--set)"),
+        (&lines[1], "listen.peer: ", "from the environment variable STRONGROOM_NODE__LISTEN__PEER."),
+        (&lines[2], "raft.heartbeat_ms: ", "from the configuration file."),
+        (&lines[3], "typo: ", "from the configuration file."),
+        (&lines[4], "zone: ", "from --set."),
     ] {
         assert!(line.starts_with(field) && line.ends_with(source), "{lines:?}");
     }
@@ -270,7 +279,10 @@ fn all_mistakes_are_reported_at_once_with_their_sources() {
     world.write("");
     let lines = world.refused(&["--set", "node_id=2", "--set", "listen.api=nowhere"], &[]);
     assert!(lines.len() == 3 && lines[1].starts_with("listen.api: "), "{lines:?}");
-    assert!(lines[2].starts_with("tls.cert: is for spiffe://acme/node/1"), "{lines:?}");
+    assert!(
+        lines[2].starts_with("tls.cert: The certificate was issued to spiffe://acme/node/1"),
+        "{lines:?}"
+    );
     let lines = world.refused(&["--set", "cluster=", "--set", "data_dir=ca", "--set", "tls.ca=a"], &[]);
     let fields: Vec<&str> = lines[1..].iter().map(|line| line.split(':').next().unwrap()).collect();
     assert_eq!(fields, ["cluster", "data_dir", "tls.ca"], "{lines:?}");
@@ -314,7 +326,7 @@ fn a_data_directory_that_does_not_match_the_node_is_refused() {
     let newer = fs::read_to_string(&identity).unwrap().replacen("\"format\": ", "\"format\": 1000", 1);
     fs::write(&identity, newer).unwrap();
     let problem = world.refused_for(&[]);
-    assert!(problem.starts_with("data_dir: ") && problem.contains("written by a newer release"), "{problem}");
+    assert!(problem.starts_with("data_dir: ") && problem.contains("Install the newer release"), "{problem}");
 }
 
 /// Earlier releases accepted this setting silently, so the node still starts.
@@ -337,7 +349,7 @@ fn a_port_in_use_is_a_warning_of_the_check() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let set = format!("listen.api={}", taken.local_addr().unwrap());
     let output = world.succeed(&["server", "--check", "--config", "node.toml", "--set", &set]);
-    assert!(text(&output.stderr).contains("warning: listen.api: port "), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("warning: listen.api: Port "), "{}", text(&output.stderr));
     assert!(text(&output.stderr).contains("the configuration is valid"), "{}", text(&output.stderr));
 
     // As for a node that runs.
@@ -346,7 +358,7 @@ fn a_port_in_use_is_a_warning_of_the_check() {
     let mut arguments = vec!["server", "--check", "--config", "node.toml"];
     arguments.extend(sets.iter().flat_map(|set| ["--set", set.as_str()]));
     let said = text(&world.succeed(&arguments).stderr);
-    assert!(!said.contains("already in use") && said.ends_with("while the node runs\n"), "{said}");
+    assert!(!said.contains("already in use") && said.ends_with("while the node is running\n"), "{said}");
 }
 
 #[test]
@@ -366,5 +378,5 @@ fn a_data_directory_that_cannot_be_written_to_is_refused() {
     let output = command.current_dir(world.dir.path()).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     let stderr = text(&output.stderr);
-    assert!(stderr.contains("data_dir: locked cannot be written to: Permission denied"), "{stderr}");
+    assert!(stderr.contains("data_dir: The directory locked is not writable: Permission denied"), "{stderr}");
 }

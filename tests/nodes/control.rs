@@ -112,10 +112,10 @@ fn one_officer_neither_destroys_keys_nor_replaces_the_offline_identity() {
 
     let token = text(&done(&olga("access invite twin --role officer"))["token"]);
     let admission = waits(&by(&host, "twin", &format!("login {token}")));
-    refused(&olga(&format!("approval grant {admission}")), 4, &["themselves"]);
+    refused(&olga(&format!("approval grant {admission}")), 4, &["cannot approve your own request"]);
     for words in ["approval require off", "policy set empty.json", "policy set at-once.json", &add] {
         let id = waits(&olga(words));
-        refused(&olga(&format!("approval grant {id}")), 4, &["themselves"]);
+        refused(&olga(&format!("approval grant {id}")), 4, &["cannot approve your own request"]);
         assert_eq!(waits(&olga(words)), id, "asking again changes nothing");
     }
     done(&olga("machine retire --from all.txt"));
@@ -201,7 +201,7 @@ fn a_token_admits_only_the_key_that_a_second_person_has_approved() {
     grant(&by(&host, "hanna", &login), &by(&host, "thief", &login));
     waits(&by(&host, "thief", &login));
     assert_eq!(done(&by(&host, "hanna", &login))["name"], "hanna");
-    refused(&by(&host, "thief", &login), 4, &["used up"]);
+    refused(&by(&host, "thief", &login), 4, &["already been used"]);
 
     let (token, mut second, stranger) = (token_of("member invite --learner"), Host::new(), Host::new());
     let join = |newcomer: &Host| run(newcomer.join(&token), "");
@@ -234,7 +234,7 @@ fn a_list_of_lost_machines_is_one_request() {
     let shown = done(&by(&host, "omar", &format!("approval show {newest}")));
     let listed = shown["machines"].as_array().unwrap().iter().map(|entry| text(&entry["machine"]));
     assert_eq!(Vec::from_iter(listed), names);
-    refused(&by(&host, "omar", &format!("approval grant {first}")), 5, &["has grown", &newest]);
+    refused(&by(&host, "omar", &format!("approval grant {first}")), 5, &["computers were added", &newest]);
 
     together(&host, "machine reactivate --from found.txt");
     assert!(requests(&host).is_empty());
@@ -277,7 +277,7 @@ async fn a_refusal_at_the_desk_has_a_next_step() {
     for _ in 0..DENIALS_PER_HOUR_MAX {
         assert!(client.recover(key(1), "a guess", deposit(2).user.as_ref()).await.is_err());
     }
-    refused(&desk(&beyond), 4, &["came to nothing"]);
+    refused(&desk(&beyond), 4, &["were refused or not approved"]);
     refused(&desk("access unblock helpdesk"), 4, &[]);
     officer("access unblock helpdesk");
     waits(&desk(&beyond));

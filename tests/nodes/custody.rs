@@ -189,7 +189,7 @@ async fn every_node_raises_an_alarm_for_a_key_that_it_cannot_decrypt() {
     });
     let status = alarmed.await.expect("every node tells");
     for node in ALL {
-        let warning = format!("1 of the kept keys cannot be opened at node {node}: {broken}");
+        let warning = format!("node {node} cannot decrypt 1 of the escrowed keys: {broken}");
         assert!(status.warnings.contains(&warning), "{:?}", status.warnings);
         let (_, metrics) = test.page(node, "/metrics").await;
         assert!(metrics.contains("strongroom_keys_not_opened 1.0\n"), "{metrics}");

@@ -66,7 +66,7 @@ async fn an_approval_needs_another_person_and_works_once_across_nodes() {
     let id = approval.id.parse().expect("a UUID");
 
     let own = asker.decide_approval(id, true).await.expect_err("one's own");
-    assert!(own.to_string().contains("asked for themselves"), "{own}");
+    assert!(own.to_string().contains("cannot approve your own request"), "{own}");
     let denied = ["audit", "list", "--outcome", "denied", "--actor", "dora", "--consistency", "quorum"];
     let denied = done(&test.strongroom("auditor", &ALL, &denied));
     let [record] = denied["records"].as_array().expect("records").as_slice() else { panic!("{denied}") };

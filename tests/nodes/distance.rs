@@ -77,7 +77,7 @@ async fn keys_are_stored_at_300_ms_also_after_the_site_of_the_leader_is_lost() {
 async fn the_status_names_a_distance_that_the_timing_does_not_allow() {
     let (test, network) = network::three_nodes_on_a_network("").await;
     network.delay(2, 3, Duration::from_millis(500));
-    crate::succession::warned(&test, 1, "raft.election_max_ms allows 350 ms", 1).await;
+    crate::succession::warned(&test, 1, "raft.election_max_ms allows for only 350 ms", 1).await;
 }
 
 /// Prints the figures of the manual's "Timing".

@@ -148,18 +148,21 @@ async fn one_command_says_what_an_account_gets_or_what_is_wrong() {
     };
     let report: Value = serde_json::from_slice(&check("hanna").stdout).expect("JSON");
     assert_eq!(report["roles"], json!({"helpdesk": [], "self-service": []}));
-    assert_eq!(report["warnings"], json!(["directory.roles: the domain has no group Typo"]));
+    assert_eq!(
+        report["warnings"],
+        json!(["the group Typo in directory.roles was not found in the domain. Check its name"])
+    );
     let fails = |name: &str, code: i32, words: &str| {
         let (exit, error) = failure(&check(name));
         assert!(exit == code && error.to_string().contains(words), "{exit}: {error}");
     };
-    fails("nobody", 3, "no single account");
+    fails("nobody", 3, "no user account with this name, or more than one");
     fails("gone", 4, "is disabled");
     controller.state().is_frozen = true;
-    fails("hanna", 75, "did not answer");
+    fails("hanna", 75, "did not respond");
     controller.state().is_frozen = false;
     std::fs::write(controller.settings().password_file, "old").expect("written");
-    fails("hanna", 1, "refuses the account");
+    fails("hanna", 1, "refused the service account");
 }
 
 /// The computer of [`deposit`] `number`, and its key.
@@ -219,9 +222,9 @@ async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_a
     };
     // Before her first sign-in, which spares a deleted account for a day.
     let deleted = controller.state().objects.remove(1);
-    assert!(import(&["--dry-run"]).1.contains(r"would end: CORP\user1"));
+    assert!(import(&["--dry-run"]).1.contains(r"would lose access: CORP\user1"));
     controller.state().objects.push(Object::person("user1", 1009));
-    assert!(!import(&["--dry-run"]).1.contains("would end"), "a successor has her name");
+    assert!(!import(&["--dry-run"]).1.contains("would lose access"), "a successor has her name");
     controller.state().objects.pop();
     assert_eq!(run(import_ldap(&test, &["--max-leavers", "0"]), "").status.code(), Some(5));
     assert_eq!(import(&[]).0["people"]["ended"], 1);
@@ -235,7 +238,7 @@ async fn the_directory_is_imported_once_and_a_leaver_ends_until_she_is_enabled_a
         controller.state().objects[1] = Object::person("user1", 1001).replacing("userAccountControl", control)
     };
     set("514");
-    assert!(import(&["--dry-run"]).1.contains(r"would end: CORP\user1") && reveal().status.success());
+    assert!(import(&["--dry-run"]).1.contains(r"would lose access: CORP\user1") && reveal().status.success());
     assert!(import(&[]).1.contains(r"ended: CORP\user1"));
     assert_eq!(failure(&reveal()).0, 4);
     assert!(!visit(&test, "user", "/self", &[]).contains("PC-00001"), "her session has stopped");
@@ -264,7 +267,7 @@ async fn a_certificate_of_another_ca_stays_ended_after_the_release_of_its_leaver
     assert!(failure(&find()).1.to_string().contains("disabled or expired"));
     let released = test.strongroom("officer", &[1], &["person", "release", r"CORP\helpdesk"]);
     assert!(released.status.success(), "{released:?}");
-    assert!(failure(&find()).1.to_string().contains("valid from a later time"));
+    assert!(failure(&find()).1.to_string().contains("a certificate that was issued later"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

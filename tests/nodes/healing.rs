@@ -140,7 +140,7 @@ async fn a_diverged_node_repairs_itself_under_load() {
     // The repair takes two more comparisons, four seconds: these ask within that time.
     assert_eq!(counted(&test, damaged), [1.0, 1.0, 0.0], "in quarantine, once, and not back yet");
     let ready = page(&test, damaged, "/readyz");
-    assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("quarantined: its state differs"), "{ready}");
+    assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("quarantined: its data differs"), "{ready}");
     let request = find_machine("PC-900003");
     let alone = test.cluster.client_within("helpdesk", &[damaged], Duration::from_secs(1)).expect("a client");
     let refused = alone.find(&request).await.expect_err("a quarantined node shows nothing");
@@ -173,7 +173,7 @@ async fn rows_that_changed_on_the_disk_are_found_by_the_scrub_and_repaired() {
     let (mut test, damaged) = cluster_with_a_damaged_follower(false).await;
     test.cluster.start(damaged).await.expect("it opens: it was closed cleanly");
     let found = test.cluster.wait_for("the scrub's finding", HEALS, &ALL, |status| {
-        of(status, damaged).quarantine.contains("scrub")
+        of(status, damaged).quarantine.contains("failed an integrity check")
     });
     found.await.expect("found out");
     assert_repaired(&test, damaged).await;
@@ -253,7 +253,7 @@ async fn a_quarantine_that_cannot_end_stops_the_node_before_its_log_fills_the_di
     let why =
         test.cluster.wait_for("the quarantine", HEALS, &up, |status| is_quarantined(status, aside)).await;
     let why = of(&why.expect("known"), aside).quarantine.clone();
-    assert!(why.contains("0 MiB of log wait for the repair, at most 8"), "{why}");
+    assert!(why.contains("grown to 0 MiB, and the node stops if it reaches 8 MiB"), "{why}");
 
     let client = test.client("importer", &[others[1]]);
     let fill = async {
@@ -271,7 +271,7 @@ async fn a_quarantine_that_cannot_end_stops_the_node_before_its_log_fills_the_di
     let said = log(&test, aside);
     let last = said.lines().rfind(|line| line.contains("member replace"));
     let last = last.unwrap_or_else(|| panic!("it does not say what to do: {said}"));
-    assert!(last.contains("its state differs") && last.contains("raft.snapshot_log_bytes"), "{last}");
+    assert!(last.contains("its data differs") && last.contains("raft.snapshot_log_bytes"), "{last}");
 
     // Started again it takes no more of the log, not even for a moment.
     let refused = test.cluster.start(aside).await.expect_err("it does not start");

@@ -84,7 +84,7 @@ const CASES: &[Case<'_>] = &[
     (&["member", "remove", "1"], "operator", "", 5, "fewer than 3"),
     (&["member", "replace", "9", "127.0.0.1:1"], "operator", "", 75, "127.0.0.1:1"),
     (&["member", "replace", "1", "9"], "operator", "", 3, "9"),
-    (&["member", "replace", "1", "2"], "operator", "", 5, "voter already"),
+    (&["member", "replace", "1", "2"], "operator", "", 5, "already a voting node"),
     (&["member", "transfer", "9"], "operator", "", 3, "9"),
     (&["receipt", "verify", "/nonexistent/receipt"], "auditor", "", 2, "/nonexistent/receipt"),
     (&["status", "--timeout", "0"], "operator", "", 2, "timeout"),

@@ -130,7 +130,7 @@ async fn a_new_agent_adds_no_key_until_it_has_read_the_requirements() {
 
     device.sh("cp disk unchanged");
     let output = device.agent(&format!("run --once --endpoints {address}"), 1);
-    assert!(output.contains("the policy is unreadable"), "{output}");
+    assert!(output.contains("policy is unreadable"), "{output}");
     assert_eq!(device.state()["volumes"][0]["next"]["step"], "escrowed");
     device.sh("cmp disk unchanged");
 

@@ -70,7 +70,7 @@ async fn a_computer_certificate_enrols_its_machine_also_after_a_reinstall() {
     let counts = connections();
     assert!(counts.iter().all(|count| *count > 1), "a revoked device loses its connections: {counts:?}");
     second.sh("rm profile/client.*");
-    assert!(second.agent("run --once", 4).contains("an officer has revoked"));
+    assert!(second.agent("run --once", 4).contains("officer has revoked the device"));
 
     issue(&first, "pc-3");
     let check_in = |serial: &str| {

@@ -25,7 +25,7 @@ async fn an_enrolment_key_only_enrols_devices_until_it_is_revoked() {
     let created = officer(&test, &format!("create --devices 9 --out {}", file.display()));
     let id = created["id"].as_str().expect("an id");
     let [first, twin, late] = ["LNX-1", "lnx-1", "LNX-2"].map(|name| Device::new(&test, name, ""));
-    assert!(first.agent("run --once", 2).contains("put an enrolment key"));
+    assert!(first.agent("run --once", 2).contains("Save an enrolment key"));
     for device in [&first, &twin, &late] {
         device.sh(&format!("fold {} | iconv -t UTF-16 >profile/enrolment.key", file.display()));
     }
@@ -54,7 +54,7 @@ async fn an_enrolment_key_only_enrols_devices_until_it_is_revoked() {
     let revoked = test.strongroom("officer", &[1], &["enrolment", "revoke", id, "--with-devices"]);
     assert!(String::from_utf8_lossy(&revoked.stderr).contains("machine device reject"), "{revoked:?}");
     test.cluster.wait_settled(&ALL).await.expect("settled");
-    assert!(first.agent("run --once", 4).contains("needs a new enrolment key"));
+    assert!(first.agent("run --once", 4).contains("again with a new enrolment key"));
     let status = first.agent("status", 0);
     assert!(status.contains("does not confirm") && !status.contains("opens the disk"), "{status}");
     assert_eq!(officer(&test, "list")["keys"][0]["enrolled"], 1);
@@ -75,7 +75,7 @@ async fn the_status_begins_with_a_missing_enrolment_even_if_the_user_has_a_quest
     let [device, late] = ["LNX-1", "LNX-2"].map(|name| Device::new(&test, name, "").encrypted());
     let status = |device: &Device| device.agent("status", 0).split_whitespace().collect::<Vec<_>>().join(" ");
     device.agent("run --once", 2);
-    assert!(status(&device).starts_with("enrolled no; profile: this device has no certificate"));
+    assert!(status(&device).starts_with("enrolled no; this device has no certificate"));
 
     let key = device.path("profile/enrolment.key");
     officer(&test, &format!("create --devices 1 --out {}", key.display()));

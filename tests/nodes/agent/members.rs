@@ -51,7 +51,7 @@ async fn the_agent_outlives_the_nodes_of_its_configuration() {
         test.cluster.kill(node).await.expect("killed");
     }
     device.agent("run --once --timeout 1", 75);
-    assert!(status(&device).contains("no known server answers"), "{}", status(&device));
+    assert!(status(&device).contains("no known server is reachable"), "{}", status(&device));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,7 +79,10 @@ async fn a_revoked_device_with_a_new_enrolment_key_is_told_to_delete_its_key_pai
     give_key(&test, &device, &["--machine", "LNX-1"]);
     device.agent("run --once", 4);
     let said = status(&device);
-    assert!(said.contains("delete it and its certificate") && !said.contains("needs a new"), "{said}");
+    assert!(
+        said.contains("Delete its private key and certificate") && !said.contains("with a new"),
+        "{said}"
+    );
     for name in ["profile/client.key", "profile/client.crt"] {
         fs::remove_file(device.path(name)).expect("removed");
     }

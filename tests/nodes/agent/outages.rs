@@ -22,7 +22,7 @@ async fn without_a_quorum_the_agent_waits_and_prompts_nobody() {
         ["LNX-1", "LNX-2", "LNX-3"].map(|name| Device::certified(&test, name, ""));
     let laptop = laptop.encrypted();
     test.cluster.stop_all().await.expect("stopped");
-    let why = "encryption does not start without an escrowed key";
+    let why = "has not started, because the recovery key could not be escrowed";
     assert!(device.agent("encrypt disk --timeout 1", 75).contains(why));
     swapped.agent("encrypt disk --timeout 1", 75);
     test.cluster.start(1).await.expect("one of three");
@@ -40,7 +40,7 @@ async fn without_a_quorum_the_agent_waits_and_prompts_nobody() {
     assert_eq!((device.questions(), laptop.questions()), (0, 0));
 
     swapped.sh("tac plain >disk");
-    assert!(swapped.agent("run --once", 2).contains("no longer the device"));
+    assert!(swapped.agent("run --once", 2).contains("device has changed since its encryption"));
     swapped.agent("encrypt disk --cancel", 0);
     swapped.sh("tac disk | cmp plain -; cp plain disk");
     swapped.agent("run --once", 0);

@@ -97,7 +97,11 @@ async fn an_installer_needs_no_node_and_the_own_key_stays_inside_the_volume() {
     // The state is on a plain disk, and anybody may write to the top of the volume.
     device.sh("sed -i \"s|\\\"/\\\"|\\\"$PWD/inside\\\"|\" listed");
     device.program("findmnt", "case $4 in */inside*) echo system ;; *) echo plain ;; esac");
-    assert!(device.agent("take-over --unlock-key-file own", 2).contains("only inside the encrypted volume"));
+    assert!(
+        device
+            .agent("take-over --unlock-key-file own", 2)
+            .contains("must store its own key inside the encrypted volume")
+    );
     assert_eq!(device.slots(), 1);
     device.sh("chmod 755 inside");
     device.agent("take-over --unlock-key-file listed", 4);

@@ -66,7 +66,7 @@ pub async fn replace_key_pair(agent: PathBuf) {
     assert_ne!(device.id("key").expect("a key"), old_key, "the agent has rotated by itself");
     let confirm = ["rotation", "confirm", "--machine", MACHINE, &old_key];
     let (code, error) = failure(&rollout.test.run_as(&device.path("profile"), &[1], &confirm, ""));
-    assert!(code == 5 && error.to_string().contains("this device has not sent key"), "{error}");
+    assert!(code == 5 && error.to_string().contains("was not escrowed by this agent"), "{error}");
     rollout.assert_opens(&device, ADA);
     device.check_is_protected(&rollout.test).await;
 }

@@ -48,5 +48,5 @@ async fn the_dialog_logs_why_it_cannot_show_a_question() {
     dialog.env("XDG_RUNTIME_DIR", device.path("state")).env("WAYLAND_DISPLAY", "wayland-0");
     let _dialog =
         dialog.stderr(File::create(device.path("log")).unwrap()).kill_on_drop(true).spawn().unwrap();
-    until(|| device.sh("cat log").contains("zenity has failed")).await;
+    until(|| device.sh("cat log").contains("zenity could not show the window")).await;
 }

@@ -85,7 +85,7 @@ async fn an_encryption_begins_only_while_the_agent_has_the_users_key() {
     test.cluster.kill(1).await.expect("killed");
     assert_eq!(encrypt(NEW_PASSPHRASE), Some(75));
     device.restart();
-    assert!(device.agent("run --once --timeout 1", 2).contains("give the order again"));
+    assert!(device.agent("run --once --timeout 1", 2).contains("`sudo strongroom agent encrypt` again"));
     assert_eq!(encrypt(NEW_PASSPHRASE), Some(75));
     device.sh("cmp plain disk");
 

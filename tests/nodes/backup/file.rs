@@ -37,11 +37,11 @@ async fn a_backup_shows_a_key_only_with_an_audit_record() {
     refused(&test, "backup create saved --replace --timeout 1", 75, "");
     let show = "backup show saved --identity offline-identity.txt";
     refused(&test, &format!("{show} --machine PC-9"), 3, "no such key");
-    refused(&test, &format!("{show} --key-id 57420000"), 2, "several computers");
+    refused(&test, &format!("{show} --key-id 57420000"), 2, "more than one computer matches");
     refused(&test, &format!("{show} --machine PC-00001 --reason {secret}"), 2, "reason");
     for record in ["/dev/null", "missing/record", "saved", "offline-identity.txt"] {
         assert!(
-            refused(&test, &format!("{show} --machine PC-00001 --record {record}"), 1, "without a record")
+            refused(&test, &format!("{show} --machine PC-00001 --record {record}"), 1, "could not be logged")
                 .is_empty()
         );
     }
@@ -99,12 +99,12 @@ async fn each_verification_depth_finds_its_kind_of_damage() {
         Signed::new(Manifest { sha256: *hash, ..backup.manifest.statement }, &tls).expect("signed");
     write(&backup, &snapshot);
     done(&test, "backup verify copy --depth file");
-    refused(&test, "backup verify copy", 1, "digest");
+    refused(&test, "backup verify copy", 1, "records do not match the checksum");
 
     done(&test, "cert ca --dir other --cluster test");
     refused(&test, "backup verify saved --ca other/ca.crt", 1, "signature");
     refused(&test, "backup verify saved --depth keys", 2, "--identity");
-    refused(&test, "backup verify node-1/node.toml", 1, "not a backup");
+    refused(&test, "backup verify node-1/node.toml", 1, "not a Strongroom backup");
     refused(&test, "backup verify node-1", 2, "not a regular file");
     fs::write(&copy, "strongroom backup 2\n").expect("written");
     refused(&test, "backup verify copy", 1, "newer release");
@@ -125,7 +125,7 @@ async fn a_node_that_is_cut_off_and_behind_never_replaces_a_better_backup() {
     apart.zone = "apart".to_owned();
     fs::write(&config, apart.render().expect("text")).expect("written");
     test.cluster.start(3).await.expect("started");
-    refused(&test, "backup create saved --replace", 5, "keep it");
+    refused(&test, "backup create saved --replace", 5, "keep the existing file");
     for node in [1, 2] {
         test.cluster.start(node).await.expect("started");
     }

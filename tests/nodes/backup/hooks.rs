@@ -46,14 +46,14 @@ async fn a_hook_fails_only_for_a_stranger_a_failed_backup_or_a_node_that_hangs()
     test.cluster.form().await.expect("formed");
     assert_eq!(done(&test, &hook("freeze", 2))["running"], false);
     test.cluster.start(2).await.expect("started");
-    assert!(done(&test, &hook("freeze", 2))["remarks"].to_string().contains("no cluster"));
+    assert!(done(&test, &hook("freeze", 2))["remarks"].to_string().contains("not joined a cluster"));
 
     let first = test.cluster.layout().node(1).expect("a node").api_address();
     refused(&test, &format!("{} --set listen.api={first}", hook("thaw", 2)), 4, "only");
     assert!(matches!(test.client("operator", &[1]).freeze(0).await, Err(ClientError::Denied(_))));
 
     fs::write(trail::data(&test, 1).join("backups"), "in the way").expect("written");
-    refused(&test, &hook("freeze", 1), 1, "the backup failed");
+    refused(&test, &hook("freeze", 1), 1, "the node could not write its backup");
     let pid = Pid::from_raw(test.cluster.pid(1).expect("it runs") as i32).expect("a process");
     kill_process(pid, Signal::STOP).expect("stopped");
     refused(&test, "backup hook freeze --config node-1/node.toml --timeout 1", 75, "");

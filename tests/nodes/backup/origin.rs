@@ -37,11 +37,11 @@ async fn a_restore_under_a_new_ca_needs_the_confirmed_fingerprint() {
     let restore = |file: &str, more: &str| format!("backup restore {file} --config node-1/node.toml{more}");
     let confirmed = format!(" --fingerprint {ours}");
 
-    refused(&new, &restore("saved", " --plan"), 1, &format!("{ours} is not confirmed"));
+    refused(&new, &restore("saved", " --plan"), 1, &format!("{ours} was not confirmed"));
     let statement = || backup.manifest.statement.clone();
     let forged = Signed::carrying_ca(statement(), &tls_of(&forger)).expect("signed");
     write("forged", forged.clone());
-    refused(&new, &restore("forged", &confirmed), 1, "not the one that was given");
+    refused(&new, &restore("forged", &confirmed), 1, "differs from --fingerprint");
     // Our certificates under the forger's signature: the CA, the node's own, or both.
     let [node, ca]: [Vec<u8>; 2] =
         backup.manifest.certificates.clone().try_into().expect("the node and its CA");
@@ -54,7 +54,7 @@ async fn a_restore_under_a_new_ca_needs_the_confirmed_fingerprint() {
         vec![],
     ] {
         write("forged", Signed { certificates, ..forged.clone() });
-        refused(&new, &restore("forged", &confirmed), 1, "does not verify");
+        refused(&new, &restore("forged", &confirmed), 1, "verification failed");
     }
 
     // Releases before 0.2.0 put only the node's certificate into a backup.
@@ -73,9 +73,9 @@ async fn a_restore_under_a_new_ca_needs_the_confirmed_fingerprint() {
 
     let at_the_node = command(&new, &restore("saved", ""));
     assert_eq!(at_terminal(&at_the_node, &[("Type yes", "y\n")]).0, 1);
-    assert_eq!(at_terminal(&at_the_node, &[("Type yes", "yes\n"), ("not shown", "AGE\x03")]).0, 2);
+    assert_eq!(at_terminal(&at_the_node, &[("Type yes", "yes\n"), ("input is hidden", "AGE\x03")]).0, 2);
     assert!(!data.exists(), "nothing was changed");
-    let (code, shown) = at_terminal(&at_the_node, &[("Type yes", "yes\n"), ("not shown", &identity)]);
+    let (code, shown) = at_terminal(&at_the_node, &[("Type yes", "yes\n"), ("input is hidden", &identity)]);
     assert!(code == 0 && shown.contains(&ours) && !shown.contains("AGE-SECRET"), "{code}");
     new.cluster.start(1).await.expect("started");
     new.cluster.wait_settled(&[1]).await.expect("it leads");

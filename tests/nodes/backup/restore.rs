@@ -93,11 +93,11 @@ async fn the_last_node_makes_a_marked_backup_and_a_copy_leaves_the_old_cluster_a
     let (sealed, copy) =
         ("backup restore saved --config node-1/node.toml --copy", format!("{RESTORE} --copy"));
     let plan = done(&test, &format!("{sealed} --plan"));
-    assert!(!plan["lost"].to_string().contains("STILL RUNS"), "a copy leaves the original alone: {plan}");
+    assert!(!plan["lost"].to_string().contains("STILL RUNNING"), "a copy leaves the original alone: {plan}");
     let plan = done(&test, "backup restore saved --config node-1/node.toml --plan");
     assert!(
         plan["survivors"][0]["entries_ahead"].as_u64() > Some(0)
-            && plan["lost"].to_string().contains("STILL RUNS"),
+            && plan["lost"].to_string().contains("STILL RUNNING"),
         "{plan}"
     );
     assert_eq!(plan["machines_owing"], serde_json::json!([kept[0].0.machine]));
@@ -136,7 +136,7 @@ async fn an_interrupted_restore_serves_nothing_until_it_is_repeated() {
         .expect("written");
     fs::create_dir(&data).expect("made");
     if let Some(_small) = SmallDisk::over(data.clone(), "4m") {
-        refused(&test, RESTORE, 5, "free disk");
+        refused(&test, RESTORE, 5, "not enough disk space");
     }
     for reached in ["", "log", "base", "promises"] {
         drop(fs::remove_dir_all(&data));
@@ -178,7 +178,7 @@ async fn a_node_with_certificate_files_is_restored_from_the_backups_in_its_data_
     done(&test, "backup hook freeze --config node-1/node.toml --timeout 120");
     let restore =
         "restore node-1/data/backups --config node-1/node.toml --identity offline-identity.txt --yes";
-    refused(&test, restore, 5, "stop it first");
+    refused(&test, restore, 5, "Stop it before you restore");
     test.cluster.kill(1).await.expect("killed");
     let restored = done(&test, restore);
     assert!(

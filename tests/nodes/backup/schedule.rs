@@ -62,7 +62,10 @@ async fn a_schedule_keeps_the_configured_number_of_backups() {
     let index = escrow(&test, &[1], 10, 1).await[0].1.index;
     backup_after(&test, index).await;
     small.resize("1m");
-    until(&test, "a warning", |status| warns(status, "the last backup of node 1 failed: it needs")).await;
+    until(&test, "a warning", |status| {
+        warns(status, "the last backup of node 1 failed: there is not enough disk space")
+    })
+    .await;
     assert_eq!(metric(&test.page(1, "/metrics").await.1, "strongroom_backup_failed"), Some(1.0));
     done(&test, &format!("backup verify {}", backups_in(&folder)[0].display()));
     let index = escrow(&test, &[1], 20, 1).await[0].1.index;
@@ -138,7 +141,7 @@ async fn a_drill_leaves_one_record_and_fails_on_a_damaged_backup() {
 
     damage(&backups_in(&data.join("backups"))[0]);
     refused(&test, "backup drill", 1, "damaged");
-    until(&test, "a warning", |status| warns(status, "the last drill of node 3 failed")).await;
+    until(&test, "a warning", |status| warns(status, "(backup drill) on node 3 failed")).await;
     done(&test, freeze);
     done(&test, "backup drill");
     until(&test, "the end of the warning", |status| !warns(status, "drill")).await;
@@ -164,7 +167,7 @@ async fn a_rolled_back_cluster_fails_its_drill_and_keeps_the_newer_backup() {
     lose_all(&mut test).await;
     fs::rename(image, data).expect("put back");
     test.cluster.form().await.expect("formed");
-    refused(&test, "backup drill", 1, &format!("the cluster lacks key {}", key(1)));
+    refused(&test, "backup drill", 1, &format!("key {} is in the backup, but is missing", key(1)));
     done(&test, freeze);
     done(&test, freeze);
     let keys = |file: PathBuf| done(&test, &format!("backup verify {}", file.display()))["keys"].clone();

@@ -300,7 +300,7 @@ async fn a_cluster_that_is_renewed_in_time_outlives_its_first_certificates() {
     watching.load.progress(20).await;
     for id in ALL {
         // So short a life is warned about from the start.
-        test.logs(id, "renew it").await;
+        test.logs(id, "Renew it").await;
     }
     let probe = test.operator_of(&authority, "probe");
     for id in ALL {
@@ -339,10 +339,10 @@ async fn a_revoked_node_is_refused_by_all_and_comes_back_with_a_new_certificate(
     for id in [1, 2] {
         std::fs::write(test.node_dir(id).join("crl.pem"), &list).expect("written");
     }
-    test.logs(3, "refused our certificate: it is revoked").await;
+    test.logs(3, "refused this client's certificate: it is revoked").await;
     // Whoever leads dials node 3, and node 3 dials when it stands for election.
     until("a node says that it refuses node 3", async || {
-        [1, 2].iter().any(|id| test.log(*id).contains("the other side's certificate is revoked"))
+        [1, 2].iter().any(|id| test.log(*id).contains("the presented certificate is revoked"))
     })
     .await;
     let leader = test.cluster.wait_for("a leader of the others", SOON, &[1, 2], |status| {

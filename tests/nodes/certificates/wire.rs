@@ -57,7 +57,7 @@ fn bad_certificates(test: &Site) -> Vec<Bad> {
         bad(
             "of another CA",
             node_3(&other_ca, None),
-            "certificate was not issued by a CA that is trusted here",
+            "certificate was not issued by a CA that this host trusts",
             "not issued by a CA",
         ),
         bad(
@@ -83,7 +83,7 @@ async fn the_peer_port_refuses_callers_with_bad_certificates() {
         what: "of a client role",
         issued: ours.issue(IssueRequest::new(Role::Operator, "ops")).expect("issued"),
         logged: "is for spiffe://test/operator/ops, which is not a node",
-        told: "not a node",
+        told: "another cluster, node or role than expected",
     });
     test.cluster.form().await.expect("a cluster forms");
     let address = test.cluster.layout().node(1).expect("a node").peer_address();
@@ -117,14 +117,14 @@ async fn a_node_refuses_a_peer_that_answers_with_a_bad_certificate() {
     servers.push(Bad {
         what: "of another node",
         issued: ours.issue(IssueRequest::new(Role::Node, "2")).expect("issued"),
-        logged: "is for spiffe://test/node/2, but node 3 was meant",
-        told: "another node than was meant",
+        logged: "is for spiffe://test/node/2, but node 3 was expected",
+        told: "another cluster, node or role than expected",
     });
     servers.push(Bad {
         what: "of a client role",
         issued: ours.issue(IssueRequest::new(Role::Operator, "ops")).expect("issued"),
-        logged: "may not be used for this purpose",
-        told: "may not be used for this purpose",
+        logged: "lacks the required extended key usage",
+        told: "lacks the required extended key usage",
     });
     test.cluster.form().await.expect("a cluster forms");
     test.cluster.stop(3).await.expect("stopped");

@@ -57,7 +57,9 @@ async fn the_last_key_before_a_power_cut_survives_log_truncation() {
     test.logs(follower, "returned keys that were cut off the log").await;
     let is_tidy = |status: &StatusResponse| {
         // How full the host's disk is, is not the node's doing.
-        let is_of_the_host = |warning: &String| warning.starts_with("the disk of node");
+        let is_of_the_host = |warning: &String| {
+            warning.contains("is low on disk space") || warning.starts_with("the disk of node")
+        };
         status.warnings.iter().all(is_of_the_host) && files(&disk.join("cut-off")).is_empty()
     };
     test.cluster.wait_for("no warning and no file", SOON, &ALL, is_tidy).await.expect("nothing is left");

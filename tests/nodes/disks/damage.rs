@@ -143,7 +143,7 @@ async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
                     exported.len(),
                     expected.len()
                 );
-                assert!(output.status.success() || said.contains("not all of this disk"), "{case}: {said}");
+                assert!(output.status.success() || said.contains("part of this disk"), "{case}: {said}");
                 assert!(files(&disk) == before, "{case}: the disk was changed");
             }
         }
@@ -166,7 +166,7 @@ async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
                 let lost = missing(&exported, holds, &case);
                 assert!(lost <= LOST_MAX || has_no_keyring, "{case}: {lost} keys are lost: {said}");
                 assert!(
-                    lost == 0 || said.contains("not read") || has_no_keyring,
+                    lost == 0 || said.contains("could not be read") || has_no_keyring,
                     "{case}: {lost} keys are lost in silence"
                 );
             }
@@ -196,7 +196,7 @@ async fn a_key_is_recovered_as_long_as_any_intact_file_holds_it() {
     fs::remove_dir_all(disk.join("base")).expect("removed");
     damage_entry(&disk, MIDDLE);
     let (output, exported) = export(&test, &disk);
-    refused(&output, 1, &["not all of this disk can be read", "bytes are damaged", "keep this disk"]);
+    refused(&output, 1, &["part of this disk cannot be read", "bytes are damaged", "keep this disk"]);
     assert_eq!(missing(&exported, &kept, "a gap"), 1);
     assert!(!exported.contains_key(&key(PURGED).to_string()));
     assert_eq!(exported[&key(MOVED).to_string()]["machine"], "PC-RIGHT");
@@ -239,7 +239,7 @@ async fn one_wrong_bit_in_the_log_locks_no_key_and_stops_no_recovery() {
         );
     }
     assert_eq!(plan["objections"], Value::Array(Vec::new()));
-    refused(&recover_cluster(&test, &["--apply"]), 2, &["nothing was changed"]);
+    refused(&recover_cluster(&test, &["--apply"]), 2, &["Nothing was changed"]);
     assert!(files(&disk) == before, "the disk was changed");
     let apply = ["--apply", "--confirm", plan["cluster"].as_str().expect("an id")];
     done(&recover_cluster(&test, &apply));
@@ -253,13 +253,14 @@ async fn one_wrong_bit_in_the_log_locks_no_key_and_stops_no_recovery() {
     // Without the database, the entries behind the damage are given up only on request.
     fs::remove_dir_all(saved.join("base")).expect("removed");
     copy(&saved, &disk);
-    let words = ["is damaged after entry", "another survivor", "--allow-losing-entries-of 1", "salvage"];
+    let words =
+        ["is damaged after entry", "another surviving node", "--allow-losing-entries-of 1", "salvage"];
     refused(&recover_cluster(&test, &apply), 5, &words);
     done(&recover_cluster(&test, &[&apply[..], &["--allow-losing-entries-of", "1"]].concat()));
     assert!(!files(&disk.join("cut-off")).is_empty(), "their keys are kept");
     test.cluster.start(1).await.expect("it serves");
     test.cluster.wait_settled(&[1]).await.expect("alone");
-    refused(&salvage(&test, &saved), 1, &["not all of this disk can be read"]);
+    refused(&salvage(&test, &saved), 1, &["part of this disk cannot be read"]);
     let is_readable = |(_, receipt): &Kept| receipt.key_id != key(MIDDLE);
     assert_all_held(&test, 1, &kept.into_iter().filter(is_readable).collect::<Vec<_>>()).await;
     // They wait for an officer.

@@ -84,7 +84,7 @@ async fn a_key_that_only_a_log_entry_has_waits_until_the_cluster_can_withhold_it
     test.client("importer", &[1]).escrow(&later).await.expect("stored");
     let (code, lacking) = salvage(&test, &disk);
     assert_eq!((code, &lacking["outcome"]), (Some(1), &"refused".into()), "{lacking}");
-    assert!(lacking["reason"].to_string().contains("finish the upgrade"), "{lacking}");
+    assert!(lacking["reason"].to_string().contains("Upgrade all nodes"), "{lacking}");
     let shown = test.client("helpdesk", &[1]).recover(key(1), "locked out", later.user.as_ref()).await;
     assert!(shown.is_err(), "the later user gets no earlier key");
 

@@ -28,7 +28,7 @@ fn is_advised(test: &TestCluster) -> bool {
     assert_eq!(status["health"] == "healthy", status["warnings"] == json!([]), "{status}");
     let texts = [status["advice"].to_string(), done(test, FREEZE)["advice"].to_string(), page];
     let [first, second, third] =
-        texts.each_ref().map(|text| text.contains("1 keeps its identity in a plain"));
+        texts.each_ref().map(|text| text.contains("1 stores its private key (identity) in an unencrypted"));
     assert!(first == second && second == third, "{texts:?}");
     first
 }
@@ -59,9 +59,14 @@ async fn an_identity_comes_from_either_file_or_from_a_command() {
     test.cluster.kill(1).await.expect("killed");
     configure(&test, &format!("command = {}", json!(["cat", sealed])));
     refused(&test, SERVER, 1, "No such file");
-    refused(&test, &format!("{SERVER} --check"), 2, "identity.command: cat: it failed");
+    refused(
+        &test,
+        &format!("{SERVER} --check"),
+        2,
+        "identity.command: The command cat did not provide the node's private key: it failed",
+    );
     fs::copy(test.cluster.layout().offline_identity(), &sealed).expect("copied");
-    refused(&test, SERVER, 1, "another identity");
+    refused(&test, SERVER, 1, "a different private key");
     fs::copy(&old, &sealed).expect("copied");
     assert_reveals(&mut test).await;
     assert!(is_advised(&test), "the plain file is still there");

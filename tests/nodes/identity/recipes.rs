@@ -80,7 +80,8 @@ async fn an_identity_sealed_to_a_tpm_opens_only_with_that_tpm() {
 
     fs::remove_dir_all(dir.join("tpm")).and_then(|()| fs::create_dir(dir.join("tpm"))).expect("another TPM");
     let elsewhere = shell(&format!("\"$0\" {SERVER} --dry-run"));
-    assert!(String::from_utf8_lossy(&elsewhere.stderr).contains("systemd-creds: it failed"), "{elsewhere:?}");
+    let why = "systemd-creds did not provide the node's private key: it failed";
+    assert!(String::from_utf8_lossy(&elsewhere.stderr).contains(why), "{elsewhere:?}");
 }
 
 /// Answers one request as the HTTP API of Vault does, for the role and key `strongroom-1`.

@@ -77,7 +77,7 @@ fn an_identity_that_is_sealed_again_outlives_an_update_of_secure_boot() {
     let old = host.seal(RELEASED);
     host.sh("chmod 640 etc/identity.cred && mv etc/identity.cred linked && touch updated");
     symlink("../linked", host.at("etc/identity.cred")).expect("linked");
-    host.refuses(host.shell(RESEAL), 1, "the TPM does not open");
+    host.refuses(host.shell(RESEAL), 1, "the TPM cannot decrypt");
     host.sh("rm updated");
     assert!(host.reseal("--dry-run") == "outdated" && host.credential() == old);
 
@@ -87,7 +87,7 @@ fn an_identity_that_is_sealed_again_outlives_an_update_of_secure_boot() {
     assert!(host.opens() && host.reseal("") == "current" && host.credential() == new);
     assert_eq!(host.at("linked").metadata().expect("there").mode() & 0o777, 0o640);
     host.sh("rm -r tpm && mkdir tpm");
-    host.refuses(host.shell(RESEAL), 1, "the TPM does not open");
+    host.refuses(host.shell(RESEAL), 1, "the TPM cannot decrypt");
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_sealing_that_the_operator_has_chosen_stays() {
     host.sh("touch etc/identity.keep-pcrs");
     stays(RELEASED);
     host.sh("truncate -s 40 etc/identity.cred");
-    host.refuses(host.shell(RESEAL), 2, "not a credential");
+    host.refuses(host.shell(RESEAL), 2, "not an encrypted systemd credential");
 }
 
 #[test]
@@ -122,9 +122,9 @@ fn the_old_credential_stays_until_the_new_one_has_opened() {
     host.seal(RELEASED);
     NodeKey::load_or_create(&host.at("other.key")).expect("made");
     for (fault, part) in [
-        ("exit 1", "without PCR 7"),
+        ("exit 1", "no longer depends on Secure Boot (PCR 7)"),
         ("exec echo AAAA", "it failed"),
-        ("exec <other.key", "another identity"),
+        ("exec <other.key", "did not match the original"),
     ] {
         let faulty = WITH_SOFTWARE_TPM.replacen('\n', &format!("\n[ $1 != encrypt ] || {fault}\n"), 1);
         install(&host.at("systemd-creds"), &faulty);

@@ -48,7 +48,7 @@ async fn imported_machines_never_override_what_a_device_reports() {
         ([MACHINES + 1, MACHINES, 1], Some(1)),
         "{said}"
     );
-    assert!(said.contains("line 1002: machine: 1 to 63"), "{said}");
+    assert!(said.contains("line 1002: machine: The value is not valid. Expected 1 to 63"), "{said}");
     assert_eq!(machines(&test.strongroom("importer", &ALL, &arguments)), [MACHINES + 1, 0, MACHINES, 1]);
     let rest = test.strongroom("importer", &ALL, &["import", "csv", file, "--from-line", "993"]);
     assert_eq!(machines(&rest), [10, 0, 9, 1]);

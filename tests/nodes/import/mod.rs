@@ -327,7 +327,8 @@ async fn errors_in_a_file_name_their_line_and_leak_no_secret() {
         "the computer that one of the keys lies under"
     );
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("line 15: msFVE-RecoveryGuid: it must be base64 with its padding"), "{said}");
+    let why = "line 15: msFVE-RecoveryGuid: The value is not valid. Expected base64 text";
+    assert!(said.contains(why), "{said}");
     let desk = test.client("helpdesk-advanced", &ALL);
     for n in [5, 6] {
         let key_id = deposit(n).key_id.expect("given");
@@ -360,9 +361,9 @@ async fn unreadable_files_are_refused_and_the_library_imports_in_bulk() {
     std::fs::write(path("table.xlsx"), b"PK\x03\x04\0\0\0\0").expect("written");
     let rejected = path("rejected.jsonl");
     for (file, says) in [
-        (path("missing.csv"), "file: cannot read it"),
-        (path("other.csv"), "line 1: header: a column machine"),
-        (path("table.xlsx"), "not text"),
+        (path("missing.csv"), "cannot read the file to import"),
+        (path("other.csv"), "line 1: header: The file has recovery keys, but no column with computer names"),
+        (path("table.xlsx"), "not UTF-8 or UTF-16 text"),
     ] {
         let arguments = ["import", "csv", &file, "--rejected-out", &rejected];
         let (code, error) = failure(&test.strongroom("importer", &ALL, &arguments));

@@ -25,7 +25,7 @@ fn an_installation_that_fails_at_any_file_is_undone() {
     for path in Root::empty().planned("create-file") {
         let root = Root::empty();
         obstruct(&root, &path, "new");
-        root.assert_fails("install", 1, &format!("cannot create {path}: "));
+        root.assert_fails("install", 1, &format!("Cannot create {path}: "));
     }
 }
 
@@ -35,18 +35,18 @@ fn an_upgrade_or_removal_that_fails_at_any_file_is_undone() {
     // Backwards, so that the newest obstacle is the first one met.
     for path in root.planned("replace-file").iter().rev() {
         obstruct(&root, path, "new");
-        root.assert_fails("install", 1, &format!("cannot replace {path}: "));
+        root.assert_fails("install", 1, &format!("Cannot replace {path}: "));
         obstruct(&root, path, "old");
-        root.assert_fails("uninstall", 1, &format!("cannot remove {path}: "));
+        root.assert_fails("uninstall", 1, &format!("Cannot remove {path}: "));
     }
 }
 
 #[test]
 fn nothing_that_is_in_the_way_is_deleted() {
     for (file, reason) in [
-        ("/etc/vmware-tools", "/etc/vmware-tools: not a folder"),
-        ("/usr/bin/strongroom/file", "/usr/bin/strongroom: not a regular file"),
-        ("/usr/bin/.strongroom.install-old", "left by an earlier run"),
+        ("/etc/vmware-tools", "/etc/vmware-tools: the installer needs a folder"),
+        ("/usr/bin/strongroom/file", "/usr/bin/strongroom: the installer needs a regular file"),
+        ("/usr/bin/.strongroom.install-old", "left by an earlier installation"),
     ] {
         let root = Root::empty();
         root.write(file, "someone else's");
@@ -59,7 +59,7 @@ fn a_user_that_cannot_be_created_undoes_the_files() {
     let Some(root) = Root::with_users() else { return };
     root.write("/etc/login.defs", "SYS_UID_MIN 500\nSYS_UID_MAX 500\n");
     root.write("/etc/passwd", "other:x:500:0::/:/bin/sh\n");
-    root.assert_fails("install", 1, "cannot create the user strongroom: useradd: ");
+    root.assert_fails("install", 1, "Cannot create the user strongroom: useradd: ");
 }
 
 #[test]
@@ -112,15 +112,15 @@ fn a_second_installer_is_refused() {
     let root = Root::empty();
     let first = File::open(root.at("")).unwrap();
     first.lock().unwrap();
-    root.assert_fails("install", 75, "another installer");
-    root.assert_fails("uninstall", 75, "another installer");
+    root.assert_fails("install", 75, "Another installer");
+    root.assert_fails("uninstall", 75, "Another installer");
 }
 
 #[test]
 fn the_files_of_the_package_are_left_to_dpkg() {
     let root = Root::with_older_release();
     root.write("/var/lib/dpkg/info/strongroom.list", "/usr/bin\n/usr/bin/strongroom\n");
-    root.assert_fails("install", 5, "use apt or dpkg");
+    root.assert_fails("install", 5, "Use apt or dpkg");
     root.assert_fails("uninstall --output json", 5, r#""code":"conflict""#);
 }
 
@@ -139,7 +139,7 @@ fn a_link_out_of_the_root_is_not_followed() {
     let (root, outside) = (Root::empty(), Root::with_older_release());
     let before = outside.tree();
     symlink(outside.at("/usr"), root.at("/usr")).unwrap();
-    root.assert_fails("install", 5, "leads out of the root");
-    root.assert_fails("uninstall", 5, "leads out of the root");
+    root.assert_fails("install", 5, "points outside the --root directory");
+    root.assert_fails("uninstall", 5, "points outside the --root directory");
     assert_eq!(outside.tree(), before);
 }
