@@ -192,7 +192,7 @@ pub fn freshness(freshness: Option<&proto::Freshness>) -> String {
 
 /// A time for people: `2030-01-31 12:00 UTC`. Receipts, audit records and JSON keep the exact time.
 pub(super) fn minute(milliseconds: u64) -> String {
-    minute_of(&Timestamp(milliseconds).to_string())
+    Timestamp(milliseconds).minute()
 }
 
 /// As [`minute`], for a time in RFC 3339.

@@ -354,11 +354,7 @@ fn others_directories(data_dir: &Path, user: u32) -> Vec<(PathBuf, u32)> {
 
 /// The message of another component as the text of an [`Invalid`]. A path at its start keeps its case.
 fn sentence(text: &str) -> String {
-    let mut text = format!("{}.", text.trim_end_matches('.'));
-    if text.split(' ').next().is_some_and(|word| word.bytes().all(|byte| byte.is_ascii_lowercase())) {
-        text[..1].make_ascii_uppercase();
-    }
-    text
+    format!("{}.", strongroom_util::error::sentence(text).trim_end_matches('.'))
 }
 
 fn field_of(file: CredentialFile) -> &'static str {

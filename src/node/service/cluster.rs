@@ -247,7 +247,7 @@ impl Service {
             format!(
                 "a node's clock was ahead, so the cluster's time is frozen until {}, and rate limits and \
                  approvals last longer than usual. Check the clock of each node with `timedatectl`",
-                super::health::minute(stamp)
+                stamp.minute()
             )
         })
     }

@@ -30,8 +30,7 @@ pub(super) fn faults(failing: &[FailingDuty]) -> Vec<Fault> {
 fn fault(same: &[&FailingDuty]) -> Fault {
     let FailingDuty { node, name, error, since_ms } = same[0];
     let nodes = nodes_text(&same.iter().map(|duty| duty.node).collect::<Vec<NodeId>>());
-    let since =
-        super::health::minute(Timestamp(same.iter().fold(*since_ms, |first, duty| first.min(duty.since_ms))));
+    let since = Timestamp(same.iter().fold(*since_ms, |first, duty| first.min(duty.since_ms))).minute();
     let (at, at_since) = (format!("on {nodes}, {error}"), format!("on {nodes} since {since}"));
     match name.as_str() {
         DIRECTORY => Remedy::Directory(*node).of(format!("{at_since}, {error}")),

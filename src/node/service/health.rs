@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_domain::values::ids::{NodeId, Timestamp};
+use strongroom_domain::values::ids::NodeId;
 use strongroom_protocol::proto::stray::Kind;
 use strongroom_protocol::proto::{NodeStatus, StatusResponse};
 use strongroom_protocol::tls::{CertificateKind, Urgency};
@@ -289,15 +289,6 @@ fn size_text(bytes: u64) -> String {
     match bytes >> 20 {
         mib @ ..1_024 => format!("{mib} MiB"),
         mib => format!("{:.1} GiB", mib as f64 / 1_024.0),
-    }
-}
-
-/// A time to the minute, such as `2030-01-31 12:00 UTC`.
-pub(super) fn minute(at: Timestamp) -> String {
-    let text = at.to_string();
-    match text.split_once('T') {
-        Some((day, time)) => format!("{day} {time:.5} UTC"),
-        None => text,
     }
 }
 

@@ -83,7 +83,7 @@ async fn the_peer_port_refuses_callers_with_bad_certificates() {
         what: "of a client role",
         issued: ours.issue(IssueRequest::new(Role::Operator, "ops")).expect("issued"),
         logged: "is for spiffe://test/operator/ops, which is not a node",
-        told: "another cluster, node or role than expected",
+        told: "it is not a node's and this port is only for nodes",
     });
     test.cluster.form().await.expect("a cluster forms");
     let address = test.cluster.layout().node(1).expect("a node").peer_address();
@@ -118,7 +118,7 @@ async fn a_node_refuses_a_peer_that_answers_with_a_bad_certificate() {
         what: "of another node",
         issued: ours.issue(IssueRequest::new(Role::Node, "2")).expect("issued"),
         logged: "is for spiffe://test/node/2, but node 3 was expected",
-        told: "another cluster, node or role than expected",
+        told: "it is for another cluster or node",
     });
     servers.push(Bad {
         what: "of a client role",

@@ -11,6 +11,14 @@ use super::Invalid;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Timestamp(pub u64);
 
+impl Timestamp {
+    /// The time for people, such as `2030-01-31 12:00 UTC`.
+    #[doc(hidden)]
+    pub fn minute(self) -> String {
+        format!("{:.16} UTC", self.to_string().replace('T', " "))
+    }
+}
+
 impl fmt::Display for Timestamp {
     /// RFC 3339 in UTC with milliseconds.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -22,7 +22,6 @@ use crate::raft::NodeError;
 use crate::raft::membership::Obstacle;
 use crate::raft::network::PeerError;
 use crate::seal::SealError;
-use crate::service::health::minute;
 
 impl From<NodeError> for ServiceError {
     fn from(error: NodeError) -> Self {
@@ -220,7 +219,7 @@ pub fn needs_approval(asked: &ApprovalAsked) -> ServiceError {
     let ApprovalAsked { approval, expires_at } = asked;
     let why = format!(
         "another person must approve this reveal: request {approval}, which expires at {}",
-        minute(*expires_at)
+        expires_at.minute()
     );
     let hint = format!(
         "ask an approver to run `strongroom approval grant {approval}`, then run exactly the same command \
@@ -235,7 +234,7 @@ pub fn needs_approval_alone(ask: &DegradedAsk) -> ServiceError {
     let why = format!(
         "another person must approve this reveal: request {approval}, which expires at {}. Only node \
          {node} has the request, because that node has no quorum",
-        minute(*expires_at)
+        expires_at.minute()
     );
     let hint = format!(
         "ask an approver to run `strongroom approval grant {approval}` against that node, then run \

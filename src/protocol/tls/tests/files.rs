@@ -223,7 +223,7 @@ async fn where_only_nodes_may_connect_a_client_is_refused_and_told_so() {
                     "{served:?}"
                 );
                 let told = TlsError::refusal_by_peer(&read.unwrap()).unwrap();
-                assert!(told.contains("not a node"), "{told}");
+                assert!(told.contains("only for nodes"), "{told}");
             }
         }
     }

@@ -252,7 +252,6 @@ async fn the_status_says_until_when_cluster_time_stands_still() {
     only.node.propose_within(&command(&only.node, ahead), CLOCK_BOUND).await.unwrap();
     only.node.clock().set_ahead(Duration::ZERO);
     until("so does the corrected clock", || only.node.clock().is_trusted()).await;
-    let minute = ahead.to_string()[..16].replace('T', " ");
-    assert!(advice().await.contains(&format!("time is frozen until {minute} UTC")));
+    assert!(advice().await.contains(&format!("time is frozen until {}", ahead.minute())));
     only.stop().await;
 }
