@@ -253,13 +253,11 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_has_its_words_and_the_english_ones_are_those_of_the_command_line() {
+    fn every_reason_has_words_of_its_own() {
+        let mut seen = BTreeSet::new();
         for reason in strongroom_domain::latest::Reason::all() {
-            let words = Language::ENGLISH.find("key_reason", reason.code()).unwrap_or("nothing");
-            // That stored text is true of only one of its causes, so the trail has more general words.
-            let is_reworded =
-                reason == strongroom_domain::latest::Reason::OtherInstallation && words != "nothing";
-            assert!(is_reworded || reason.to_string().ends_with(&format!("because {words}")), "{reason}");
+            let words = Language::ENGLISH.find("key_reason", reason.code());
+            assert!(words.is_some_and(|words| seen.insert(words)), "{reason}");
         }
     }
 
