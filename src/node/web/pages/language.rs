@@ -3,7 +3,7 @@
 use strongroom_domain::reports::search::term::is_recovery_key;
 
 use super::page_request::PageRequest;
-use super::session::with_cookie;
+use super::session::with_lasting_cookie;
 use super::sign_in::own_page;
 use super::texts::{LANGUAGES, Language};
 use super::{PageResult, redirect};
@@ -11,7 +11,6 @@ use crate::service::ServiceError;
 use crate::web::form_encoded;
 
 pub(super) const LANGUAGE_COOKIE: &str = "__Host-language";
-const REMEMBERED_SECONDS: u64 = 365 * 24 * 3_600;
 /// In the order of [`LANGUAGES`].
 const OWN_NAMES: [&str; 5] = ["English", "Deutsch", "Français", "Español", "日本語"];
 
@@ -19,7 +18,7 @@ pub(super) async fn switch(v: &PageRequest) -> PageResult {
     let back = redirect(own_page(v.field("next")));
     let language =
         Language::named(v.field("to")).ok_or_else(|| ServiceError::not_found("no such language"))?;
-    Ok(with_cookie(back, LANGUAGE_COOKIE, &format!("{}; Max-Age={REMEMBERED_SECONDS}", language.0)))
+    Ok(with_lasting_cookie(back, LANGUAGE_COOKIE, language.0))
 }
 
 impl PageRequest {

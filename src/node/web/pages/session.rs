@@ -151,6 +151,12 @@ pub(super) fn with_cookie(response: Response, name: &str, value: &str) -> Respon
     with_header(response, "set-cookie", &format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax"))
 }
 
+/// Sets a cookie that outlasts the browser session, for a visitor's preference.
+pub(super) fn with_lasting_cookie(response: Response, name: &str, value: &str) -> Response {
+    const REMEMBERED_SECONDS: u64 = 365 * 24 * 3_600;
+    with_cookie(response, name, &format!("{value}; Max-Age={REMEMBERED_SECONDS}"))
+}
+
 #[cfg(test)]
 mod tests {
     use strongroom_config::Config;

@@ -15,11 +15,9 @@ use crate::service::ServiceError;
 use crate::service::checklist::{ChecklistStep, ChecklistStepKind as Kind, INSTALL_DIRECTORY_FILES};
 use crate::web::oversight::cluster;
 use crate::web::pages::page_request::PageRequest;
-use crate::web::pages::session::with_cookie;
+use crate::web::pages::session::with_lasting_cookie;
 use crate::web::pages::texts::Text;
 use crate::web::pages::{PageResult, redirect};
-
-const REMEMBERED_SECONDS: u64 = 365 * 24 * 3_600;
 
 /// Each step with its name in forms, links and the cookie, and with the key of its title.
 const STEPS: [(Kind, &str, &str); 8] = [
@@ -71,8 +69,8 @@ pub(in crate::web::pages) async fn dismiss(v: &PageRequest) -> PageResult {
     }
     let names: Vec<_> =
         STEPS.iter().filter(|(kind, ..)| dismissed.contains(kind)).map(|step| step.1).collect();
-    let value = format!("{}; Max-Age={REMEMBERED_SECONDS}", names.join("."));
-    Ok(with_cookie(redirect(&format!("/cluster/checklist#{anchor}")), &v.checklist_cookie()?, &value))
+    let value = names.join(".");
+    Ok(with_lasting_cookie(redirect(&format!("/cluster/checklist#{anchor}")), &v.checklist_cookie()?, &value))
 }
 
 impl PageRequest {
