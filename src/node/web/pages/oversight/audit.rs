@@ -5,7 +5,7 @@ use serde_json::Value;
 use strongroom_domain::access::disclosure::DenialCause;
 use strongroom_domain::audit::kind::EventKind;
 use strongroom_domain::latest::Reason;
-use strongroom_domain::values::ids::{Identity, Timestamp};
+use strongroom_domain::values::ids::{Identity, Role, Timestamp};
 
 use super::settings::settings_of;
 use super::{answer, or_problem};
@@ -131,8 +131,11 @@ fn plain(value: &Value) -> String {
 impl PageRequest {
     /// The name in an identity, as Windows writes it.
     pub(super) fn actor_name(&self, identity: &str) -> Text {
-        let name = identity.parse::<Identity>().map(|identity| Text::quote(self.name(&identity)));
-        name.unwrap_or_else(|_| self.t("record.unknown"))
+        match identity.parse::<Identity>() {
+            Ok(node) if node.role == Role::Node => self.t("cluster.node").with("node", &node.name),
+            Ok(identity) => Text::quote(self.name(&identity)),
+            Err(_) => self.t("record.unknown"),
+        }
     }
 
     pub(super) fn actor_role(&self, identity: &str) -> Text {
@@ -225,7 +228,6 @@ impl RecordPage<'_> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_domain::values::ids::Role;
     use strongroom_protocol::proto::latest::AuditLine;
 
     use super::*;

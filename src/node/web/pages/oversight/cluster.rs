@@ -50,6 +50,7 @@ impl ClusterPage<'_> {
     fn tolerance(&self) -> Text {
         match self.cluster.failure_tolerance {
             None => self.v.t("cluster.still_shown"),
+            Some(0) if self.cluster.nodes.len() == 1 => self.v.t("cluster.single_node"),
             Some(0) => self.v.t("cluster.no_spare"),
             Some(spare) => self.v.t("cluster.spare").with("count", spare),
         }

@@ -130,6 +130,15 @@ impl FleetPage<'_> {
         (is_known && self.problems.is_empty()).then(|| self.v.t(text))
     }
 
+    /// Whether the page says how to add computers, instead of showing totals that are all zero.
+    fn has_no_computers(&self) -> bool {
+        let has_fields = ["at", "group", "q"].iter().any(|name| !self.v.field(name).is_empty());
+        let Some((_, fleet)) = &self.counted else { return false };
+        let is_empty = fleet.total == 0 && fleet.count_in(Condition::Retired) == 0;
+        let is_plain = !has_fields && !self.is_filtered() && self.problem.is_none();
+        is_empty && is_plain && self.all_well(fleet).is_some()
+    }
+
     /// The heading, the number and the link of each cell in the row of a group.
     fn group_cells(&self, figures: &GroupFigures) -> [(Text, String, String); 4] {
         let (v, missing) = (self.v, FindingKind::RecoveryKeyMissing);
