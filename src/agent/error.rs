@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_client::ClientError;
 use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::tls::TlsError;
+use strongroom_util::error::sentence;
 
 const ADMINISTRATOR: &str = if cfg!(windows) { "administrator" } else { "root" };
 
@@ -42,6 +43,11 @@ impl AgentErrorKind {
     }
 }
 
+/// Puts the volume before a text about it. A drive letter already ends in a colon.
+pub(super) fn about(volume: &str, text: impl std::fmt::Display) -> String {
+    format!("{}: {text}", volume.trim_end_matches(':'))
+}
+
 /// Attaches the path to an I/O error.
 pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> AgentError {
     move |error| match error.kind() {
@@ -56,13 +62,19 @@ pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> AgentError {
 
 impl From<ClientError> for AgentError {
     fn from(error: ClientError) -> Self {
-        match error {
+        let kind = match error {
             ClientError::Temporary(_) | ClientError::Unavailable { .. } => AgentErrorKind::Away,
             ClientError::Denied(_) | ClientError::Refused { .. } => AgentErrorKind::Denied,
             ClientError::Endpoints { .. } | ClientError::Invalid(_) => AgentErrorKind::Invalid,
             _ => AgentErrorKind::Failed,
+        };
+        // Only the node's own advice. The client's other hints name options of the command line.
+        match (&error, error.hint()) {
+            (ClientError::Conflict(_) | ClientError::Denied(_) | ClientError::NotFound(_), Some(hint)) => {
+                kind.because(format!("{}. {}", error.to_string().trim_end_matches('.'), sentence(&hint)))
+            }
+            _ => kind.because(error),
         }
-        .because(error)
     }
 }
 

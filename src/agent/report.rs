@@ -141,10 +141,10 @@ fn failed_proofs(state: &AgentState) -> impl Iterator<Item = DeviceError> {
     state.volumes.iter().filter(|volume| !volume.is_absent && volume.has_failed_proof()).map(|failed| {
         DeviceError {
             code: DeviceError::KEY_DOES_NOT_OPEN,
-            text: format!(
-                "{}: the escrowed recovery key does not open the disk. Run `strongroom agent rotate` on the \
+            text: crate::error::about(
+                &failed.device.to_string_lossy(),
+                "the escrowed recovery key does not open the disk. Run `strongroom agent rotate` on the \
                  computer to escrow a new one",
-                failed.device.display()
             ),
         }
     })

@@ -1,6 +1,7 @@
 //! One round: work on each volume, and report. A problem with one volume does not hold up the others.
 
 use super::AgentErrorKind::{Away, Denied, NeedsPerson};
+use super::error::about;
 use super::report::{self, Description};
 use super::state::{AgentState, ManagedVolume, StateDir};
 use super::uplink::Cluster;
@@ -41,8 +42,8 @@ pub(crate) async fn run(
         let problem = driver.work_on(state, *index).await.err();
         let volume = &mut state.volumes[*index];
         volume.problem = problem.as_ref().map(ToString::to_string);
-        problems
-            .extend(problem.map(|error| error.kind.because(format!("{}: {error}", volume.device.display()))));
+        let device = volume.device.to_string_lossy();
+        problems.extend(problem.map(|error| error.kind.because(about(&device, &error))));
     }
     let sent = Box::pin(report::send(driver, cluster, state, &problems)).await;
     // An outage keeps it, so that a fleet returns with quiet rounds.

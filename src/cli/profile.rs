@@ -65,10 +65,15 @@ impl LoginCommand {
         save_addresses(&dir).await;
         let document = json!({ "cluster": token.cluster(), "name": name, "roles": roles, "profile": dir });
         // The portal has no page for an importer.
-        let next = match roles.iter().all(|role| role == Role::Importer.as_str()) {
+        let mut next = match roles.iter().all(|role| role == Role::Importer.as_str()) {
             true => "`strongroom import --help` lists what you can import.",
             false => "`strongroom portal` prints a link for your browser.",
-        };
+        }
+        .to_owned();
+        if system::default_profile().as_ref() != Some(&dir) {
+            next +=
+                "\nTo use this profile, name it with --profile in each command, or set STRONGROOM_PROFILE.";
+        }
         printer.result(&document, || {
             format!(
                 "You are {name} in cluster {}, as {}.\nYour profile is {}. {next}",

@@ -55,6 +55,9 @@ impl ReceiptCommand {
     }
 }
 
+const GET_ANOTHER_COPY: &str =
+    "the file was altered or is damaged. Do not rely on it; get an unmodified copy";
+
 impl From<StatementError> for Failure {
     fn from(error: StatementError) -> Self {
         match &error {
@@ -62,7 +65,7 @@ impl From<StatementError> for Failure {
                 Exit::Failed,
                 "the receipt is not valid, because its content does not match the node's signature",
             )
-            .with_hint("the file was altered or is damaged. Do not rely on it; get an unmodified copy"),
+            .with_hint(GET_ANOTHER_COPY),
             StatementError::Unverified(TlsError::Peer(CertificateFault::UnknownAuthority)) => {
                 Self::new(Exit::Failed, format!("the receipt cannot be verified: {}", chain(&error)))
                     .with_hint(
@@ -70,6 +73,10 @@ impl From<StatementError> for Failure {
                          certificate with --ca FILE. Keep old CA certificates for as long as you keep their \
                          receipts",
                     )
+            }
+            StatementError::MalformedProof | StatementError::TooManyCertificates { .. } => {
+                Self::new(Exit::Failed, format!("the receipt cannot be verified: {error}"))
+                    .with_hint(GET_ANOTHER_COPY)
             }
             _ => Self::new(Exit::Failed, format!("the receipt cannot be verified: {}", chain(&error)))
                 .with_hint(

@@ -6,6 +6,7 @@ use strongroom_domain::latest::Reason;
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::metadata::{DENIAL_KEY, EXPLANATION_KEY};
 use strongroom_protocol::proto::latest::RevealWarning;
+use strongroom_util::error::sentence;
 
 use super::Failure;
 
@@ -43,7 +44,10 @@ pub(super) fn refusal(error: ClientError, names_user: bool, is_escalated: bool) 
     let failure = if names_user { explained(cause, failure) } else { failure };
     let mut failure = match next_step(cause, &failure.message, is_escalated) {
         Some(step) => {
-            let hint = failure.hint.as_ref().map(|hint| format!("{}; {step}", hint.trim_end_matches('.')));
+            let hint = failure
+                .hint
+                .as_ref()
+                .map(|hint| format!("{}. {}", hint.trim_end_matches('.'), sentence(step)));
             failure.with_hint(hint.unwrap_or_else(|| step.to_owned()))
         }
         None => failure,
@@ -80,18 +84,18 @@ fn detail<'a>(error: &'a ClientError, key: &str) -> Option<&'a str> {
 fn explained(cause: Option<DenialCause>, failure: Failure) -> Failure {
     match (cause, Reason::in_refusal(&failure.message)) {
         (_, Some(Reason::Disabled)) => failure.with_hint(
-            "do not give this person the key; once the account is enabled in the directory, the next import ends this. If it is a new account of a former name, an officer runs `strongroom person release NAME --keep-machines`",
+            "do not give this person the key. If the account is enabled again in the directory, access returns with the next import. If the same person has a new account with the old name, an officer can run `strongroom person release NAME --keep-machines`",
         ),
         (_, Some(reason)) if reason.is_decided() => {
-            failure.with_hint("do not give this person the key; only an officer can change this decision")
+            failure.with_hint("do not give this person the key. Only an officer can change this decision")
         }
         // The node has found the exact cause, and its next step.
         (_, Some(_)) if failure.hint.is_some() => failure,
         (_, Some(_)) => failure.with_hint(
-            "the name is known; check the key id with the caller, or ask an officer to run `strongroom machine show`",
+            "the user name is correct. Check the key ID with the caller, or ask an officer to run `strongroom machine show`",
         ),
         (Some(DenialCause::User | DenialCause::NoUsers), None) => failure.with_hint(
-            r"a local user is named '.\NAME'; if the name is right, an officer can run `strongroom machine user add`",
+            r"check the user name (write a local user as '.\NAME'). If it is right, an officer can assign the user with `strongroom machine user add`",
         ),
         _ => failure,
     }
@@ -110,13 +114,13 @@ fn next_step(cause: Option<DenialCause>, message: &str, is_escalated: bool) -> O
         }
         DenialCause::Role if message.contains("may not recover keys") => {
             return Some(
-                "that takes a help desk's role; `strongroom custody KEY_ID` checks a key without showing it",
+                "only help desk roles can reveal keys. `strongroom custody KEY_ID` verifies a key without showing it",
             );
         }
         DenialCause::Role | DenialCause::Scope => false,
     };
     (can_be_overruled && !is_escalated)
-        .then_some("with --escalate, a help desk asks a second person to decide")
+        .then_some("to ask an approver for an exception, repeat the command with --escalate")
 }
 
 #[cfg(test)]

@@ -15,6 +15,8 @@ use crate::raft::now;
 
 /// The words in every language of the portal.
 pub(crate) const WORDS: &str = include_str!("key_cause.toml");
+/// The words for causes that have none of their own.
+const REASON_WORDS: &str = include_str!("web/texts/words_reasons.toml");
 
 /// What somebody can do about a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,8 +56,10 @@ impl Step {
 
 /// The cause in English, as the rest of a sentence that begins with the person.
 pub(crate) fn explanation(cause: Cause) -> String {
+    let verb = if cause.gives_key() { "gets" } else { "does not get" };
     english("key_cause", cause.code())
-        .map_or_else(|| cause.reason().to_string(), |why| format!("does not get the key, because {why}"))
+        .or_else(|| english("key_reason", cause.reason().code()))
+        .map_or_else(|| cause.reason().to_string(), |why| format!("{verb} the key, because {why}"))
 }
 
 /// The cause behind the `stored` reason for which `user` was refused `key`. `None` if this replica now comes to another reason, because
@@ -72,7 +76,8 @@ pub(crate) fn behind<R: Rows>(rows: &R, stored: Reason, key: KeyId, user: &UserN
 }
 
 fn english(section: &str, code: &str) -> Option<&'static str> {
-    static PARSED: LazyLock<toml::Table> = LazyLock::new(|| WORDS.parse().expect("a test reads this file"));
+    static PARSED: LazyLock<toml::Table> =
+        LazyLock::new(|| [WORDS, REASON_WORDS].concat().parse().expect("a test reads these files"));
     PARSED.get(section)?.get(code)?.get("en")?.as_str()
 }
 

@@ -174,7 +174,9 @@ fn the_commands_of_the_pages_run_unchanged() {
         .output()
         .expect("bash runs");
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{stdout}\n{stderr}");
+    // The manual's examples of output are taken from here.
+    println!("{stdout}\n{stderr}");
+    assert!(output.status.success());
     let secret = "000000-000011-000022-000033-000044-000055-000066-000077";
     assert!(stdout.contains(secret), "the key comes back: {stdout}");
     let first = stdout.split("=== ").nth(1).expect("its output");

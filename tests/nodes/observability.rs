@@ -610,7 +610,7 @@ async fn an_expired_portal_certificate_is_in_the_status_and_the_metrics_and_the_
     test.cluster.start(2).await.expect("it starts with an expired certificate");
     let path = file.path().display();
     let expected = format!(
-        "at node 2, the portal's certificate {path} expired at 2020-01-01T00:00:00Z. Replace the file with a \
+        "on node 2, the portal's certificate {path} expired at 2020-01-01T00:00:00Z. Replace the file with a \
          renewed certificate"
     );
     wait_status(&test, 1, "another node has the warning", |status| warnings(status) == [expected.as_str()])

@@ -334,7 +334,7 @@ async fn nodes_that_0_2_0_has_ended_form_no_quorum() {
     for node in ALL {
         test.cluster.start(node).await.expect("started");
     }
-    test.logs(1, "an earlier release took this node out of service").await;
+    test.logs(1, "an earlier release took it out of service").await;
     assert_serves_nobody(&test, 2).await;
     assert_eq!(test.client("operator", &[1]).status().await.expect("answered").leader, None);
 }

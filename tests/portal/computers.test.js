@@ -151,6 +151,6 @@ test("a leaver is found by a part of the name, also through the addresses of the
   await inspect(page, "people");
   await press(page, ANNA.user);
   await confirm(page, "This person has left");
-  await says(page, "The name is now free for another account.");
+  await says(page, "The name is now free for another account.", "no longer assigned to any computer");
   assert.deepEqual(await find(page, "anna"), []);
 });

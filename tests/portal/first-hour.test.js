@@ -323,7 +323,7 @@ test("the last step needs two new officers, the revocation of the first one, and
   await pressIn(page, "second-administrator", "Staff accounts");
   await confirm(page, "Revoke admin");
   await pressIn(page, "backup", "Mark as done");
-  await says(page, "Steps done: 8 of 8");
+  await says(page, "Steps done: 8 of 8", "Setup is complete");
   await inspect(page, "checklist-done");
   await page.goto("/");
   assert.notEqual(new URL(page.url()).pathname, "/cluster/checklist");

@@ -19,6 +19,7 @@ use super::state::elapsed;
 use super::work::{VolumeWork, WorkError};
 use super::{Cluster, DirectoryBackup, KnownKey, Order, events};
 use crate::AgentErrorKind::NeedsPerson;
+use crate::error::about;
 use crate::{AgentKey, KeyStanding, KeyStep, OtherKey};
 
 /// The agent adds no password to a volume that has this many.
@@ -195,8 +196,8 @@ impl<C: Cluster> VolumeWork<'_, C> {
         if !receipt.already_escrowed {
             tracing::info!(
                 event = events::ESCROWED,
-                "{}: recovery password {id} is in escrow",
-                self.drive_name()
+                "{}",
+                about(self.drive_name(), format_args!("recovery password {id} is in escrow"))
             );
         }
         self.entry().next.take_if(|next| next.id == id);
@@ -250,8 +251,8 @@ impl<C: Cluster> VolumeWork<'_, C> {
             self.volume.delete(id)?;
             tracing::info!(
                 event = events::ROTATED,
-                "{}: recovery password {id} is removed",
-                self.drive_name()
+                "{}",
+                about(self.drive_name(), format_args!("recovery password {id} is removed"))
             );
         }
         self.refresh()

@@ -10,6 +10,7 @@ use super::recovery::SYSTEM_SECRETS;
 use super::volume::WITH_TPM;
 use super::work::{VolumeWork, WorkError};
 use super::{Cluster, events};
+use crate::error::about;
 
 impl<C: Cluster> VolumeWork<'_, C> {
     /// Adds the unlock method, and then encrypts the volume or resumes its protection.
@@ -39,8 +40,8 @@ impl<C: Cluster> VolumeWork<'_, C> {
         if let Unlock::Pin(_) | Unlock::Password(_) = unlock {
             tracing::info!(
                 event = events::SECRET_SET,
-                "{}: the user has chosen a PIN or password",
-                self.drive_name()
+                "{}",
+                about(self.drive_name(), "the user has chosen a PIN or password")
             );
             self.close_question(&[Topic::ChoosePin, Topic::ChoosePassword]);
             (self.stored_mut().is_secret_known, self.stored_mut().recovered_at) = (true, None);
@@ -60,7 +61,7 @@ impl<C: Cluster> VolumeWork<'_, C> {
         if turns_on && self.needs_test() {
             self.encrypt(true)?;
             self.note_change();
-            tracing::info!(event = events::POLICY_APPLIED, "{}: {AFTER_TEST}", self.drive_name());
+            tracing::info!(event = events::POLICY_APPLIED, "{}", about(self.drive_name(), AFTER_TEST));
             self.close_question(&[Topic::Encrypt]);
             self.refresh()?;
             return self.finish_with_note(AFTER_TEST);
@@ -72,7 +73,11 @@ impl<C: Cluster> VolumeWork<'_, C> {
             // Never skip this. A clear key cannot be seen while the encryption runs, and would remain afterwards.
             self.volume.enable_protectors()?;
             self.note_change();
-            tracing::info!(event = events::POLICY_APPLIED, "{}: BitLocker is turned on", self.drive_name());
+            tracing::info!(
+                event = events::POLICY_APPLIED,
+                "{}",
+                about(self.drive_name(), "BitLocker is turned on")
+            );
             self.close_question(&[Topic::Encrypt]);
         }
         self.refresh()?;

@@ -13,6 +13,7 @@ use super::round::{connect_and_run, drives};
 use super::volume::{Volume, WITH_PIN};
 use super::{PromptBroker, Setup, Windows, events};
 use crate::AgentErrorKind::{Away, Failed};
+use crate::error::about;
 use crate::state::StateDir;
 use crate::{AgentError, AgentState, ManagedVolume, RoundOutcome, random_up_to};
 
@@ -145,7 +146,11 @@ async fn apply_local_answer(
         (None, Topic::NewPin | Topic::NewPassword) => stored.recovered_at = None,
         (None, _) => {
             stored.postponed_at = Some(windows.now());
-            tracing::info!(event = events::POSTPONED, "{}: the user has postponed", device.display());
+            tracing::info!(
+                event = events::POSTPONED,
+                "{}",
+                about(&device.to_string_lossy(), "the user has postponed")
+            );
         }
         (Some(secret), topic) => {
             // The window may have been open since before the limit.
@@ -175,8 +180,8 @@ async fn apply_local_answer(
             }
             tracing::info!(
                 event = events::SECRET_SET,
-                "{}: the user has changed the PIN or password",
-                device.display()
+                "{}",
+                about(&device.to_string_lossy(), "the user has changed the PIN or password")
             );
             // A PIN beside a USB key proves nothing about that key.
             stored.is_secret_known = !facts.has(&[Protector::TpmPinStartupKey]);

@@ -95,5 +95,5 @@ impl Preview {
 
 fn listed(users: &[UserName]) -> String {
     let names: Vec<String> = users.iter().map(ToString::to_string).collect();
-    if names.is_empty() { "nobody".to_owned() } else { names.join("; ") }
+    if names.is_empty() { "no user named in this row".to_owned() } else { names.join("; ") }
 }

@@ -116,7 +116,7 @@ impl Courier {
             self.queue.reset(0);
             // A follower does this too: then the cluster warns if its leader lacks the receiver.
             return Ok(match self.commit(NotifyAction::Register(self.receiver.name.clone())).await? {
-                Reply::Refused(refusal) => Err(refusal.to_string()),
+                Reply::Refused(refusal) => Err(refusal.message()),
                 _ => Ok(()),
             });
         };

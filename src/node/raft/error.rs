@@ -99,8 +99,8 @@ pub enum NodeError {
     },
     /// The domain refused a command that this node proposed itself, or refused a command before it was in the
     /// log. Other refusals are replies, not errors.
-    #[error(transparent)]
-    Refused(#[from] Refusal),
+    #[error("{}", .0.message())]
+    Refused(Refusal),
     /// This node is quarantined because its state differs from that of the others.
     #[error(
         "this node is quarantined: {0}. Use another node while this one repairs itself, and check its disk \
@@ -128,6 +128,13 @@ pub enum NodeError {
 
 fn full_text(full: &[NodeId]) -> String {
     full.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ")
+}
+
+// Not derived, which would make the refusal the error's source and show its frozen text as well.
+impl From<Refusal> for NodeError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
 }
 
 impl NodeError {

@@ -36,7 +36,8 @@ const INSTALL_PFX: &str = "openssl pkcs12 -in portal.pfx -nodes -out /etc/strong
     && strongroom server --dry-run >/dev/null && systemctl restart strongroom";
 /// Follows the lines of [`DIRECTORY_SECTION`]. The service cannot read what root merely copies.
 pub(crate) const INSTALL_DIRECTORY_FILES: &str = "install -o strongroom -m 600 directory-password corp-ca.crt \
-    /etc/strongroom/ && strongroom server --dry-run && systemctl restart strongroom";
+    /etc/strongroom/ && strongroom server --dry-run >/dev/null && systemctl restart strongroom \
+    && rm directory-password";
 /// It maps neither `officer` nor `operator`, because a domain password has no second factor.
 const DIRECTORY_SECTION: &str = r#"[directory]
 controllers = ["dc1.corp.example"]

@@ -210,7 +210,7 @@ impl Service {
             )));
         }
         if let Err(refusal) = check_list_fits(&records, heading) {
-            return Ok(Some(refusal.to_string()));
+            return Ok(Some(refusal.message()));
         }
         // Not only in an outage: this node refuses a leader whose certificate is on the list.
         if self.has_no_leader() {
@@ -224,7 +224,7 @@ impl Service {
             self.node.wait_applied(committed.position.index).await?;
             match committed.reply {
                 Reply::ListPartStored => {}
-                Reply::Refused(refusal) => return Ok(Some(refusal.to_string())),
+                Reply::Refused(refusal) => return Ok(Some(refusal.message())),
                 // Another node sends this list, or a newer one.
                 _ => break,
             }

@@ -245,7 +245,7 @@ impl Service {
             lock(&self.sessions.waiting).retain(|other, (_, ended)| *other != person || *ended > generation);
         }
         match committed.reply {
-            Reply::Refused(refusal) => Err(Failure::excused(refusal.to_string())),
+            Reply::Refused(refusal) => Err(Failure::excused(refusal.message())),
             _ => Ok(()),
         }
     }

@@ -152,7 +152,7 @@ impl Claim {
             let output = cli.run("helpdesk", &Self::reveal(id, user), "");
             assert!(!output.status.success(), "{BROKEN}: {user} got key {id} at {}", cli.endpoints);
             let (code, error) = failure(&output);
-            assert!(code == 4 && error.to_string().contains("only to a user of its machine"), "{error}");
+            assert!(code == 4 && error.to_string().contains("only to a user of its"), "{error}");
         }
     }
 

@@ -83,7 +83,7 @@ fn a_repeated_setup_keeps_the_cluster_and_prints_a_new_token() {
     host.refuses(
         host.install("setup --cluster acme --offline-identity-out other"),
         5,
-        "move the directory away",
+        "move that folder away",
     );
     fs::rename(host.at("aside.toml"), host.at("node/node.toml")).unwrap();
     fs::rename(host.at("node/data"), host.at("aside")).unwrap();

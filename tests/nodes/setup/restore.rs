@@ -21,7 +21,7 @@ fn a_bare_host_restores_the_cluster_and_others_join_it() {
     let restore = |flags: &str| new.install(&format!("setup --restore backup --identity offline {flags}"));
     let trusted = format!("--fingerprint {fingerprint}");
     new.refuses(restore(""), 1, "not confirmed");
-    new.refuses(restore(&format!("--fingerprint {}", "0".repeat(64))), 1, "signature");
+    new.refuses(restore(&format!("--fingerprint {}", "0".repeat(64))), 1, "differs from --fingerprint");
     new.refuses(restore(&format!("{trusted} --cluster other")), 5, "acme");
     old.kill();
     assert!(is_killed(restore(&trusted), 12), "in the middle of the data");

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import textwrap
 from pathlib import Path
 
 from machines import expect
@@ -43,6 +44,8 @@ class Manual:
             if not has_terminal:
                 command = f"setsid --wait sh -ec {shlex.quote(command)} </dev/null |& cat"
             shown.append(host.run(command, answer))
+            # The manual's examples of output are taken from here.
+            print(textwrap.indent(shown[-1].rstrip(), "    | "), flush=True)
             for word, pattern in PRINTED_WORDS.items():
                 if printed := re.search(pattern, shown[-1]):
                     self.words[word] = printed[1]

@@ -110,7 +110,7 @@ fn after_a_new_mainboard_the_tpm_is_sealed_again_before_the_password_goes() {
     pc.windows.disk('C').has_stale_seal = true;
     pc.recover('C');
     pc.windows.failing.set(Some(("EnableKeyProtectors", 0x8028_0001)));
-    assert!(pc.round().starts_with("! C:: "));
+    assert!(pc.round().starts_with("! C: "));
     pc.windows.failing.take();
     assert!(pc.round() == format!("EnableKeyProtectors {ROTATION}") && pc.windows.restart());
 }
@@ -165,7 +165,7 @@ fn a_hardware_test_that_waits_for_a_week_is_reported() {
     let pc = plain();
     assert_eq!([pc.round(), pc.round()], [ENCRYPTION, ""]);
     pc.windows.wait(7 * 24);
-    assert!(pc.round().starts_with("! C:: encryption has been waiting for a restart for a week. Restart"));
+    assert!(pc.round().starts_with("! C: encryption has been waiting for a restart for a week. Restart"));
 }
 
 #[test]
@@ -211,9 +211,7 @@ fn a_computer_that_fails_the_hardware_test_is_not_encrypted_until_a_later_one_pa
         assert_eq!(pc.order(Order::Encrypt, "C:"), "", "an order does not cancel it");
         for is_repaired in [false, true] {
             (0..restarts).for_each(|_| assert!(pc.windows.restart()));
-            assert!(
-                pc.round().starts_with("! C:: the computer has failed") && test() == HardwareTest::Failed
-            );
+            assert!(pc.round().starts_with("! C: the computer has failed") && test() == HardwareTest::Failed);
             pc.windows.user.has_working_tpm.set(is_repaired);
             assert_eq!(pc.order(Order::Encrypt, "C:"), "+NumericalPassword +TPM EncryptAfterHardwareTest");
         }
@@ -282,7 +280,7 @@ fn nothing_is_encrypted_beside_another_product() {
     let pc = plain();
     pc.windows.other_encryption.set(Some("Example Disk Lock"));
     for told in [pc.round(), pc.order(Order::Encrypt, "C:")] {
-        assert!(told.starts_with("! C:: Example Disk Lock is installed"), "{told}");
+        assert!(told.starts_with("! C: Example Disk Lock is installed"), "{told}");
     }
 }
 
@@ -306,7 +304,7 @@ fn a_suspension_for_a_restart_is_never_ended_before_it() {
     (pc.windows.disk('C').has_clear_key, pc.windows.disk('C').suspend_count) = (true, 1);
     assert_eq!(pc.round(), "");
     pc.windows.wait(7 * 24);
-    assert!(pc.round().starts_with("! C:: protection has been suspended for a week. Restart"));
+    assert!(pc.round().starts_with("! C: protection has been suspended for a week. Restart"));
     assert!(pc.windows.restart() && pc.round().is_empty() && pc.windows.disk('C').is_protected());
 }
 

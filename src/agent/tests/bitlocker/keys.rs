@@ -287,7 +287,7 @@ fn an_old_password_stays_until_the_directories_have_the_new_one() {
     pc.setup.backup = "both".parse().expect("a word");
     pc.windows.failing.set(Some(("BackupRecoveryInformationToActiveDirectory", 1)));
     pc.cluster.reveal();
-    assert!(pc.round().starts_with("+NumericalPassword ! C:: group policy does not let Windows store"));
+    assert!(pc.round().starts_with("+NumericalPassword ! C: group policy does not let Windows store"));
     assert!(pc.round().starts_with("! "), "no further password is added");
     // Now the new one is seen too.
     pc.cluster.reveal();

@@ -42,7 +42,7 @@ fn an_order_outlasts_an_outage_unless_it_is_withdrawn() {
     for is_withdrawn in [false, true] {
         let pc = plain();
         pc.cluster.health.set(Health::Down);
-        assert_eq!(pc.order(Order::Encrypt, "C:"), "! C:: no node answers");
+        assert_eq!(pc.order(Order::Encrypt, "C:"), "! C: no node answers");
         if is_withdrawn {
             assert_eq!(pc.order(Order::CancelEncryption, "C:"), "");
         }
@@ -215,7 +215,7 @@ fn a_suspension_is_resumed_once_it_is_forgotten() {
     pc.windows.tpm.set(TpmState::Off);
     assert_eq!(
         pc.round(),
-        "! C:: the TPM is off. Turn it on in the firmware settings",
+        "! C: the TPM is off. Turn it on in the firmware settings",
         "it would ask for recovery"
     );
     pc.windows.tpm.set(TpmState::Ready);
@@ -240,7 +240,7 @@ fn a_system_volume_with_only_a_key_file_needs_an_order() {
     let pc = Pc::with(vec![Disk::encrypted('C', &[KEY_FILE, RECOVERY]).with_clear_key(ENCRYPTED)])
         .enforcing(|_| {});
     for _ in 0..2 {
-        assert!(pc.round().starts_with("! C:: with BitLocker on, the computer starts only with a key file"));
+        assert!(pc.round().starts_with("! C: with BitLocker on, the computer starts only with a key file"));
     }
     assert_eq!(pc.order(Order::Encrypt, "C:"), "+TPM EnableKeyProtectors");
     let pc = Pc::settled(&[KEY_FILE, RECOVERY]).enforcing(|_| {});
@@ -274,7 +274,7 @@ fn the_tpm_is_checked_first_and_each_failure_is_explained() {
         let pc = plain().enforcing(|_| {});
         pc.windows.tpm.set(tpm);
         let told = pc.round();
-        assert!(told.starts_with("! C:: ") && told.contains("TPM"), "{told}");
+        assert!(told.starts_with("! C: ") && told.contains("TPM"), "{told}");
         assert_eq!(pc.cluster.reports.borrow().last().map(|document| document.tpm), Some(tpm));
     }
     let pc = plain().enforcing(|_| {});
@@ -296,7 +296,7 @@ fn a_volume_whose_state_cannot_be_read_is_not_changed() {
         assert_eq!(
             pc.round(),
             format!(
-                "! C:: the BitLocker call {method} failed with 0x80004005. Look up this Windows error code, \
+                "! C: the BitLocker call {method} failed with 0x80004005. Look up this Windows error code, \
                  and check the BitLocker-API event log"
             )
         );

@@ -74,7 +74,7 @@ fn windows_policy_decides_whether_a_pin_is_needed_and_allowed() {
         .set(FVE, &[("UseAdvancedStartup", 1), ("UseTPMPIN", 1), ("MinimumPIN", 8), ("UseEnhancedPin", 1)]);
     assert_eq!(
         pc.round(),
-        "! C:: the user has not chosen a BitLocker PIN yet. Ask the user to sign in and answer the prompt"
+        "! C: the user has not chosen a BitLocker PIN yet. Ask the user to sign in and answer the prompt"
     );
     for unfit in ["1357913", "größer-als-8", "123456789012345678901"] {
         assert_eq!(pc.answer(Topic::ChoosePin, Some(unfit)).0, Outcome::Unfit);
@@ -83,7 +83,7 @@ fn windows_policy_decides_whether_a_pin_is_needed_and_allowed() {
 
     let pc = plain().enforcing(|wanted| wanted.os_protectors = vec![Word::TpmPin]);
     assert_eq!((pc.round(), pc.topic()), (ENCRYPTION.to_owned(), None));
-    assert!(pc.round().starts_with("! C:: group policy allows no PIN"));
+    assert!(pc.round().starts_with("! C: group policy allows no PIN"));
 }
 
 #[test]

@@ -141,7 +141,7 @@ fn parse_fingerprint(text: &str) -> Result<String, String> {
     if digits.len() == FINGERPRINT_DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Ok(digits);
     }
-    Err(format!("expected the {FINGERPRINT_DIGITS} hexadecimal digits of a SHA-256 fingerprint"))
+    Err(format!("the {FINGERPRINT_DIGITS} hexadecimal digits of a SHA-256 fingerprint"))
 }
 
 #[cfg(test)]

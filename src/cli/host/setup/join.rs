@@ -164,10 +164,13 @@ fn not_connected(error: ClientError) -> Failure {
         Refused { reason, .. }
             if ["expired at", "not valid before"].iter().any(|part| reason.contains(part)) =>
         {
-            Failure::new(Exit::Denied, format!("the clock of this host shows {}, and {error}", now()))
-                .with_hint(
-                    "correct the clock of this host. If it is right, correct the clock of the cluster's node",
-                )
+            let message = format!(
+                "the clocks of this host and the cluster differ. This host shows {} ({error})",
+                now()
+            );
+            Failure::new(Exit::Denied, message).with_hint(
+                "correct the clock of this host. If it is right, correct the clock of the cluster's node",
+            )
         }
         Refused { .. } => Failure::from(error).with_hint(
             "the token belongs to a different cluster than the one at that address. Create a new token with \

@@ -183,16 +183,12 @@ fn parse_host(text: &str) -> Result<String, String> {
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
     match text.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() => {
-            Err("expected the address at which other computers reach this host, not a wildcard address"
-                .to_owned())
+            Err("the address at which other computers reach this host, not a wildcard address".to_owned())
         }
         Ok(IpAddr::V4(ip)) => Ok(ip.to_string()),
         Ok(IpAddr::V6(ip)) => Ok(format!("[{ip}]")),
         Err(_) if is_name => Ok(text),
-        Err(_) => {
-            Err("expected a DNS name or an IP address without a port. Set the port with --base-port"
-                .to_owned())
-        }
+        Err(_) => Err("a DNS name or an IP address without a port. Set the port with --base-port".to_owned()),
     }
 }
 

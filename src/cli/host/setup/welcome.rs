@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use super::host::{Host, Work, conflict};
 use crate::cli::host::node_config::{client_of, local_api};
-use crate::cli::output::{facts, shell_word, wrapped};
+use crate::cli::output::{facts, minute_of, shell_word, wrapped};
 use crate::cli::{Exit, Failure, Global, profile, system};
 
 /// With this many nodes, the cluster tolerates one failure.
@@ -335,20 +335,23 @@ impl Welcome {
                 (text, Some("strongroom member invite".to_owned()))
             } else {
                 let hosts = if self.missing_nodes == 1 { "one more host" } else { "two more hosts" };
-                let text =
-                    format!("Run this on {hosts}, before {join_token_expires_at}. Keep the token secret.");
+                let until = minute_of(join_token_expires_at);
+                let text = format!("Run this on {hosts}, before {until}. Keep the token secret.");
                 (text, Some(format!("strongroom join{dir} {join_token}")))
             }),
-            self.sign_in_link
-                .clone()
-                .map(|link| (format!("Sign in to the portal, within {minutes} minutes:"), Some(link))),
-            (self.origin == Origin::Created).then(|| {
-                let command = format!("{program} access invite NAME --role helpdesk-advanced");
-                let text = "Invite the help desk. This role can reveal any key, so give most of the desk the role helpdesk:";
-                (text.to_owned(), Some(command))
-            }),
-            (self.origin == Origin::Created).then(|| (BEFORE_REAL_KEYS.to_owned(), None)),
-            (self.origin == Origin::Created).then(|| (TWO_PEOPLE.to_owned(), None)),
+            match &self.sign_in_link {
+                Some(link) => Some((
+                    format!(
+                        "Sign in to the portal within {minutes} minutes, and follow its setup checklist:"
+                    ),
+                    Some(link.clone()),
+                )),
+                None => (self.origin == Origin::Created).then(|| {
+                    let text = "Get a link to the portal, and follow its setup checklist:";
+                    (text.to_owned(), Some(format!("{program} portal")))
+                }),
+            },
+            (self.origin == Origin::Created).then(|| (FIRST_ADMINISTRATOR.to_owned(), None)),
         ];
         let steps = steps.into_iter().flatten().zip(1..).map(|((text, command), number)| {
             let command = command.map(|command| format!("\n\n     {command}")).unwrap_or_default();
@@ -358,7 +361,5 @@ impl Welcome {
     }
 }
 
-const TWO_PEOPLE: &str = "Invite a second officer, then run `strongroom approval require on`.";
-const BEFORE_REAL_KEYS: &str = "This profile can invite anybody, and can therefore get access to every key. \
-    Before you store real keys, invite two administrators and revoke this profile. See \"Hardening\" in \
-    the manual.";
+const FIRST_ADMINISTRATOR: &str = "Finish the checklist. Until its last step replaces this profile with two \
+    administrators and two-person control, the profile can invite anybody and so get access to every key.";

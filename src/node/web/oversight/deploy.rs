@@ -92,7 +92,7 @@ impl Deployment {
     fn linux_line(&self, install: &str) -> String {
         format!(
             "{install} && (test -e /etc/strongroom/agent.toml || echo 'endpoints = [\"{}\"]' > /etc/strongroom/agent.toml) \
-             && install -D -m 600 rollout.key /var/lib/strongroom-agent/enrolment.key \
+             && install -D -m 600 rollout.key /var/lib/strongroom-agent/enrolment.key && rm rollout.key \
              && systemctl enable --now strongroom-agent",
             self.endpoints.join("\", \"")
         )

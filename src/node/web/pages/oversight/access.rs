@@ -11,8 +11,8 @@ use strongroom_protocol::proto::{AccessList, Invitation};
 
 use super::{answer, confirm, or_problem};
 use crate::service::ServiceError;
-use crate::web::oversight::invitations::{self, HOURS_DEFAULT};
 use crate::web::oversight::control;
+use crate::web::oversight::invitations::{self, HOURS_DEFAULT};
 use crate::web::pages::PageResult;
 use crate::web::pages::page_request::PageRequest;
 use crate::web::pages::texts::Text;

@@ -108,6 +108,10 @@ impl ChecklistPage<'_> {
         self.v.t("checklist.progress").with("done", done).with("all", self.lines.len())
     }
 
+    fn is_complete(&self) -> bool {
+        !self.lines.iter().any(ChecklistLine::is_open)
+    }
+
     fn skipped(&self) -> Option<Text> {
         let count = self.lines.iter().filter(|line| line.is_skipped()).count();
         (count > 0).then(|| self.v.t("checklist.progress_skipped").with("count", count))

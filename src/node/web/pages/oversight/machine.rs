@@ -2,8 +2,8 @@
 
 use askama::Template;
 use strongroom_domain::compliance::{ReasonKind, Status};
-use strongroom_domain::latest::Cause;
 use strongroom_domain::latest::ModeDecision;
+use strongroom_domain::latest::{Cause, Problem};
 use strongroom_domain::policy::Operation;
 use strongroom_domain::values::ids::{MachineId, UserName};
 use strongroom_protocol::proto::latest::{Exemption, KeyAnswer, KeyFacts, MachineFacts, UserFacts};
@@ -266,6 +266,11 @@ impl MachinePage<'_> {
             .iter()
             .filter_map(|problem| self.v.next_step(Cause::from_code(&problem.cause)?))
             .collect()
+    }
+
+    fn lacks_user(&self, access: &MachineFacts) -> bool {
+        let mut causes = access.problems.iter().filter_map(|problem| Cause::from_code(&problem.cause));
+        causes.any(|cause| cause.problem() == Some(Problem::NoConfirmedUser))
     }
 
     /// The sentence about a person.
