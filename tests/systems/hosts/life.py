@@ -16,7 +16,7 @@ AS_PERSON = f"{CURL} --cacert {PROFILE}/ca.crt --cert {PROFILE}/client.crt --key
 # For the cluster with a CA of one's own, whose profiles know no endpoints.
 AS_OPERATOR = f"--endpoints host-1.{DOMAIN}:7420 --profile profiles/ops"
 JOURNAL_LINES = 25
-UNATTENDED = ("hosts", "Without a terminal")
+UNATTENDED = ("hosts", "Unattended installation")
 # A key that the survivor of a lost quorum has never seen.
 LATE_KEY_ID = "3f1c0d52-7b1e-4a53-9a59-3c1f6f0a7d11"
 LATE_KEY = "000000-000011-000022-000033-000044-000055-000066-000077"
@@ -119,7 +119,7 @@ class Life:
     def six_commands_make_a_cluster(self):
         self.buy(self.one, self.three, tpm=True)
         self.buy(self.two)
-        welcome = self.manual.follow("install", "Three hosts", self.copy_identity)[0]
+        welcome = self.manual.follow("install", "Install three hosts", self.copy_identity)[0]
         self.wait_until_healthy()
         self.fingerprint = re.search(r"^CA +(\S+)", welcome, re.MULTILINE)[1]
         link = re.search(r"https://\S+", welcome)[0]
@@ -137,10 +137,10 @@ class Life:
             "install -D": lambda: carry(self.one, "rollout.key", self.laptop),
             "systemctl": self.give_laptop_a_disk,
         }
-        self.manual.follow("install", "Enrol devices", before=before)
+        self.manual.follow("install", "Enrol a Linux computer", before=before)
         wait_for("the laptop is protected", lambda: "opens the disk" in self.laptop.run("strongroom agent status"))
         self.key_id = self.manual.words["KEY_ID"] = self.next_key_id()
-        _, found, revealed = self.manual.follow("install", "Recover the first key")
+        _, found, revealed = self.manual.follow("install", "Recover a key on the command line")
         expect(self.key_id in found, f"find shows the whole id: {found}")
         self.key = revealed.splitlines()[0]
         expect(self.opens_laptop(self.key), f"the first line of the answer opens the disk: {revealed}")
@@ -159,7 +159,7 @@ class Life:
         key_of_bob = self.next_key_id()
         self.laptop.run("printf forgotten | cryptsetup luksAddKey --pbkdf pbkdf2 --key-file disk.key disk.img -")
         wait_for("the laptop has reported its user", lambda: "bob" in self.one.run("strongroom machine show laptop"))
-        self.manual.follow("problems", "Hand a laptop on")
+        self.manual.follow("problems", "Give a computer to another user")
         replaced = self.next_key_id(after=key_of_bob)
         expect(self.opens_laptop("forgotten"), "the former user has a second passphrase")
         self.manual.words["DEVICE"] = "disk.img"
@@ -189,7 +189,7 @@ class Life:
         expect("every key can be decrypted" in verified, verified)
         shown = self.manual.follow("outages", "Show a key offline", self.open_the_safe)[-1]
         expect(self.key in shown, f"the backup has the laptop's key: {shown}")
-        self.manual.follow("backup", "Drills")
+        self.manual.follow("backup", "Run a restore test")
         self.manual.follow("failures", "Backup software")
 
     def a_drill_that_is_connected_later_harms_nobody(self):
@@ -242,7 +242,7 @@ class Life:
             node.renumber(f"192.0.2.{number}")
         for node, old in zip(self.nodes, names, strict=True):
             announce(node, old, node.address)
-        self.manual.follow("nodes", "All hosts at once")
+        self.manual.follow("nodes", "Change the addresses of all hosts at once")
         self.wait_until_healthy(name_of=name_of)
         found = ask(self.desk, f"find --machine laptop --endpoints {self.three.address}:7420")
         expect(self.key_id in str(found), found)
@@ -282,7 +282,7 @@ class Life:
             return self.certificate_of(node, "-ext authorityKeyIdentifier")
 
         before = [(node, issuer(node), process_of(node)) for node in self.nodes]
-        self.manual.follow("nodes", "Change it")
+        self.manual.follow("nodes", "Rotate the CA")
         for node, old_issuer, process in before:
             wait_for(f"{node.name} has a new certificate", lambda node=node, old=old_issuer: issuer(node) != old)
             expect(process_of(node) == process, f"{node.name} was restarted")
@@ -302,7 +302,7 @@ class Life:
             settings = node.path(CONFIG).read_text()
             settings = settings.replace("[web]\n", f'[web]\nadvertise = "{self.portal.dns_name}:7443"\n')
             node.write(CONFIG, f'{settings}\n[listen]\ntrusted_proxies = ["{self.portal.address}"]\n')
-            self.manual.follow("hosts", "systemd", on=node)
+            self.manual.follow("hosts", "Apply new settings", on=node)
         statistics = "listen statistics\n    bind 127.0.0.1:8404\n    mode http\n    stats uri /\n"
         self.portal.write("/etc/haproxy/haproxy.cfg", config + statistics)
         self.portal.run("systemctl start haproxy")
@@ -332,7 +332,7 @@ class Life:
         link = self.desk.run("strongroom portal").strip()
         expect("Sign out" in self.desk.run(f"{browse} '{link}'"), "the link signs the person in")
         self.three.cut_power()
-        self.manual.follow("problems", "A leaver")
+        self.manual.follow("problems", "Offboard a user")
         self.three.boot()
 
         def refuses(node):
@@ -358,11 +358,11 @@ class Life:
             return self.one.run(f"{CURL} --fail --cacert portal.crt https://{self.one.dns_name}:7443/health")
 
         issue()
-        self.manual.follow("install", "A certificate for browsers")
+        self.manual.follow("install", "Install a certificate for browsers")
         wait_for("the certificate is served", is_served)
         process = process_of(self.one)
         issue()
-        self.one.run(self.manual.sections["install", "A certificate for browsers"][0][1])
+        self.one.run(self.manual.sections["install", "Install a certificate for browsers"][0][1])
         wait_for("the next certificate is served", is_served)
         expect(process_of(self.one) == process, "the node was restarted")
 
@@ -418,7 +418,7 @@ class Life:
         self.wait_until_healthy()
         self.expect_reveals(*self.nodes)
 
-        lacking = self.manual.follow("outages", "Bring back what only an old disk has", self.open_the_safe)[0]
+        lacking = self.manual.follow("outages", "Salvage keys from an old disk", self.open_the_safe)[0]
         expect(LATE_KEY_ID in lacking, f"only the old disk has the last key: {lacking}")
         revealed = ask(self.desk, f"reveal {LATE_KEY_ID} --reason 'locked out'")
         expect(revealed["secret"] == LATE_KEY, revealed)

@@ -56,7 +56,7 @@ class Upgrade(Life):
         said = self.three.run("SYSTEMD_TPM2_DEVICE=swtpm:path=/root/absent apt install ./strongroom_*.deb")
         expect("'strongroom keyring reseal-identity' succeeds" in said, said)
         self.three.run(f"cmp {CREDENTIAL} released.cred")
-        self.manual.follow("identity", "Identities of release 0.2.0", on=self.three)
+        self.manual.follow("identity", "Reseal an identity that is bound to PCR 7", on=self.three)
 
     def the_upgrade_seals_again_and_restarts_nothing(self):
         for node in self.one, self.two:
