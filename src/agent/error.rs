@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use strongroom_client::ClientError;
 use strongroom_domain::values::ids::Invalid;
 use strongroom_protocol::tls::TlsError;
-use strongroom_util::error::sentence;
+use strongroom_util::error::{sentence, without_number};
 
 const ADMINISTRATOR: &str = if cfg!(windows) { "administrator" } else { "root" };
 
@@ -50,13 +50,15 @@ pub(super) fn about(volume: &str, text: impl std::fmt::Display) -> String {
 
 /// Attaches the path to an I/O error.
 pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> AgentError {
-    move |error| match error.kind() {
-        io::ErrorKind::NotFound | io::ErrorKind::IsADirectory => {
-            AgentErrorKind::Invalid.because(format!("{}: {error}", path.display()))
+    move |error| {
+        let text = format!("{}: {}", path.display(), without_number(&error));
+        match error.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::IsADirectory => AgentErrorKind::Invalid.because(text),
+            io::ErrorKind::PermissionDenied => {
+                AgentErrorKind::Invalid.because(format!("{text}. Run the command as {ADMINISTRATOR}"))
+            }
+            _ => AgentErrorKind::Failed.because(text),
         }
-        io::ErrorKind::PermissionDenied => AgentErrorKind::Invalid
-            .because(format!("{}: {error}. Run the command as {ADMINISTRATOR}", path.display())),
-        _ => AgentErrorKind::Failed.because(format!("{}: {error}", path.display())),
     }
 }
 

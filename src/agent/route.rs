@@ -103,7 +103,9 @@ impl Route {
             Ok(Err(theirs)) if is_unanswered(&theirs) => return Err(error),
             Ok(_) => {}
         }
-        tracing::warn!("the agent asks other members, because the configured endpoints failed: {error}");
+        tracing::warn!(
+            "the agent is trying the cluster's other nodes, because the configured endpoints failed: {error}"
+        );
         self.is_diverted.store(true, Ordering::Relaxed);
         Box::pin(call(spare)).await
     }

@@ -14,11 +14,14 @@ use std::time::Duration;
 use hyper_util::rt::TokioIo;
 use strongroom_protocol::metadata::USER_AGENT;
 use strongroom_protocol::tls::{ExpectedPeer, PeerCertificate, Tls, TlsError};
+use strongroom_util::error::without_number;
 use strongroom_util::net;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
+
+use crate::error::SERVER_NOT_TRUSTED;
 
 /// Longest time for TCP, TLS and HTTP/2 together.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -44,12 +47,6 @@ pub(super) enum DialError {
     /// One end refused the other's certificate, or TLS failed.
     #[error("{0}")]
     Tls(#[source] TlsError),
-}
-
-/// The system's message without its error number.
-fn without_number(error: &io::Error) -> String {
-    let text = error.to_string();
-    text.split_once(" (os error ").map_or(text.clone(), |(words, _)| words.to_owned())
 }
 
 /// Connects to `address` as the identity in `tls`, within `time`. Also returns the certificate of the node.
@@ -101,7 +98,7 @@ pub(super) async fn round_trip(address: &str) -> Option<Duration> {
 /// attempt.
 pub(super) fn refusal(error: &(dyn Error + 'static)) -> Option<String> {
     if let Some(DialError::Tls(peer @ TlsError::Peer(_))) = error.downcast_ref() {
-        return Some(format!("the server is not trusted: {peer}"));
+        return Some(format!("{SERVER_NOT_TRUSTED}: {peer}"));
     }
     TlsError::refusal_by_peer(error)
 }

@@ -6,6 +6,9 @@ use std::time::Duration;
 use strongroom_protocol::metadata::{FIELD_KEY, HINT_KEY, TraceId};
 use tonic::{Code, Status};
 
+/// How the reason begins when the client refuses a node's certificate.
+pub(super) const SERVER_NOT_TRUSTED: &str = "the server is not trusted";
+
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -160,15 +163,24 @@ impl ClientError {
             Self::Malformed { .. } => {
                 Some("use the same version of Strongroom as the nodes. If the error remains, report it as a bug".into())
             }
-            Self::Refused { .. } => {
-                Some("check your certificate with `strongroom cert show`, and the node's address".into())
-            }
+            Self::Refused { reason, .. } if reason.starts_with(SERVER_NOT_TRUSTED) => Some(
+                "the node's certificate was refused, not yours. Check the node's address. To see the CAs \
+                 that you trust, run `strongroom cert show DIR` with your profile's folder"
+                    .into(),
+            ),
+            Self::Refused { .. } => Some(
+                "check the node's address. To check your certificate, run `strongroom cert show DIR` with \
+                 your profile's folder"
+                    .into(),
+            ),
             Self::Unavailable { reached: false, .. } => {
                 Some("check the addresses and API ports, that the nodes are running, and that no firewall blocks them".into())
             }
-            Self::Unavailable { .. } => {
-                Some("it is safe to try again. `strongroom status` shows which nodes are online".into())
-            }
+            Self::Unavailable { .. } => Some(
+                "if the error gives advice for a node, follow it. Otherwise it is safe to try again. \
+                 `strongroom status` shows which nodes are online"
+                    .into(),
+            ),
         }
     }
 }

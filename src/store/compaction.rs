@@ -170,8 +170,13 @@ impl Compaction {
                 self.due = Instant::now();
                 self.copy = Some(DatabaseCopy { fresh, number, cursor: None });
             }
-            Ok(None) => tracing::debug!(files, rows, "no room on the disk to compact the base"),
-            Err(error) => tracing::warn!(%error, "the base could not be compacted; tried again later"),
+            Ok(None) => {
+                tracing::debug!(files, rows, "there is not enough disk space to compact the database")
+            }
+            Err(error) => tracing::warn!(
+                %error,
+                "the database could not be compacted. No data is lost, and the node will try again later"
+            ),
         }
         Ok(())
     }
@@ -192,7 +197,10 @@ impl Compaction {
     }
 
     fn give_up(&mut self, dir: &DatabaseDir, error: &StoreError) {
-        tracing::warn!(%error, "the base could not be compacted; tried again later");
+        tracing::warn!(
+            %error,
+            "the database could not be compacted. No data is lost, and the node will try again later"
+        );
         self.abandon(dir);
     }
 
@@ -203,7 +211,10 @@ impl Compaction {
         // sled may panic while it closes on a disk that fails.
         let closed = std::thread::spawn(move || drop(fresh)).join();
         if closed.is_err() || dir.remove(number).is_err() {
-            tracing::warn!("the next start removes the rest of an unfinished copy of the base");
+            tracing::warn!(
+                "an unfinished copy of the database could not be deleted. The node deletes it at its next \
+                 start"
+            );
         }
     }
 }

@@ -70,7 +70,11 @@ impl CutOff {
             }
             Ok(None) => {}
             // A damaged state must not keep the node from following the leader, who repairs it.
-            Err(error) => tracing::warn!(%error, "of the entries that are cut off, only the keys are kept"),
+            Err(error) => tracing::warn!(
+                %error,
+                "the node is discarding changes that the leader does not have, and could save only the \
+                 recovery keys among them. Check the node's disk"
+            ),
         }
         // Entries before `from` that are not applied yet may hold a newer keyring.
         let mut next = state_store.applied().position.map_or(0, |applied| applied.index + 1).min(from);
@@ -136,7 +140,12 @@ impl CutOff {
         let mut files = self.files()?;
         files.retain(|file| file.to_string_lossy().ends_with(extension));
         for oldest in &files[..(files.len() + 1).saturating_sub(FILES_MAX)] {
-            tracing::error!(path = %oldest.display(), "too many keys were cut off the log: the oldest are given up");
+            tracing::error!(
+                path = %oldest.display(),
+                "the node has too many files of recovery keys that are waiting to be returned to the \
+                 cluster, and deletes the oldest. Check in the compliance report that every computer has a \
+                 key in escrow"
+            );
             Self::remove(oldest)?;
         }
         Ok(())

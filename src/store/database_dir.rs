@@ -142,11 +142,19 @@ impl DatabaseDir {
             if named(&current).ok() != Some(number) {
                 return Err(StoreError::io("writing", &current)(error));
             }
-            tracing::warn!(%error, "a power loss may bring the base before this one back");
+            tracing::warn!(
+                %error,
+                "the switch to a new copy of the database could not be flushed to disk, so the node may use \
+                 the previous copy after a power loss. Check the node's disk"
+            );
         }
         self.number = number;
         if let Err(error) = self.witness(false) {
-            tracing::warn!(%error, "the base will be read through at the next start");
+            tracing::warn!(
+                %error,
+                "the node will verify its whole database at the next start, because a status file could not \
+                 be written. Check the node's disk"
+            );
             self.distrust();
         }
         Ok(())
@@ -172,11 +180,19 @@ impl DatabaseDir {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(error) => {
-                    return tracing::warn!(%error, "a replaced base is moved aside at the next start");
+                    return tracing::warn!(
+                        %error,
+                        "an old copy of the database could not be moved aside. The node moves it at its \
+                         next start"
+                    );
                 }
             }
             if let Err(error) = removal::remove_dir(&path) {
-                tracing::warn!(%error, path = %path.display(), "the next start removes the rest of an old base");
+                tracing::warn!(
+                    %error,
+                    path = %path.display(),
+                    "an old copy of the database could not be deleted. The node deletes it at its next start"
+                );
             }
         });
     }

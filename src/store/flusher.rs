@@ -136,7 +136,7 @@ impl Flusher {
     pub(super) fn note_failure<T>(&self, result: &Result<T, StoreError>) {
         match result {
             Err(error) if error.is_of_the_database() => {
-                tracing::error!(%error, "the base has failed");
+                tracing::error!(%error, "the node's database has failed");
                 self.dir.distrust();
                 self.shared.fail(error.to_string());
             }
@@ -144,7 +144,7 @@ impl Flusher {
             Err(error @ (StoreError::Abandoned | StoreError::Crowded)) => {
                 tracing::debug!(%error, "a report was given up");
             }
-            Err(error) => tracing::warn!(%error, "a task of the base writer failed"),
+            Err(error) => tracing::warn!(%error, "a background task of the node's database failed"),
             Ok(_) => {}
         }
     }
@@ -217,7 +217,10 @@ impl Flusher {
             Ok(ScrubStep::Mismatch) => "the contents of the database do not match its checksum".to_owned(),
             Err(error) if error.is_damage() => error.to_string(),
             Err(error) => {
-                tracing::warn!(%error, "the scrub could not read the base; it starts again later");
+                tracing::warn!(
+                    %error,
+                    "the periodic integrity check could not read the database, and will run again later"
+                );
                 return self.scrub.begin_again(scrub::ROUND_EVERY);
             }
         };
@@ -228,7 +231,11 @@ impl Flusher {
     /// quarantines it.
     fn suspect(&mut self, why: &str) {
         if self.shared.suspicion().is_none() {
-            tracing::error!(why, "the base does not hold what was written to it");
+            tracing::error!(
+                why,
+                "the node's database is damaged. Check the node's disk, and follow the advice in \
+                 `strongroom status`"
+            );
         }
         self.scrub.begin_again(scrub::ROUND_EVERY);
         // Without this, a start after a crash would trust the database.
@@ -253,7 +260,10 @@ impl Flusher {
             Ok(Some((number, copy))) => self.switch_to(number, copy),
             Err(error) if error.is_damage() => self.suspect(&error.to_string()),
             Err(error) => {
-                tracing::warn!(%error, "the base could not be read for its compaction; tried again later")
+                tracing::warn!(
+                    %error,
+                    "the database could not be read for compaction. The node will try again later"
+                )
             }
         }
     }
@@ -263,7 +273,11 @@ impl Flusher {
     fn switch_to(&mut self, number: u64, database: Database) {
         let before = self.dir.number();
         if let Err(error) = self.dir.switch_to(number) {
-            return tracing::warn!(%error, "the compacted base cannot take over");
+            return tracing::warn!(
+                %error,
+                "the node could not switch to the compacted copy of its database, and keeps using the \
+                 current one"
+            );
         }
         self.shared.swap_database(database.clone());
         let old = std::mem::replace(&mut self.database, database);
@@ -301,7 +315,11 @@ impl Flusher {
         // Some keys may be in memory only: without this, the old state would not be complete. A reader that
         // holds it up does not hold up the installation.
         if let Err(error) = self.drain() {
-            tracing::warn!(%error, "the old state is not complete on the disk");
+            tracing::warn!(
+                %error,
+                "the newest changes could not be written to the old database before it is replaced. Check \
+                 the node's disk"
+            );
         }
         let before = self.dir.number();
         let fresh = self.dir.create().and_then(|(number, fresh)| {

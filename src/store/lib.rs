@@ -181,10 +181,13 @@ pub enum StoreError {
     #[error("data directory {}: {reason}", path.display())]
     Directory { path: PathBuf, reason: String },
     /// This release cannot apply a committed entry.
-    #[error("entry {index} of the Raft log cannot be applied: {reason}")]
+    #[error(
+        "this node cannot apply change {index} of the cluster's change log (Raft log) to its database: \
+         {reason}"
+    )]
     Entry { index: u64, reason: String },
     /// The file system failed.
-    #[error("error while {action} {}: {source}", path.display())]
+    #[error("error while {action} {}: {}", path.display(), strongroom_util::error::without_number(source))]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// Too little disk is free for work that can wait.
     #[error("there is not enough disk space: {} MiB are needed, and {} MiB are free. Free some space or enlarge \
@@ -198,17 +201,21 @@ pub enum StoreError {
     Locked(PathBuf),
     /// The Raft log cannot be opened or written.
     #[error(
-        "the Raft log in the node's data directory cannot be read or written: {0}. Check the disk and its \
-         free space. If the log is damaged, keep the data directory and replace the node"
+        "the change log (Raft log) in the node's data directory cannot be read or written: {0}. Check the \
+         disk and its free space. If the log is damaged, keep the data directory and replace the node"
     )]
     Log(#[source] io::Error),
     /// A snapshot file is damaged, or not the announced one.
-    #[error("the database snapshot {} cannot be used: {reason}. If this error repeats, check the disk", path.display())]
+    #[error(
+        "the saved copy of the database (snapshot) {} cannot be used: {reason}. If this error repeats, \
+         check the node's disk for errors and free space",
+        path.display()
+    )]
     Snapshot { path: PathBuf, reason: String },
     /// A newer release wrote something on the disk. It is left as it is.
     #[error(
         "{} {what} of format {found}, but this release reads only up to format {supported}. Install the \
-         newer release that wrote the data again. Nothing was changed",
+         newer release of Strongroom that wrote it, or a later one. Nothing was changed",
         path.display()
     )]
     Newer { path: PathBuf, what: &'static str, found: u32, supported: u32 },

@@ -37,7 +37,11 @@ impl<T: NoteValue> Note<T> {
         let found = read_if_present(path)?;
         let found = found.map(|bytes| serde_json::from_slice(&bytes).unwrap_or(T::UNREADABLE));
         if let Some(found) = &found {
-            tracing::error!(why = %found, "this node has a fault from before its start");
+            tracing::error!(
+                why = %found,
+                "a fault that this node found before its restart is still unresolved. Follow the advice in \
+                 `strongroom status`"
+            );
         }
         Ok(Self(Arc::new(SharedNote { current: watch::Sender::new(found), path: path.to_owned() })))
     }

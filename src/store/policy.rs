@@ -70,7 +70,12 @@ impl SnapshotPolicy {
         let needed = space_for_snapshot(&applied);
         let free = snapshots.free_bytes()?;
         if free < needed {
-            tracing::warn!(free, needed, "no room for a snapshot: the log is not purged");
+            tracing::warn!(
+                free,
+                needed,
+                "there is not enough disk space to save a copy of the database (snapshot), so the node's \
+                 change log keeps growing. Free some space or enlarge the disk"
+            );
         }
         Ok(free >= needed)
     }

@@ -37,12 +37,12 @@ pub(super) fn use_or_rebuild(
                 return Ok(opened);
             }
             let (database, snapshot) = (opened.applied.index(), durable.index());
-            // Log messages call the database "base".
+            // The log field keeps its released name "base".
             tracing::warn!(
                 base = database,
                 snapshot,
                 purged,
-                "log and base do not meet: the base is rebuilt"
+                "the database does not match the node's change log, so the node rebuilds it automatically"
             );
             old = Some(opened.database);
         }
@@ -51,7 +51,10 @@ pub(super) fn use_or_rebuild(
         // mended.
         Err(error) if !error.is_damage() => return Err(error),
         Err(error) => {
-            tracing::error!(%error, "the base cannot be used");
+            tracing::error!(
+                %error,
+                "the node's database is damaged, so the node tries to rebuild it automatically"
+            );
             is_damaged = true;
         }
     }
@@ -89,7 +92,8 @@ pub(super) fn keep_if_it_has_more(
         Ok(false) => Ok(()),
         Ok(true) => {
             tracing::error!(
-                "the new state of this node lacks keys that the old one has: the old one is kept for them"
+                "the node's new database lacks keys that its old one has, so the old one is kept to recover \
+                 them. Do not delete anything in the data directory"
             );
             // Without this sync a power loss could take those keys: the log, which has them too, may be
             // purged next.
@@ -98,7 +102,11 @@ pub(super) fn keep_if_it_has_more(
             dir.keep(REPLACED)
         }
         Err(error) => {
-            tracing::warn!(%error, "the old state cannot be read through, and is kept as damaged");
+            tracing::warn!(
+                %error,
+                "the node's old database cannot be read completely, and is kept in a folder named \
+                 damaged-N. Check the node's disk"
+            );
             dir.keep(DAMAGED)
         }
     }

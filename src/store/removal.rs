@@ -44,7 +44,7 @@ fn shrink(path: &Path) -> io::Result<()> {
 pub(super) fn in_background(remove: impl FnOnce() + Send + 'static) {
     let thread = std::thread::Builder::new().name("strongroom-removal".to_owned());
     if let Err(error) = thread.spawn(remove) {
-        tracing::warn!(%error, "unused files are removed at the next start");
+        tracing::warn!(%error, "unused files could not be deleted. The node deletes them at its next start");
     }
 }
 

@@ -54,7 +54,10 @@ impl Replaced {
     pub fn view(&self) -> Result<View, StoreError> {
         let database = Database::open(&self.path, CACHE_BYTES)?;
         if let Err(error) = database.read_apart(Database::redo) {
-            tracing::warn!(%error, "an old state may lack its newest rows");
+            tracing::warn!(
+                %error,
+                "an old copy of the database could not be read completely, and may lack its newest changes"
+            );
         }
         let applied = database.read_apart(Database::applied)?.unwrap_or_default();
         SharedState::new(OpenDatabase::new(database, applied)?, usize::MAX, usize::MAX).view()

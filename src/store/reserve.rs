@@ -36,7 +36,11 @@ const BLOCK_BYTES: u64 = 512;
 pub fn release_if_full(data: &DataDir) -> Result<(), StoreError> {
     let path = data.path().join(START_FILE);
     if path.exists() && free_bytes(data.path())? < START_BYTES {
-        tracing::warn!(data_dir = %data.path().display(), "the disk is full: this node starts on its reserve");
+        tracing::warn!(
+            data_dir = %data.path().display(),
+            "the disk is full, so the node uses its reserved space to start. Free some space or enlarge the \
+             disk"
+        );
         remove_durably(&path)?;
     }
     Ok(())

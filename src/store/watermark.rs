@@ -190,7 +190,12 @@ impl WatermarkFile {
             && !std::mem::replace(&mut last.failure_is_logged, true)
         {
             let path = self.path.display();
-            tracing::warn!(%error, %path, "the end of the log cannot be noted: a loss may go undetected");
+            tracing::warn!(
+                %error,
+                %path,
+                "the node cannot record how far its change log reaches, so it may not notice if the disk \
+                 loses recent changes. Check the node's disk and its free space"
+            );
         }
     }
 

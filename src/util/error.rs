@@ -14,7 +14,7 @@ pub fn root<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
 
 /// An error and its causes, in one line. A cause whose text already occurred is left out.
 pub fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
+    let mut text = without_number(error);
     add_causes(&mut text, error.source(), |_| true);
     text
 }
@@ -22,7 +22,7 @@ pub fn chain(error: &dyn Error) -> String {
 /// Adds `cause` and its own causes to `text`, except those that are not `informative` or already in it.
 pub fn add_causes(text: &mut String, mut cause: Option<&dyn Error>, informative: fn(&dyn Error) -> bool) {
     while let Some(error) = cause {
-        let words = error.to_string();
+        let words = without_number(error);
         if informative(error) && !text.contains(&words) {
             let separator = if text.is_empty() { "" } else { ": " };
             text.push_str(separator);
@@ -30,6 +30,14 @@ pub fn add_causes(text: &mut String, mut cause: Option<&dyn Error>, informative:
         }
         cause = error.source();
     }
+}
+
+/// The text of an error without the operating system's error number, as in "(os error 17)".
+#[doc(hidden)]
+pub fn without_number(error: &dyn Error) -> String {
+    let text = error.to_string();
+    let Some((before, rest)) = text.split_once(" (os error ") else { return text };
+    format!("{before}{}", rest.split_once(')').map_or("", |(_, after)| after))
 }
 
 /// A message as people read it, with a capital letter and a full stop. Messages have neither, so that they can be
@@ -57,6 +65,12 @@ mod tests {
         let inner = std::io::Error::other("disk on fire");
         let outer = std::io::Error::other(inner);
         assert_eq!(chain(&outer), "disk on fire");
+    }
+
+    #[test]
+    fn a_chain_has_no_error_number() {
+        let error = std::io::Error::other("ca.key: File exists (os error 17). Choose another path");
+        assert_eq!(chain(&error), "ca.key: File exists. Choose another path");
     }
 
     #[test]

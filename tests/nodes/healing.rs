@@ -390,7 +390,10 @@ async fn a_node_whose_database_cannot_be_opened_rebuilds_it() {
     }
     test.cluster.start(damaged).await.expect("comes back");
     test.cluster.wait_settled(&ALL).await.expect("equal digests");
-    assert!(log(&test, damaged).contains("the base cannot be used"), "its log says so");
+    assert!(
+        log(&test, damaged).contains("the node's database is damaged, so the node tries to rebuild it"),
+        "its log says so"
+    );
     let aside = fs::read_dir(data.join("base")).expect("listed").flatten();
     let aside = aside.filter(|entry| entry.file_name().to_string_lossy().starts_with("damaged-"));
     assert_eq!(aside.count(), 1, "the damaged one is kept for whoever wants to know why");

@@ -119,7 +119,10 @@ async fn drives_changed(windows: &impl Windows, before: Vec<String>) {
 pub(super) async fn answer_without_cluster(setup: &Setup, windows: &impl Windows, broker: &PromptBroker) {
     let Some(pending) = broker.take_local_answer() else { return };
     let outcome = apply_local_answer(setup, windows, &pending).await.unwrap_or_else(|error| {
-        tracing::error!(event = events::FAILED, "the user's answer has had no effect: {error}");
+        tracing::error!(
+            event = events::FAILED,
+            "what the user entered in the agent's window was not applied: {error}"
+        );
         Outcome::Failed
     });
     // The revealed password has waited only for this answer.
@@ -139,7 +142,9 @@ async fn apply_local_answer(
     let limit = Limit::of(windows, setup.mode, state.may_change).filter(|limit| limit.forbids_all());
     let entry = state.volumes.iter_mut().find(|known| known.volume == pending.volume);
     let Some(ManagedVolume { bitlocker: Some(stored), key, device, .. }) = entry else {
-        return Err(Failed.because("the drive is no longer connected. Connect it, and try again"));
+        return Err(
+            Failed.because("the drive is no longer connected. Ask the user to connect it and try again")
+        );
     };
     match (&pending.typed, pending.topic) {
         (None, Topic::ChangePin) => {}
@@ -159,7 +164,8 @@ async fn apply_local_answer(
             let volume = Volume {
                 windows,
                 drive: drive.ok_or_else(|| {
-                    Failed.because("the drive is no longer connected. Connect it, and try again")
+                    Failed
+                        .because("the drive is no longer connected. Ask the user to connect it and try again")
                 })?,
             };
             let facts = volume.facts()?;
@@ -171,7 +177,8 @@ async fn apply_local_answer(
             let id = id.ok_or_else(|| {
                 Failed.because(
                     "the PIN or password was not changed, because the drive has none, or its recovery \
-                     password is not escrowed yet. Check `strongroom agent status`",
+                     password is not escrowed yet. Ask the user to try again when `strongroom agent status` \
+                     shows that the drive's key is escrowed",
                 )
             })?;
             match if is_pin { volume.change_pin(id, secret) } else { volume.change_passphrase(id, secret) } {

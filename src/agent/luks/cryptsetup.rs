@@ -51,8 +51,10 @@ impl Cryptsetup<'_> {
         let json = stdout(&mut self.command("luksDump --dump-json-metadata")?).await?;
         serde_json::from_slice(&json).map_err(|error| {
             Failed.because(format!(
-                "the agent cannot parse the LUKS header that cryptsetup printed ({error}). Check the device \
-                 with `cryptsetup luksDump`"
+                "the agent cannot read cryptsetup's description of this encrypted disk, and skips the disk. \
+                 Run `sudo cryptsetup luksDump` on the device: if it lists the key slots, report this as a \
+                 bug in Strongroom; if it fails, the disk's encryption header may be damaged, so back up \
+                 the data before you restart (details: {error})"
             ))
         })
     }

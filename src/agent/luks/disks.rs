@@ -71,8 +71,8 @@ fn parse(json: &[u8]) -> Result<Vec<UsedVolume>, AgentError> {
     if !json.is_empty() {
         let mut all: BlockDevice = serde_json::from_slice(json).map_err(|error| {
             Failed.because(format!(
-                "the agent cannot parse the list of disks from `lsblk` ({error}). Update util-linux, or \
-                 report this bug"
+                "the agent cannot read the list of disks that `lsblk` printed. Update the package \
+                 util-linux, and report a bug in Strongroom if the error remains (details: {error})"
             ))
         })?;
         all.share_mounts(&all.file_systems());

@@ -143,7 +143,8 @@ impl LuksHeader {
     pub fn check_may_change(&self) -> Result<(), AgentError> {
         if self.has_token("ubuntu-fde") {
             return Err(Failed.because(
-                "snapd manages the keys of this volume, so the agent cannot escrow or change them",
+                "snapd manages the keys of this volume, so the agent cannot escrow or change them. Keep the \
+                 recovery key that Ubuntu provides for it in a safe place",
             ));
         }
         if self.is_converting() {

@@ -131,7 +131,10 @@ impl KeyFile {
 pub(super) fn random_key() -> Result<Secret, AgentError> {
     let mut bytes = zeroize::Zeroizing::new([0; 32]);
     aws_lc_rs::rand::fill(&mut *bytes).map_err(|_| {
-        Failed.because("the system's random number generator failed. Try again, and check the system log")
+        Failed.because(
+            "no new key was created, because the operating system's random number generator failed. Try \
+             again, and restart the computer if the error remains",
+        )
     })?;
     Ok(luks::from_bytes(*bytes))
 }

@@ -71,7 +71,10 @@ impl Luks1 {
         });
         serde_json::from_value(header).map_err(|error| {
             Failed.because(format!(
-                "the agent cannot parse the LUKS1 header ({error}). Check it with `cryptsetup luksDump`"
+                "the agent cannot read the disk's encryption header (LUKS1), and skips the disk. Run `sudo \
+                 cryptsetup luksDump` on the device: if it lists the key slots, report this as a bug in \
+                 Strongroom; if it fails, the header may be damaged, so back up the data before you restart \
+                 (details: {error})"
             ))
         })
     }

@@ -87,7 +87,7 @@ impl OwnKeys {
         if unseal(&credential, keys).await?.expose() != key.read()?.expose() {
             return Err(Failed.because(
                 "the agent cannot protect its own key with the TPM, because the TPM returned a different \
-                 key in a test",
+                 key in a test. The agent keeps using the key without the TPM, so no action is needed",
             ));
         }
         self.write(id, &[SEALED, &credential].concat())

@@ -3,6 +3,7 @@
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use strongroom_util::error::without_number;
 use tokio::process::Command;
 
 use crate::error::AgentError;
@@ -37,7 +38,8 @@ pub(super) async fn run_within(limit: Duration, command: &mut Command) -> Result
     let name = command.as_std().get_program().display().to_string();
     match tokio::time::timeout(limit, command.output()).await {
         Ok(output) => output.map_err(|error| {
-            Failed.because(format!("cannot run {name}: {error}. Check that it is installed"))
+            Failed
+                .because(format!("cannot run {name}: {}. Check that it is installed", without_number(&error)))
         }),
         Err(_) => Err(Failed.because(format!(
             "{name} did not finish within {} seconds. Check the disk and the system log, then try again",

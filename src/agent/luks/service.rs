@@ -38,7 +38,11 @@ impl Agent {
         let (broker, socket) = (service.broker.clone(), self.socket());
         let listen = async {
             let Err(error) = strongroom_dialog::serve(broker, &socket).await;
-            tracing::warn!("no question will reach a user: {}: {error}", socket.display());
+            tracing::warn!(
+                "the agent cannot show prompts to users, because it cannot listen on {}: {error}. Correct \
+                 this, and restart the agent",
+                socket.display()
+            );
         };
         tokio::join!(Box::pin(service.run(requests)), listen).0
     }

@@ -115,8 +115,9 @@ impl<'a> Uplink<'a> {
         match self.deposit(&deposit).await? {
             Ok(receipt) if receipt.volume == deposit.volume => Ok(receipt),
             Ok(_) => Err(Failed.because(
-                "the cluster's escrow receipt is for another volume, so the agent does not use the new key. \
-                 If this happens again, report it as a bug",
+                "the cluster confirmed the new recovery key for the wrong volume, which is a bug in \
+                 Strongroom. The agent does not use the new key, and has removed no existing key. Try \
+                 again, and report the bug with this message",
             )),
             Err(refusal) => Err(Failed.because(refusal)),
         }
@@ -211,9 +212,10 @@ impl<'a> Uplink<'a> {
         };
         if !matches!(tls.identity().role, Role::Agent | Role::Importer) {
             return Err(Denied.because(format!(
-                "the agent's profile has the certificate of {}, which does not have the role agent. Use the \
-                 profile of an enrolled device, or enrol this computer with an enrolment key",
-                tls.identity()
+                "the agent's profile has the certificate of {}, which has the role {} instead of agent. Use \
+                 the profile of an enrolled device, or enrol this computer with an enrolment key",
+                tls.identity().name,
+                tls.identity().role
             )));
         }
         let route = self.nodes.route(&tls)?;
@@ -243,14 +245,15 @@ impl<'a> Uplink<'a> {
 fn check_receipt(receipt: &Receipt, deposit: &Deposit, tls: &Tls) -> Result<(), AgentError> {
     receipt.verify(&tls.trust()).map_err(|error| {
         Failed.because(format!(
-            "the cluster's escrow receipt cannot be verified, so the key does not count as escrowed. Check \
-             the clock and the cluster's CA certificate on this computer: {error}"
+            "the cluster's signed confirmation that it stored the key cannot be verified, so the key does \
+             not count as escrowed. Check the clock and the cluster's CA certificate on this computer: \
+             {error}"
         ))
     })?;
     if (Some(receipt.key_id), &receipt.cluster_name) != (deposit.key_id, &tls.identity().cluster) {
         return Err(Failed.because(
-            "the escrow receipt is for another key or cluster, so the key does not count as escrowed. Check \
-             that the agent's endpoints belong to the right cluster",
+            "the node's signed confirmation names another key or cluster, so the key does not count as \
+             escrowed. Check that the agent's endpoints belong to the right cluster, and try again",
         ));
     }
     Ok(())

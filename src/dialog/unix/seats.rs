@@ -41,7 +41,8 @@ impl Seats {
                 // Any user can cause a lookup, and must not fill the log.
                 if !std::mem::replace(&mut self.has_warned, true) {
                     tracing::warn!(
-                        "loginctl does not say who is at the computer, so only root can answer: {error}"
+                        "loginctl does not report who is signed in, so only root can answer the agent's \
+                         prompts: {error}"
                     );
                 }
                 Vec::new()

@@ -58,7 +58,10 @@ pub async fn serve(questions: Arc<impl Questions>) -> io::Result<Infallible> {
         )?))
         .create_tokio_duplex::<pipe_mode::Bytes>()?;
     if console_session().is_none() {
-        tracing::warn!("Windows does not say which session has the screen; no user is asked until it does");
+        tracing::warn!(
+            "Windows does not report which user session is active, so the agent shows no prompts until it \
+             does"
+        );
     }
 
     let mut service = Service::new(questions);

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rustls::{AlertDescription, CertificateError};
-use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, NodeId};
-use strongroom_util::error::causes;
+use strongroom_domain::values::ids::{ClusterName, Identity, Invalid, NodeId, Role};
+use strongroom_util::error::{causes, without_number};
 
 use super::calendar;
 
@@ -23,9 +23,12 @@ pub enum TlsError {
         path.display())]
     Exists { path: PathBuf },
     /// A file cannot be read or written.
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {}", path.display(), without_number(source))]
     File { path: PathBuf, source: io::Error },
-    #[error("the certificate could not be created: {0}")]
+    #[error(
+        "the certificate could not be created ({0}). Check the names and the CA's files that you gave. If \
+         they are right, report this as a bug"
+    )]
     Generate(#[source] rcgen::Error),
     /// The handshake failed for a reason other than a certificate.
     #[error(
@@ -38,8 +41,10 @@ pub enum TlsError {
     HandshakeTimeout { after: Duration },
     /// The new certificate names another identity. A running process does not change its identity.
     #[error(
-        "the new certificate is for {to}, but this process was started as {from}. Put the right \
-         certificate back, or restart the process to use the new name"
+        "the new certificate is for {}, but this process was started as {}. Put the right certificate back, \
+         or restart the process to use the new name",
+        holder(to),
+        holder(from)
     )]
     IdentityChanged { from: Identity, to: Identity },
     /// A line of the CA's index does not parse.
@@ -55,7 +60,10 @@ pub enum TlsError {
     #[error("{} is not the private key of the certificate in {}. Use the key and the certificate that were \
          issued together", key.display(), certificate.display())]
     KeyMismatch { key: PathBuf, certificate: PathBuf },
-    #[error("the client presented no certificate, but one is required")]
+    #[error(
+        "the client presented no certificate, but one is required. Connect with a Strongroom profile or an \
+         enrolled agent"
+    )]
     NoPeerCertificate,
     #[error("this CA has issued no certificate {0}. `strongroom cert list` shows the ones it has issued")]
     NotIssued(String),
@@ -83,9 +91,15 @@ pub enum TlsError {
     /// The other side refused our certificate, for the reason in its alert.
     #[error("the remote host refused this host's certificate: {0}")]
     RefusedByPeer(&'static str),
-    #[error("the signature does not match the signed data, which was changed or damaged ({0})")]
+    #[error(
+        "the signature does not match the signed data, which was changed or damaged ({0}). Do not rely on \
+         the data; get an unmodified copy"
+    )]
     Signature(#[source] webpki::Error),
-    #[error("signing with the private key failed: {0}")]
+    #[error(
+        "signing with the private key failed ({0}). Try again, and replace the certificate and its key if \
+         the error remains"
+    )]
     Sign(#[source] rustls::Error),
     /// A bundle would lose the CA of a certificate beside it.
     #[error("{} was issued by the CA that you are removing. First renew it from a CA that stays in the \
@@ -118,7 +132,8 @@ pub enum CertificateFault {
     #[error("is damaged ({0}). Replace it with a good copy or a new certificate")]
     Malformed(String),
     #[error(
-        "is for {found}, which is not a node. Check the address, and that the node uses a node certificate"
+        "is for {}, which is not a node. Check the address, and that the node uses a node certificate",
+        holder(found)
     )]
     NotANode { found: Identity },
     #[error("is not valid before {}. Check the clocks of this host and of the host that issued it",
@@ -128,13 +143,15 @@ pub enum CertificateFault {
     #[error("does not name a Strongroom cluster, role and account. Use a certificate that has {0}")]
     NoIdentity(String),
     #[error(
-        "is for {found}, but this is cluster {expected}. Check the address, and use a certificate of the \
-         right cluster"
+        "is for {}, but this is cluster {expected}. Check the address, and use a certificate of the right \
+         cluster",
+        holder(found)
     )]
     OtherCluster { found: Identity, expected: ClusterName },
     #[error(
-        "is for {found}, but node {meant} was expected at this address. Check the addresses in \
-         `strongroom member list`"
+        "is for {}, but node {meant} was expected at this address. Check the addresses in `strongroom \
+         member list`",
+        holder(found)
     )]
     OtherNode { found: Identity, meant: NodeId },
     #[error("is revoked. Its owner needs a new certificate")]
@@ -152,6 +169,15 @@ pub enum CertificateFault {
          also Server Authentication"
     )]
     WrongPurpose,
+}
+
+/// The holder of a certificate, in words instead of its SPIFFE URI.
+pub(crate) fn holder(identity: &Identity) -> String {
+    let Identity { cluster, role, name } = identity;
+    match role {
+        Role::Node => format!("node {name} of cluster {cluster}"),
+        _ => format!("{name} (role {role}) of cluster {cluster}"),
+    }
 }
 
 /// What each alert says about our certificate.

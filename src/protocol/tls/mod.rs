@@ -53,6 +53,7 @@ pub use certificate::CertificateFacts;
 pub use computer::computer_of;
 use credentials::{Acceptor, Credentials, Files};
 pub use enrolment::{DeviceKey, EnrolmentKey, pem};
+pub(crate) use error::holder;
 pub use error::{CertificateFault, TlsError};
 pub use expiry::{
     AUTHORITY_EXPIRY_URGENT, AUTHORITY_EXPIRY_WARNING, CertificateExpiry, CertificateKind, EXPIRY_URGENT,

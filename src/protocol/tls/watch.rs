@@ -69,7 +69,11 @@ impl Tls {
                     }
                 }
                 // The runtime is shutting down, or the check panicked; if so, the next one does too.
-                Err(error) => tracing::error!(%error, "credentials could not be checked"),
+                Err(error) => tracing::error!(
+                    %error,
+                    "the certificate files could not be checked for changes. Unless the process is shutting \
+                     down, restart it and report this as a bug"
+                ),
             }
             report(self.reload_failure().map(|failure| failure.reason));
             warnings.log(&self.problems());

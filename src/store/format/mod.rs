@@ -32,8 +32,8 @@ pub enum FormatError {
     #[error("the data is malformed: {0}")]
     Malformed(String),
     #[error(
-        "the data has format version {found}, but this release reads only up to version {VERSION}. Upgrade \
-         Strongroom on this host"
+        "the data has format version {found}, but the older Strongroom release that tried to read it \
+         supports only up to version {VERSION}. Upgrade the host that runs the older release"
     )]
     Newer { found: u8 },
     #[error("the data is larger than the limit of {VALUE_MAX_BYTES} bytes")]

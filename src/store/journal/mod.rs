@@ -197,7 +197,8 @@ impl Journal {
         for fault in [&own_fault, &told_fault].into_iter().flatten() {
             tracing::error!(
                 fault,
-                "the journal of reveals is damaged: without a quorum this node shows no key"
+                "the node's local record of reveals (audit journal) is damaged, so the node cannot reveal \
+                 keys without a quorum. Check the node's disk"
             );
         }
         let content = JournalContent {
@@ -210,7 +211,11 @@ impl Journal {
         };
         let waiting = content.own.entries.len();
         if waiting > 0 {
-            tracing::warn!(waiting, "reveals in the journal of this node are not in the audit trail yet");
+            tracing::warn!(
+                waiting,
+                "this node revealed keys during an outage, and those reveals are not in the audit trail \
+                 yet. They are added automatically when the cluster has a quorum"
+            );
         }
         let (directory, content) = (directory.to_owned(), Mutex::new(Arc::new(content)));
         Ok(Self(Arc::new(SharedJournal { directory, writing: Mutex::default(), content })))

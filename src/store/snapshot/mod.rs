@@ -88,7 +88,11 @@ impl Snapshots {
                 }
                 Err(error) if !error.is_damage() => return Err(error),
                 Err(error) => {
-                    tracing::error!(%error, "a snapshot is damaged and is set aside");
+                    tracing::error!(
+                        %error,
+                        "a saved copy of the database (snapshot) is damaged, and is renamed to *.damaged. \
+                         Check the node's disk"
+                    );
                     let aside = candidate.with_extension("damaged");
                     fs::rename(&candidate, &aside).map_err(StoreError::io("setting aside", &candidate))?;
                 }
@@ -163,7 +167,11 @@ impl Snapshots {
         }
         // The next start removes the others.
         if let Err(error) = self.remove(|other| other != file.path()) {
-            tracing::warn!(%error, "an older snapshot could not be removed");
+            tracing::warn!(
+                %error,
+                "an outdated copy of the database (snapshot) could not be deleted. The node deletes it at \
+                 its next start"
+            );
         }
         Ok(file)
     }
@@ -217,12 +225,21 @@ fn file_name(file: &SnapshotFile) -> String {
 fn retire(path: &Path) {
     let retired = path.with_extension(RETIRED.trim_start_matches('.'));
     if let Err(error) = fs::rename(path, &retired) {
-        return tracing::warn!(%error, "an older snapshot could not be renamed");
+        return tracing::warn!(
+            %error,
+            "an outdated copy of the database (snapshot) could not be renamed for deletion. The node \
+             deletes it at its next start"
+        );
     }
     removal::in_background(move || {
         // A drill may have removed its whole folder by now.
         if let Err(error) = removal::remove_file(&retired).or_else(unless_gone) {
-            tracing::warn!(%error, path = %retired.display(), "an older snapshot could not be removed");
+            tracing::warn!(
+                %error,
+                path = %retired.display(),
+                "an outdated copy of the database (snapshot) could not be deleted. The node deletes it at \
+                 its next start"
+            );
         }
     });
 }

@@ -55,7 +55,7 @@ fn write_file(
         file.write(&value)?;
     }
     if !applied.describes(&counted) {
-        let reason = "the rows read for a snapshot do not match the digest".to_owned();
+        let reason = "its contents did not match its checksum while it was being copied".to_owned();
         return Err(StoreError::Damaged(reason));
     }
     file.finish()

@@ -42,7 +42,7 @@ async fn the_agent_outlives_the_nodes_of_its_configuration() {
     repeat(&test, &ALL, &["remove", "1", "--any-voter-count"]).await;
     test.cluster.kill(1).await.expect("killed");
     test.cluster.wait_settled(&[2, 3]).await.expect("they go on");
-    assert!(device.agent("run --once --timeout 4", 0).contains("asks other members"));
+    assert!(device.agent("run --once --timeout 4", 0).contains("is trying the cluster's other nodes"));
     let state: Value = serde_json::from_str(&device.agent("status --output json", 0)).expect("JSON");
     let members = test.cluster.layout().nodes[1..].iter().map(NodePlan::api_address);
     assert_eq!(state["members"], Value::from_iter(members));

@@ -63,7 +63,7 @@ fn bad_certificates(test: &Site) -> Vec<Bad> {
         bad(
             "of another cluster",
             node_3(&elsewhere, None),
-            "is for spiffe://elsewhere/node/3, but this is cluster test",
+            "is for node 3 of cluster elsewhere, but this is cluster test",
             "another cluster",
         ),
     ]
@@ -82,7 +82,7 @@ async fn the_peer_port_refuses_callers_with_bad_certificates() {
     callers.push(Bad {
         what: "of a client role",
         issued: ours.issue(IssueRequest::new(Role::Operator, "ops")).expect("issued"),
-        logged: "is for spiffe://test/operator/ops, which is not a node",
+        logged: "is for ops (role operator) of cluster test, which is not a node",
         told: "it is not a node's and this port is only for nodes",
     });
     test.cluster.form().await.expect("a cluster forms");
@@ -117,7 +117,7 @@ async fn a_node_refuses_a_peer_that_answers_with_a_bad_certificate() {
     servers.push(Bad {
         what: "of another node",
         issued: ours.issue(IssueRequest::new(Role::Node, "2")).expect("issued"),
-        logged: "is for spiffe://test/node/2, but node 3 was expected",
+        logged: "is for node 2 of cluster test, but node 3 was expected",
         told: "it is for another cluster or node",
     });
     servers.push(Bad {

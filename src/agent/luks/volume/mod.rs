@@ -178,7 +178,10 @@ impl<'a> VolumeWork<'a> {
             KeyStanding::Good => {}
             KeyStanding::Seen => self.begin_recovery(key_id),
             KeyStanding::Stale => {
-                tracing::warn!(%key_id, "the cluster does not have this key as the one in use")
+                tracing::warn!(
+                    %key_id,
+                    "the cluster does not list this recovery key as the volume's current key"
+                )
             }
         }
         Ok(standing != KeyStanding::Good)
@@ -363,7 +366,9 @@ impl<'a> VolumeWork<'a> {
     /// Saves the state, and only logs a failure. A user's answer must take effect even if the disk is full.
     fn try_to_save(&self) {
         if let Err(error) = self.save() {
-            tracing::warn!("the state was not stored, so a question may come again: {error}");
+            tracing::warn!(
+                "the agent could not save its state file, so the user may be prompted again: {error}"
+            );
         }
     }
 

@@ -38,7 +38,8 @@ impl VolumeWork<'_> {
         self.ensure_own_key().await?;
         if self.volume().luks.own_key.is_none() && !self.is_opened_by_crypttab() {
             return Err(Failed.because(
-                "the agent needs two free LUKS key slots. Free them with `cryptsetup luksKillSlot`",
+                "the agent needs two free LUKS key slots. List the slots with `cryptsetup luksDump`, and \
+                 remove keys that nobody needs with `cryptsetup luksKillSlot`",
             ));
         }
         Ok(())
@@ -136,8 +137,8 @@ impl VolumeWork<'_> {
         let added = self.find_working_own_key(&header, folder, [id]).await?;
         let added = added.ok_or_else(|| {
             Failed.because(
-                "the key that the agent added for its own use does not open the volume. Check the disk, and \
-                 try again",
+                "the key that the agent added for its own use does not open the volume, so the disk may be \
+                 faulty. Look for disk errors in the system log (`journalctl -k`), and try again",
             )
         })?;
         tracing::info!(device = %self.cryptsetup.device.display(), slot, "added the agent's own key");

@@ -141,7 +141,8 @@ fn known_disks() -> BTreeMap<Uuid, Disk> {
     if let (false, Err(Fault(code))) = (HAS_FAILED.swap(disks.is_err(), Ordering::Relaxed), &disks) {
         tracing::warn!(
             event = events::DISKS_UNKNOWN,
-            "data drives are left alone, because Windows does not say on which disks they are (0x{code:08X})"
+            "the agent skips the data drives, because Windows does not report which disks they are on \
+             (0x{code:08X}). Check that the WMI service is running"
         );
     }
     disks.unwrap_or_default()

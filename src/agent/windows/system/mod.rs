@@ -44,7 +44,8 @@ fn system_folder() -> Result<PathBuf, AgentError> {
     let folder = winsafe::GetSystemDirectory();
     folder.map(PathBuf::from).map_err(|error| {
         Failed.because(format!(
-            "cannot find the Windows system folder: {error}. Check the Windows installation"
+            "Windows did not report the location of its system folder: {error}. Restart the computer, and \
+             repair Windows with `sfc /scannow` if the error remains"
         ))
     })
 }

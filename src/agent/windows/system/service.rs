@@ -161,7 +161,8 @@ fn serve_dialog(broker: Arc<PromptBroker>) {
                 if std::mem::replace(&mut logged, error.to_string()) != logged {
                     tracing::warn!(
                         event = events::PIPE_FAILED,
-                        "users cannot be asked, because the pipe failed: {error}"
+                        "the agent cannot show prompts to users, because its named pipe failed: {error}. \
+                         Restart the agent's service if prompts do not appear"
                     );
                 }
                 tokio::time::sleep(PIPE_RETRY).await;

@@ -79,7 +79,8 @@ fn replace(module: Module, agent: &Agent) -> Result<MachineId, AgentError> {
     match fs::remove_dir_all(&commands) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             tracing::warn!(
-                "{} was not deleted: {error}; never run Uninstall-StrongroomAgent",
+                "the old PowerShell module in {} could not be deleted: {error}. Delete the folder manually. \
+                 Do not run Uninstall-StrongroomAgent, because it would delete this device's private key",
                 commands.display()
             );
         }
@@ -88,7 +89,8 @@ fn replace(module: Module, agent: &Agent) -> Result<MachineId, AgentError> {
     for drive in module.waiting_orders() {
         tracing::warn!(
             event = events::ORDER_DROPPED,
-            "the module had an order to encrypt {drive}; to give it again, run `strongroom agent encrypt {drive}`"
+            "the PowerShell module had a pending request to encrypt {drive}, which was not carried over. To \
+             repeat it, run `strongroom agent encrypt {drive}`"
         );
     }
     module.retire(profile).map(|()| machine)
@@ -98,9 +100,10 @@ fn replace(module: Module, agent: &Agent) -> Result<MachineId, AgentError> {
 fn lock(folder: &Path) -> Result<File, AgentError> {
     let lock = File::options().append(true).create(true).share_mode(0).open(folder.join("lock"));
     lock.map_err(|error| match error.raw_os_error() {
-        Some(ERROR_SHARING_VIOLATION) => {
-            Away.because("the module's scheduled task is running. The agent will try again later")
-        }
+        Some(ERROR_SHARING_VIOLATION) => Away.because(format!(
+            "the module's scheduled task \"{MODULE_NAME}\" is running. Try again when it has finished. The \
+             agent's service does so automatically"
+        )),
         _ => at(folder)(error),
     })
 }

@@ -104,7 +104,10 @@ impl Checkpoint {
     pub fn parse(line: &str) -> Result<Self, Invalid> {
         let invalid = |what: String| Invalid::new("checkpoint", what);
         let checkpoint: Self = serde_json::from_str(line).map_err(|error| {
-            invalid(format!("The audit checkpoint cannot be read ({error}). Use an unchanged audit export."))
+            invalid(format!(
+                "The line with the audit export's signature (checkpoint) is damaged ({error}). Use an \
+                 unchanged audit export."
+            ))
         })?;
         if checkpoint.r#type != CHECKPOINT_TYPE {
             return Err(invalid(format!(

@@ -8,7 +8,7 @@ use strongroom_domain::values::ids::{ClusterName, Identity, Role};
 
 use super::group::{self, PROOF_MAX_HASHES};
 use super::json::{base64, base64_list};
-use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors, verify_with_carried};
+use crate::tls::{SigningTime, Tls, TlsError, TrustAnchors, holder, verify_with_carried};
 
 /// Most certificates in one statement.
 const CERTIFICATES_MAX: usize = 8;
@@ -66,10 +66,16 @@ pub enum StatementError {
          bytes"
     )]
     MalformedProof,
-    #[error("the document names {named} as its signer, but was signed by {signer}, so it may be forged")]
+    #[error(
+        "the document names {} as its signer, but was signed by {}, so it may be forged. Do not rely on it",
+        holder(named),
+        holder(signer)
+    )]
     OtherSigner { named: Identity, signer: Identity },
     #[error(
-        "the document was signed by {signer}, which is not a node of cluster {cluster}, so it may be forged"
+        "the document was signed by {}, which is not a node of cluster {cluster}, so it may be forged. Do \
+         not rely on it",
+        holder(signer)
     )]
     SignerNotANode { signer: Identity, cluster: ClusterName },
     #[error(

@@ -110,8 +110,8 @@ async fn a_client_of_another_cluster_is_refused_though_its_ca_is_trusted() {
     let fault = outcome.server_fault();
     assert_eq!(
         fault.to_string(),
-        "is for spiffe://other/agent/PC-0001, but this is cluster acme. Check the address, and use a \
-         certificate of the right cluster",
+        "is for PC-0001 (role agent) of cluster other, but this is cluster acme. Check the address, and use \
+         a certificate of the right cluster",
         "{fault:?}"
     );
 }
@@ -135,7 +135,7 @@ async fn another_node_than_the_one_meant_is_refused() {
     let error = outcome.client.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the presented certificate is for spiffe://acme/node/3, but node 2 was expected at this address. \
+        "the presented certificate is for node 3 of cluster acme, but node 2 was expected at this address. \
          Check the addresses in `strongroom member list`"
     );
 }
