@@ -170,7 +170,7 @@ async fn a_disk_that_is_not_from_this_cluster_is_refused_unchanged() {
     refused(
         &salvage(&test, "officer", &disk, &identity, &[]),
         2,
-        &["this private key cannot decrypt the keyring"],
+        &["this private key cannot decrypt the cluster's encryption keys"],
     );
     refused(&salvage(&test, "officer", &disk, &nowhere, &[]), 2, &["identity"]);
     let words = ["to another cluster", "the disk or backup belongs to cluster test"];

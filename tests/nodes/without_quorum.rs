@@ -80,7 +80,7 @@ async fn reveals_of_a_restarted_lone_survivor_are_audited_in_the_new_cluster() {
     assert_eq!((consistency(&second), second.details.journal_sequence), ("degraded", 3));
     let alone = test.client("operator", &[1]).status().await.expect("status");
     assert_eq!(of(&alone, 1).journal_own, 3);
-    let waiting = "the journal of node 1 has reveals from an outage that are not in the audit trail yet (3,";
+    let waiting = "node 1 has recorded reveals during an outage that are not in the audit trail yet (3,";
     assert!(alone.warnings.iter().any(|warning| warning.contains(waiting)));
     let journal = std::fs::read(data(&test, 1).join("journal/own")).expect("the journal");
     for n in [1, 2] {

@@ -107,7 +107,10 @@ test("the last survivor is healthy while it can reveal", async () => {
   await cluster.kill(2);
   await cluster.launch([1]);
   await eventually(async () => assert.equal(await health(), "200 can reveal"));
-  assert.equal(await health("/health/quorum"), "503 cannot reveal: this node has no quorum");
+  assert.equal(
+    await health("/health/quorum"),
+    "503 cannot reveal: this node has no quorum. Start the nodes that are offline, or repair the network",
+  );
 
   await cluster.restart([2]);
   await cluster.setPolicy({ without_quorum: "deny" });
@@ -123,7 +126,9 @@ test("a node with a damaged journal, and one that belongs to no cluster, say why
   const data = fs.readFileSync(config, "utf8").match(/^data_dir = "(.*)"/m)?.[1] ?? "";
   fs.writeFileSync(new URL(`${data}/journal/own`, `file://${config}`), "damaged");
   await cluster.launch([1]);
-  const why = "this node cannot write to its journal of reveals. Check its disk space, and run `strongroom status`";
+  const why =
+    "this node cannot record reveals during a cluster outage, because its disk is full, or its file for " +
+    "those records is full or damaged. Use another node, and follow the advice of `strongroom status`";
   await eventually(async () => assert.equal(await health(), `503 cannot reveal: ${why}`));
   const empty = `${cluster.dir}/empty`;
   await cluster.launch([1], { data_dir: empty, "identity.node_key": `${empty}/identity.key` });

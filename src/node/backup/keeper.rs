@@ -127,8 +127,10 @@ impl BackupKeeper {
         &self,
         command: &(dyn Fn(Action) -> Command + Sync),
     ) -> Result<(PathBuf, DrillOutcome), BackupError> {
-        let _alone =
-            self.drilling.try_lock().map_err(|_| NodeError::Overloaded { what: "drills", limit: 1 })?;
+        let _alone = self
+            .drilling
+            .try_lock()
+            .map_err(|_| NodeError::Overloaded { what: "simultaneous restore tests (drills)", limit: 1 })?;
         // The file is open before the next backup can replace it.
         let no_backup_meanwhile = self.writing.lock().await;
         let newest = self.newest().await?;

@@ -284,7 +284,11 @@ where
             match authorized() {
                 Ok(()) => Some(frame),
                 Err(status) => {
-                    tracing::warn!(%status, "an append stream is ended");
+                    tracing::warn!(
+                        status = status.message(),
+                        "this node stopped accepting changes from another node, which is no longer \
+                         authorised"
+                    );
                     None
                 }
             }

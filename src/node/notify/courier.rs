@@ -103,7 +103,8 @@ impl Courier {
         }
         if self.node.feature_level()? < FeatureLevel::VERSION_0_2 {
             return Ok(Err(format!(
-                "notifications need feature level {}, so finish upgrading all nodes",
+                "notifications are off until the cluster's upgrade is complete (feature level {}), so \
+                 finish upgrading all nodes",
                 FeatureLevel::VERSION_0_2
             )));
         }

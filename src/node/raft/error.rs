@@ -25,8 +25,8 @@ use crate::seal::SealError;
 pub enum NodeError {
     /// This replica did not apply an index within the time allowed.
     #[error(
-        "this node has not caught up with the cluster yet (it is at log entry {applied} of {wanted}). Try \
-         again in a moment, or use another node"
+        "this node has not caught up with the cluster yet (it has applied {applied} of {wanted} changes). \
+         Try again in a moment, or use another node"
     )]
     Behind {
         /// Last applied index.

@@ -17,7 +17,10 @@ pub enum SealError {
          bug if the error persists"
     )]
     Crypto(#[source] aws_lc_rs::error::Unspecified),
-    #[error("the cluster's keyring could not be encrypted")]
+    #[error(
+        "the cluster's encryption keys could not be encrypted for its nodes and disaster recovery keys. \
+         Try again, and report a bug if the error persists"
+    )]
     Encrypt(#[source] age::EncryptError),
     /// The program that prints the node's identity did not. It may succeed later.
     #[error("identity.command: the program {program} did not provide the node's private key: {reason}")]
@@ -32,18 +35,25 @@ pub enum SealError {
     IdentityMalformed(&'static str),
     /// The sealed keyring was changed or cut short, or is no age file.
     #[error(
-        "the keyring, which holds the data encryption keys, is damaged. Use another node, disk or backup"
+        "this copy of the cluster's encryption keys (the keyring) is damaged. Use another node, disk or \
+         backup"
     )]
     KeyringDamaged(#[source] age::DecryptError),
     /// The keyring opened, but its content is not a keyring.
     #[error(
-        "the keyring, which holds the data encryption keys, is malformed: {0}. Use another node, disk or \
-         backup"
+        "this copy of the cluster's encryption keys (the keyring) is malformed: {0}. Use another node, \
+         disk or backup"
     )]
     KeyringMalformed(&'static str),
-    #[error("the keyring has format {0}, which this release cannot read. Upgrade Strongroom on this host")]
+    #[error(
+        "the cluster's encryption keys were saved by a newer release (in format {0}). Upgrade Strongroom \
+         on the host that tried to read them"
+    )]
     KeyringUnknownFormat(u8),
-    #[error("the keyring must be encrypted to at least one public key, but none was given")]
+    #[error(
+        "the cluster's encryption keys were not saved, because no node or disaster recovery key was given \
+         that could decrypt them. This is a bug in Strongroom. Report it with the node's log"
+    )]
     NoRecipients,
     #[error(
         "{} has mode {mode:04o}, so other users can access this private key. Run `chmod 600 {}`",
@@ -59,8 +69,9 @@ pub enum SealError {
     NodeKeyMalformedFile { path: PathBuf, reason: &'static str },
     /// The keyring is not sealed to this identity: the node is not a member, or was removed.
     #[error(
-        "this private key cannot decrypt the keyring. Use a disaster recovery key (offline identity) that \
-         the cluster had when the data was written, or the node's own identity file"
+        "this private key cannot decrypt the cluster's encryption keys (the keyring). Use a disaster \
+         recovery key (offline identity) that the cluster had when the data was written, or the node's own \
+         identity file"
     )]
     NotARecipient,
     /// The age plugin of an offline recipient or identity is missing, or has failed.
@@ -77,12 +88,13 @@ pub enum SealError {
          Try another node or a backup, and check this disk"
     )]
     Tampered { key_id: KeyId },
-    #[error("the data encryption key cannot be rotated, because the keyring already holds the maximum of {max} \
-         keys", max = super::DATA_KEYS_MAX)]
+    #[error("the data encryption key cannot be rotated, because the cluster already keeps the maximum of \
+         {max} versions of it. Old versions are dropped when every escrowed key has been re-encrypted, so \
+         look in `strongroom status` for keys whose re-encryption has failed", max = super::DATA_KEYS_MAX)]
     TooManyDataKeys,
     #[error(
-        "the record is encrypted with version {version} of the data encryption key, which this keyring does \
-         not have (its newest is {current}). Use another node, disk or backup"
+        "the record is encrypted with version {version} of the data encryption key, which this copy of \
+         the cluster's data does not have (its newest is {current}). Use another node, disk or backup"
     )]
     UnknownKeyVersion { version: u32, current: u32 },
 }

@@ -175,8 +175,9 @@ async fn directory_import(service: &Service) -> Result<(), Failure> {
 fn late_import(last: Timestamp, now: Timestamp) -> Option<String> {
     (now.0.saturating_sub(last.0) > IMPORT_LATE_MS).then(|| {
         format!(
-            "`import ldap` has not completed since {last}, so people who have left since then can still get \
-             keys. Check the scheduled import"
+            "`import ldap` has not completed since {}, so people who have left since then can still get \
+             keys. Check the scheduled import",
+            last.minute()
         )
     })
 }

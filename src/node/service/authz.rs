@@ -225,7 +225,7 @@ impl Service {
             Refusal::Denied(format!(
                 "an account with this name was closed at {}, and this certificate is older than that. Use \
                  a certificate that was issued later",
-                former.until
+                former.until.minute()
             ))
         }))
     }

@@ -172,10 +172,13 @@ impl Service {
         };
         signed.map(proto::Receipt::from).map_err(|error| {
             ServiceError::internal(format!(
-                "the node could not sign the receipt: {}",
+                "the node could not sign its confirmation that the key is stored: {}",
                 strongroom_util::error::chain(&error)
             ))
-            .with_hint("try another node, and check this node's certificate and private key")
+            .with_hint(
+                "try again with another node, and check the certificate and private key of the node that \
+                 failed",
+            )
         })
     }
 }

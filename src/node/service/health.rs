@@ -175,7 +175,7 @@ fn node_warnings(
     }
     if let Some(ms) = node.stuck_ms.filter(|_| node.doubt.is_empty()) {
         warnings.push(Remedy::Restart(id).of(format!(
-            "replication to node {id} has been stuck for {}, at entry {} of {committed}. Look for the \
+            "replication to node {id} has been stuck for {}, at change {} of {committed}. Look for the \
              cause in the logs of that node and the leader",
             duration(ms),
             node.applied
@@ -187,7 +187,7 @@ fn node_warnings(
     let behind = committed.saturating_sub(node.applied);
     if behind >= LAG_WARNING_ENTRIES {
         warnings.push(Remedy::Log(id).of(format!(
-            "replication to node {id} is {behind} entries behind. Its disk or its network may be slow"
+            "replication to node {id} is {behind} changes behind. Its disk or its network may be slow"
         )));
     }
     let (free, size) = (node.disk_free_bytes, node.disk_size_bytes);
@@ -227,8 +227,9 @@ fn node_warnings(
     }
     if node.journal_begun_anew {
         warnings.push(Remedy::Log(id).of(format!(
-            "node {id} has started a new journal of reveals, because the old one was rolled back or is \
-             used by another node. Check whether its host was restored from a snapshot or cloned"
+            "node {id} has started a new journal (its record of reveals during outages), because the old \
+             one was rolled back or is used by another node. Check whether its host was restored from a \
+             snapshot or cloned"
         )));
     }
     if !node.opening_fault.is_empty() {
@@ -245,7 +246,7 @@ fn node_warnings(
     if waiting > 0 {
         let age = duration(node.journal_oldest_age_ms.unwrap_or(0));
         warnings.push(Remedy::Wait.of(format!(
-            "the journal of node {id} has reveals from an outage that are not in the audit trail yet \
+            "node {id} has recorded reveals during an outage that are not in the audit trail yet \
              ({waiting}, the oldest from {age} ago). Do not erase its disk"
         )));
     }
@@ -401,10 +402,13 @@ mod tests {
             ),
             (
                 |node| (node.journal_own, node.journal_oldest_age_ms) = (3, Some(61_000)),
-                "the journal of node 2 has reveals from an outage that are not in the audit trail yet (3, \
+                "node 2 has recorded reveals during an outage that are not in the audit trail yet (3, \
                  the oldest from 61 seconds ago)",
             ),
-            (|node| node.journal_begun_anew = true, "node 2 has started a new journal of reveals"),
+            (
+                |node| node.journal_begun_anew = true,
+                "node 2 has started a new journal (its record of reveals",
+            ),
             (|node| node.opening_fault = "no identity".into(), "node 2 cannot decrypt any keys: no identity"),
             (
                 |node| (node.keys_not_opened, node.not_opened) = (2, vec!["b0b1".into()]),
@@ -412,7 +416,7 @@ mod tests {
             ),
             (
                 |node| node.applied = 10_000 - LAG_WARNING_ENTRIES,
-                "replication to node 2 is 4096 entries behind",
+                "replication to node 2 is 4096 changes behind",
             ),
             (|node| node.disk_free_bytes = 9 << 30, "node 2 is low on disk space: 9.0 GiB free (9%)"),
             (

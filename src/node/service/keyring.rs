@@ -94,8 +94,8 @@ impl Service {
 pub(super) fn plugin_concerns(nodes: &[NodeStatus]) -> impl Iterator<Item = Fault> {
     nodes.iter().filter(|node| !node.missing_plugins.is_empty()).map(|node| {
         Remedy::Plugin(node.id).of(format!(
-            "node {} cannot encrypt the keyring for every disaster recovery key, because a plugin is not \
-             installed: {}",
+            "node {} cannot encrypt the cluster's encryption keys for every disaster recovery key, \
+             because a plugin is not installed: {}",
             node.id,
             node.missing_plugins.join(", ")
         ))

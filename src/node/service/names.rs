@@ -58,8 +58,9 @@ impl Service {
 
     /// Refuses a name that members of an older release could not read.
     fn check_is_readable(&self, name: &MachineId) -> Result<(), Invalid> {
-        let expected = "Until every node is upgraded, a computer's name can contain only letters, digits, \
-             dots, hyphens and underscores. Finish the upgrade first.";
+        let expected = "Until every node is upgraded, a computer's name can contain only the letters A to Z \
+             (no accents or umlauts), digits, dots, hyphens and underscores. Finish the upgrade first: \
+             `strongroom status` shows what is left.";
         let is_readable =
             name.is_plain() || self.node.feature_level().is_ok_and(|level| level >= FeatureLevel::MACHINES);
         if is_readable { Ok(()) } else { Err(Invalid::new("machine", expected)) }

@@ -23,16 +23,26 @@ pub(crate) enum CannotReveal {
     Stopping,
     #[error("this node was removed from the cluster, or is paused. Use another node")]
     Removed,
-    #[error("this node is quarantined, because its data may be damaged. Run `strongroom status` for details")]
+    #[error(
+        "this node is quarantined, because its data may be damaged. Use another node while this one \
+         repairs itself, and check its disk and memory"
+    )]
     Quarantined,
-    #[error("this node cannot read its database. Check its disk and its log")]
+    #[error(
+        "this node cannot read its database, or its disk is too slow. Use another node, and look for disk \
+         errors in the log of this one"
+    )]
     Unreadable,
     #[error("this node has not been added to a cluster yet. Use another node until it has joined")]
     Waiting,
-    #[error("this node cannot decrypt the keyring. Run `strongroom status` for details")]
+    #[error(
+        "this node cannot decrypt the cluster's encryption keys, because its private key was replaced or \
+         its data is damaged. Use another node, and repair this one as `strongroom status` describes"
+    )]
     Keyring,
     #[error(
-        "this node cannot write to its journal of reveals. Check its disk space, and run `strongroom \
+        "this node cannot record reveals during a cluster outage, because its disk is full, or its file \
+         for those records is full or damaged. Use another node, and follow the advice of `strongroom \
          status`"
     )]
     Journal,

@@ -133,7 +133,13 @@ impl Service {
             Ok(response) => response.into_inner().answer,
             // A node of an older release does not know the call.
             Err(status) => {
-                tracing::debug!(node, %status, "a node that is ahead does not take a request");
+                tracing::debug!(
+                    node,
+                    status = strongroom_protocol::proto::status_text(&status),
+                    "this node has no quorum, and another node with newer data did not accept a forwarded \
+                     request. This node answers from its own data instead. Run `strongroom status`, and \
+                     start the nodes that are offline"
+                );
                 None
             }
         }
@@ -168,13 +174,16 @@ impl Service {
         // The audit trail would never take a journal entry of such a caller.
         if identity.cluster != self.tls.identity().cluster || source.address.len() > SOURCE_ADDRESS_MAX_BYTES
         {
-            return Err(
-                Invalid::new("by", "an identity of this cluster, with a valid network address").into()
-            );
+            return Err(ServiceError::invalid_argument(
+                "the forwarded request names a user of another cluster, or an invalid network address. This \
+                 is a bug in the node that forwarded it. Report it with the logs of both nodes",
+            )
+            .with_field("by"));
         }
         let caller = Caller::checked(identity, source);
         self.check_bound(&caller)?;
-        let unknown = "This node cannot read the forwarded request. Upgrade all nodes to the same version.";
+        let unknown =
+            "The receiving node cannot read the forwarded request. Upgrade all nodes to the same version.";
         let answer = match question.ok_or_else(|| Invalid::new("question", unknown))? {
             Question::Find(find) => {
                 self.authorize_within(&caller, Operation::Find)?;
@@ -206,8 +215,8 @@ impl Service {
             return Ok(());
         }
         Err(ServiceError::permission_denied(
-            "this node cannot confirm that the signed-in account belongs to this user name. Sign in again \
-             when the cluster has a quorum",
+            "the node that received the forwarded request cannot confirm that the signed-in account \
+             belongs to this user name. The user must sign in again when the cluster has a quorum",
         ))
     }
 

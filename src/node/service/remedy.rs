@@ -185,8 +185,8 @@ impl Remedy {
             )],
             Self::Journal(node) => vec![
                 step(
-                    "The journal has two files, own and told. Wait until the count of the undamaged one \
-                     (journal_own or journal_told) is 0",
+                    "The node records those reveals in two journal files, own and told. Wait until the \
+                     count of the undamaged one (journal_own or journal_told) is 0",
                     "strongroom status --output json",
                 ),
                 stop_at(
@@ -209,8 +209,8 @@ impl Remedy {
             )],
             Self::NodeKey(node) => {
                 let stop = at(node, "stop the node", "systemctl stop strongroom");
-                let advice = "Then restore its access to the keyring with the disaster recovery key (offline \
-                     identity)";
+                let advice = "Then restore its access to the cluster's encryption keys with the disaster \
+                     recovery key (offline identity)";
                 vec![stop, step(advice, "strongroom restore --identity -"), replace(node)]
             }
             Self::Paused => vec![

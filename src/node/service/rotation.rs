@@ -54,9 +54,11 @@ impl Service {
     ) -> Result<RotationResponse, ServiceError> {
         self.authorize(caller, Operation::Escrow)?;
         if named.len() > NAMED_KEYS_MAX {
-            return Err(
-                Invalid::new("key_ids", format!("at most {NAMED_KEYS_MAX} key IDs in one request")).into()
-            );
+            return Err(Invalid::new(
+                "key_ids",
+                format!("The list is too long. Send at most {NAMED_KEYS_MAX} key IDs in one request."),
+            )
+            .into());
         }
         let named = named.iter().map(|id| id.parse()).collect::<Result<Vec<KeyId>, _>>()?;
         let RotationRequest { machine, min_index } = request;
@@ -132,7 +134,11 @@ impl Service {
         keys: Vec<KeyInUse>,
     ) -> Result<Option<RotationResponse>, ServiceError> {
         if keys.len() > VOLUMES_MAX {
-            return Err(Invalid::new("keys", format!("at most {VOLUMES_MAX} keys in one request")).into());
+            return Err(Invalid::new(
+                "keys",
+                format!("The list is too long. Send at most {VOLUMES_MAX} keys in one request."),
+            )
+            .into());
         }
         let named = Vec::from_iter(keys.iter().map(|key| key.key_id.clone()));
         let request = RotationRequest { machine: machine.to_owned(), min_index: 0 };

@@ -134,8 +134,8 @@ impl Service {
         self.check_is_node(caller)?;
         verify_slices_are_equal(shown, &self.node.keyring()?.salvage_proof()).map_err(|_| {
             ServiceError::permission_denied(
-                "this node did not prove that it can decrypt the cluster's current keyring, which may \
-                 have just changed",
+                "the host that runs the salvage did not prove that it has the cluster's current \
+                 encryption keys, which may have just been rotated",
             )
             .with_hint("run `strongroom salvage` again")
         })
@@ -308,11 +308,21 @@ impl TryFrom<proto::KeptKey> for RestorableKey {
     type Error = Invalid;
 
     fn try_from(message: proto::KeptKey) -> Result<Self, Invalid> {
-        let escrow = message.escrow.ok_or_else(|| Invalid::new("escrow", "the key with its secret"))?;
+        let escrow = message.escrow.ok_or_else(|| {
+            Invalid::new(
+                "escrow",
+                "The salvage sent a key without its secret. Run it with the same release as the nodes.",
+            )
+        })?;
         let (_, ImportedDeposit { deposit, .. }) = wire::deposit(escrow)?;
         let history = message.history.map(|history| {
             Ok(KeyHistory {
-                key_id: deposit.key_id.ok_or_else(|| Invalid::new("key_id", "the ID of the key"))?,
+                key_id: deposit.key_id.ok_or_else(|| {
+                    Invalid::new(
+                        "key_id",
+                        "The salvage sent a key without its ID. Run it with the same release as the nodes.",
+                    )
+                })?,
                 disclosed_at: history.disclosed_at_ms.map(Timestamp),
                 retired_at: history.retired_at_ms.map(Timestamp),
                 replaced_by: wire::optional(&history.replaced_by, str::parse)?,

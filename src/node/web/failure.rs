@@ -43,7 +43,9 @@ pub(super) fn failed(mut response: Response, error: &ServiceError) -> Response {
             tracing::debug!(%status, "refused");
         }
         // A crowd of devices causes any number of these, and a metric counts them.
-        _ if error.retry_after().is_some() => tracing::debug!(%status, "shed"),
+        _ if error.retry_after().is_some() => {
+            tracing::debug!(%status, "this node is busy, so it told the client to try again later")
+        }
         _ if status.is_client_error() => tracing::info!(%status, "refused"),
         _ => tracing::warn!(%status, error = error.message(), "a request failed"),
     }

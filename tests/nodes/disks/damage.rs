@@ -254,7 +254,7 @@ async fn one_wrong_bit_in_the_log_locks_no_key_and_stops_no_recovery() {
     fs::remove_dir_all(saved.join("base")).expect("removed");
     copy(&saved, &disk);
     let words =
-        ["is damaged after entry", "another surviving node", "--allow-losing-entries-of 1", "salvage"];
+        ["are damaged after number", "another surviving node", "--allow-losing-entries-of 1", "salvage"];
     refused(&recover_cluster(&test, &apply), 5, &words);
     done(&recover_cluster(&test, &[&apply[..], &["--allow-losing-entries-of", "1"]].concat()));
     assert!(!files(&disk.join("cut-off")).is_empty(), "their keys are kept");

@@ -47,10 +47,10 @@ async fn the_loss_of_one_node_s_identity_costs_that_node_and_nothing_else() {
     };
     let key_id = kept[0].1.key_id.to_string();
     let output = alone("helpdesk-advanced", &["recover", &key_id, "--reason", "locked out"], "");
-    refused(&output, 75, &["its private key cannot decrypt the cluster's keyring"]);
+    refused(&output, 75, &["its private key cannot decrypt the cluster's encryption keys"]);
     let output =
         alone("importer", &["escrow", "--machine", "PC-7", "--volume", "C:", "--kind", "generic"], "s3cret");
-    refused(&output, 75, &["its private key cannot decrypt the cluster's keyring"]);
+    refused(&output, 75, &["its private key cannot decrypt the cluster's encryption keys"]);
     let custody = test.strongroom("auditor", &others, &["custody", &key_id]);
     let report: serde_json::Value = serde_json::from_slice(&custody.stdout).expect("JSON");
     for answer in report["nodes"].as_array().expect("nodes") {
@@ -131,7 +131,7 @@ async fn the_offline_identity_alone_opens_the_disk_of_any_node() {
         // Anybody else's identity opens nothing.
         let stranger = test.dir.path().join(format!("stranger-{node}"));
         NodeKey::load_or_create(&stranger).expect("drawn");
-        refused(&open(&stranger, &[]), 2, &["this private key cannot decrypt the keyring"]);
+        refused(&open(&stranger, &[]), 2, &["this private key cannot decrypt the cluster's encryption keys"]);
         std::fs::rename(test.dir.path().join(format!("node-{node}.key")), &mine).expect("brought back");
     }
     // Looking changed nothing that matters: the cluster goes on.

@@ -101,7 +101,7 @@ impl Site {
         identities.map(|identity| {
             let output = run(self.command("operator", "backup verify saved --identity -"), identity);
             if !output.status.success() {
-                refused(&output, 2, &["this private key cannot decrypt the keyring"]);
+                refused(&output, 2, &["this private key cannot decrypt the cluster's encryption keys"]);
             }
             output.status.success()
         })
@@ -239,7 +239,7 @@ async fn every_keyring_is_sealed_to_a_plugin_and_one_that_is_missing_stops_no_re
     site.plugin(None);
     let lacks = |status: &StatusResponse| {
         status.warnings.iter().any(|text| {
-            text.contains("node 1 cannot encrypt the keyring")
+            text.contains("node 1 cannot encrypt the cluster's encryption keys")
                 && text.contains("not installed: age-plugin-toy")
         })
     };

@@ -123,9 +123,9 @@ impl Consensus {
         } else if !self.keyring()?.verify_kinship(&proof, node, other.origin.cluster, token) {
             (
                 "proofs",
-                "The calling node could not prove that its cluster shares its origin and keyring with this \
-                 one. If it holds keys that you need, stop it and run `strongroom salvage` on its data \
-                 directory."
+                "The calling node could not prove that its cluster is a copy of this one, with the same \
+                 encryption keys. If it holds keys that you need, stop it and run `strongroom salvage` on \
+                 its data directory."
                     .to_owned(),
             )
         } else if !certificate.is_related() && !may_represent_related_cluster(&self.view()?, node)? {
@@ -192,7 +192,11 @@ impl Consensus {
                 self.strays().met(Kind::Rival, node, address.to_owned(), described.cluster);
             }
             Err(status) => {
-                tracing::debug!(address, %status, "a node of another cluster does not meet this one")
+                tracing::debug!(
+                    address,
+                    status = strongroom_protocol::proto::status_text(&status),
+                    "a node of another cluster gave no usable answer, so it is ignored"
+                )
             }
         }
         None
@@ -253,7 +257,13 @@ impl Learned {
 }
 
 fn id_in(certificate: &PeerCertificate) -> Result<NodeId, Invalid> {
-    certificate.identity.node_id().ok_or_else(|| Invalid::new("caller", "the certificate of a cluster node"))
+    certificate.identity.node_id().ok_or_else(|| {
+        Invalid::new(
+            "caller",
+            "Only a node may make this request, and the certificate is not a node's. Connect to the API \
+             port (7420 by default) instead.",
+        )
+    })
 }
 
 fn is_address(text: &str) -> bool {

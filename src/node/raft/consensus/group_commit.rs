@@ -133,7 +133,8 @@ async fn send_batches<T, A>(
             let results = AssertUnwindSafe(async { send(commands).await }).catch_unwind().await;
             report(results.as_ref().map(drop).map_err(|_| {
                 Failure::new(
-                    "a batch of changes failed with an internal error. Report this bug with the node's log",
+                    "a batch of changes failed because of a bug in Strongroom. Report it with the node's \
+                     log",
                 )
             }));
             company = Company::after(waiters.len() + queued.len(), began.elapsed());

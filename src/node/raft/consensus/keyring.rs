@@ -67,8 +67,8 @@ impl Consensus {
         let record = lookup::keyring(view)?.ok_or(NodeError::NoCluster)?;
         self.core.keyring.open(&record).map_err(|error| match error {
             SealError::NotARecipient => NodeError::Excluded(
-                "its private key cannot decrypt the cluster's keyring, because the node was removed or its \
-                 key was replaced. Use another node, and check `strongroom member list`"
+                "its private key cannot decrypt the cluster's encryption keys, because the node was \
+                 removed or its key was replaced. Use another node, and check `strongroom member list`"
                     .into(),
             ),
             error => error.into(),

@@ -159,7 +159,7 @@ impl ReadIndex {
         let (reader, index) = oneshot::channel();
         self.arrivals
             .try_send(reader)
-            .map_err(|_| NodeError::Overloaded { what: "quorum reads", limit: READERS_MAX })?;
+            .map_err(|_| NodeError::Overloaded { what: "simultaneous lookups", limit: READERS_MAX })?;
         index.await.map_err(|_| NodeError::Fatal("it is shutting down".to_owned()))?
     }
 }

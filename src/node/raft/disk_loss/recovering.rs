@@ -265,7 +265,13 @@ impl Consensus {
             async move {
                 let answer = timeout(PROPOSE_TIMEOUT, client.readmit(ReadmitRequest {})).await.ok()?;
                 let entry = answer
-                    .inspect_err(|status| tracing::debug!(node = id, %status, "not readmitted"))
+                    .inspect_err(|status| {
+                        tracing::debug!(
+                            node = id,
+                            status = strongroom_protocol::proto::status_text(status),
+                            "another node has not allowed this one to vote again yet. This node keeps asking"
+                        );
+                    })
                     .ok()?;
                 let entry = entry.into_inner();
                 Some(LogPosition { term: entry.term, index: entry.index })

@@ -115,8 +115,10 @@ impl SnapshotOffers {
         min_index: u64,
     ) -> Result<impl Stream<Item = SnapshotChunk> + Send + 'static, NodeError> {
         let permit = self.slots.clone().try_acquire_owned();
-        let permit =
-            permit.map_err(|_| NodeError::Overloaded { what: "snapshot transfers", limit: TRANSFERS_MAX })?;
+        let permit = permit.map_err(|_| NodeError::Overloaded {
+            what: "simultaneous database transfers",
+            limit: TRANSFERS_MAX,
+        })?;
         let file = self.covering(min_index).await?;
         tracing::info!(node = caller, bytes = file.bytes(), "sending a snapshot to a node that asked for it");
         let header = OfferHeader { bytes: file.bytes(), sha256: file.sha256() };

@@ -93,7 +93,13 @@ impl Divergence {
         let answer =
             timeout(DIGESTS_TIMEOUT, peer.digests(DigestsRequest { about, asks_readiness })).await.ok()?;
         let answer = answer
-            .inspect_err(|status| tracing::debug!(node = id, %status, "a voter does not send its digests"))
+            .inspect_err(|status| {
+                tracing::debug!(
+                    node = id,
+                    status = strongroom_protocol::proto::status_text(status),
+                    "another node did not send the checksums of its data, so this comparison leaves it out"
+                );
+            })
             .ok()?;
         let (answer, heard) = (answer.into_inner(), self.consensus.clock().reading());
         self.consensus.round_trips().note(id, sent.elapsed());

@@ -101,8 +101,8 @@ impl Membership {
             if moved_at.elapsed() > STALL_TIMEOUT {
                 return Err(Refused::unavailable(
                     format!(
-                        "node {id} has made no progress in copying the cluster's data for {} seconds (log \
-                         entries received: {}, applied: {}, total: {}). It remains a learner (a node that \
+                        "node {id} has made no progress in copying the cluster's data for {} seconds \
+                         (changes received: {}, applied: {}, total: {}). It remains a learner (a node that \
                          does not vote)",
                         STALL_TIMEOUT.as_secs(),
                         progress.matched,

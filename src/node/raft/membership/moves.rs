@@ -60,9 +60,13 @@ impl Membership {
     ) -> Result<AnnounceResponse, NodeError> {
         check(&announced)?;
         let (id, own, members) = (call.id, self.consensus.options().id, self.known_members());
-        let recorded = members
-            .get(&id)
-            .ok_or_else(|| Invalid::new("caller", "a node that is a member of this cluster"))?;
+        let recorded = members.get(&id).ok_or_else(|| {
+            Invalid::new(
+                "caller",
+                "The calling node is not a member of this cluster. Check with `strongroom member list` \
+                 whether it was removed.",
+            )
+        })?;
         let address = &announced.peer_address;
         let followed = self.follow(id, recorded, address, Some(call)).await;
         let identity_refusal = match (&followed, &announced.new_identity) {

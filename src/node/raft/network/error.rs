@@ -9,8 +9,8 @@ use crate::raft::leader::COMMAND_MAX_BYTES;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum PeerError {
-    #[error("a message from another node cannot be read: {0}. Check that all nodes run compatible releases")]
-    Decode(#[from] FormatError),
+    #[error("{}", decode_text(.0))]
+    Decode(FormatError),
     /// What a node of a replaced cluster has did not reach the successor. The node tries again.
     #[error(
         "this node could not send its keys to the restored cluster that replaces its own: {0}. Leave the \
@@ -39,4 +39,25 @@ pub enum PeerError {
          the network between the nodes"
     )]
     Transfer(String),
+}
+
+// Not derived: as the error's source, its advice about "this host" would be shown on the other node too.
+impl From<FormatError> for PeerError {
+    fn from(error: FormatError) -> Self {
+        Self::Decode(error)
+    }
+}
+
+fn decode_text(error: &FormatError) -> String {
+    match error {
+        FormatError::Newer { .. } => {
+            "a message from another node cannot be read, because the sender runs a newer release than the \
+             receiver. Find the older node with `strongroom status`, and upgrade it"
+                .to_owned()
+        }
+        error => format!(
+            "a message from another node cannot be read: {error}. Check with `strongroom status` that all \
+             nodes run the same release. If they do, report this bug with the logs of both nodes"
+        ),
+    }
 }

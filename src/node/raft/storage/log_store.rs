@@ -223,9 +223,9 @@ fn encode_entry(entry: &EntryOf<TypeConfig>) -> Vec<u8> {
 }
 
 fn decode_entry(position: LogPosition, record: &Bytes) -> io::Result<EntryOf<TypeConfig>> {
-    let payload = match Payload::decode(record)
-        .map_err(|error| invalid("an entry of the Raft log is damaged", error))?
-    {
+    let payload = match Payload::decode(record).map_err(|error| {
+        invalid("a change that is stored on this node's disk (in its Raft log) is damaged", error)
+    })? {
         Payload::Blank => EntryPayload::Blank,
         Payload::Commands(commands) => {
             // Slices of the record, not copies.

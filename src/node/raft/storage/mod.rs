@@ -87,8 +87,8 @@ impl fmt::Display for HeldLog {
         let (size, max) = (self.bytes >> 20, self.max_bytes >> 20);
         write!(
             f,
-            "{}. Its log has grown to {size} MiB, and the node stops if it reaches {max} MiB before the \
-             repair",
+            "{}. Its backlog of changes has grown to {size} MiB, and the node stops if it reaches {max} \
+             MiB before the repair",
             self.quarantine
         )
     }

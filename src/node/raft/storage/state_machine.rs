@@ -111,7 +111,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "the database snapshot that was received is not the one that the leader announced: \
+                    "the copy of the database that was received is not the one that the leader announced: \
                      {meta}"
                 ),
             ));

@@ -54,8 +54,9 @@ impl OfflineDisk {
             Ok(Err(unread)) => {
                 let unread = unread.join("; ");
                 let reason = format!(
-                    "no keyring can be read, so the recovery keys cannot be decrypted ({unread}). Keep this \
-                     disk, and try the disk of another node"
+                    "the cluster's encryption keys (the keyring) cannot be read from this disk, so the \
+                     recovery keys cannot be decrypted ({unread}). Keep this disk, and try the disk of \
+                     another node"
                 );
                 Err(StoreError::Directory { path: path.to_owned(), reason }.into())
             }

@@ -372,7 +372,10 @@ fn filter(
 ) -> Result<Filter, Invalid> {
     for (field, name) in [("actor", &message.actor), ("machine", &message.machine), ("user", &message.user)] {
         if name.len() > NAME_MAX_BYTES {
-            return Err(Invalid::new(field, format!("a name of at most {NAME_MAX_BYTES} bytes")));
+            return Err(Invalid::new(
+                field,
+                format!("The name is too long. Give at most {NAME_MAX_BYTES} bytes."),
+            ));
         }
         check_is_none(field, name)?;
     }

@@ -66,7 +66,7 @@ impl Service {
         let mut nonce = [0; NONCE_BYTES];
         aws_lc_rs::rand::fill(&mut nonce).map_err(|_| {
             ServiceError::internal("the node's random number generator failed")
-                .with_hint("try another node, and check this node's system log")
+                .with_hint("try another node, and check the system log of the node that failed")
         })?;
         let challenge =
             ProveCustodyRequest { key_id: key_id.to_string(), nonce: nonce.to_vec().into(), min_index };
@@ -116,7 +116,7 @@ impl Service {
             Ok(None) => (
                 "absent",
                 Vec::new(),
-                format!("the node does not have key {key_id} (as of log index {applied})"),
+                format!("the node does not have key {key_id} (as of the cluster's change number {applied})"),
             ),
             Err(error) => ("cannot-open", Vec::new(), strongroom_util::error::chain(&error)),
         };

@@ -159,7 +159,10 @@ pub fn shared(error: Arc<NodeError>) -> ServiceError {
 impl ServiceError {
     /// An error that only a bug can cause.
     pub(in crate::service) fn bug(what: impl Into<String>) -> Self {
-        Self::internal(what).with_hint("this is a bug. Try again, and report it with the node's log")
+        Self::internal(what).with_hint(
+            "this is a bug in Strongroom, not a mistake in the request. Try again or use another node, \
+             and report the bug with the node's log",
+        )
     }
 
     /// A refusal of the domain, with the rule behind it if that is known.
@@ -168,16 +171,23 @@ impl ServiceError {
             // The fault of this node, so the caller tries another.
             Some(Denial::NoCredential) => {
                 tracing::error!("this node has proposed a command without the credential of its caller");
-                Self::unavailable(refusal.message())
+                Self::unavailable(
+                    "the node did not pass on the credentials of this agent or importer, so nothing was \
+                     changed. Try again, and report this bug with the node's log if it persists",
+                )
             }
             Some(denial) => {
                 let mut denied = match denial {
-                    Denial::Waits { request, .. } => {
+                    Denial::Waits { request, until } => {
+                        let why = format!(
+                            "another person must approve this: request {request}, which expires at {}",
+                            until.minute()
+                        );
                         let hint = format!(
                             "ask an approver to run `strongroom approval grant {request}`, then run the \
                              same command again"
                         );
-                        waits_for(request, refusal.message(), &hint)
+                        waits_for(request, why, &hint)
                     }
                     _ => Self::denied(denial.cause(), refusal.message()),
                 };

@@ -181,7 +181,7 @@ fn filter_values<T: std::str::FromStr<Err = Invalid>>(
     words: &[String],
 ) -> Result<Vec<T>, Invalid> {
     if words.len() > WORDS_MAX {
-        return Err(Invalid::new(field, format!("at most {WORDS_MAX} values")));
+        return Err(Invalid::new(field, format!("The list is too long. Give at most {WORDS_MAX} values.")));
     }
     words.iter().map(|word| word.parse()).collect()
 }

@@ -151,7 +151,8 @@ pub(super) async fn escrow(call: ApiCall) -> ApiResult {
     let receipt = receipt.and_then(|receipt| Receipt::try_from(receipt).ok());
     Ok(json_response(&receipt.ok_or_else(|| {
         ServiceError::internal(
-            "the key was stored, but no receipt could be created. It is safe to send the key again",
+            "the key was stored, but the node could not create its signed confirmation (receipt). It is \
+             safe to send the key again",
         )
     })?))
 }

@@ -113,7 +113,7 @@ pub(super) fn router() -> Router<OpaqueArc<Web>> {
         .route("/api/v1/openapi.json", get(async move || json_bytes(document)))
         .method_not_allowed_fallback(async move || {
             ApiError(ServiceError::unimplemented(format!(
-                "this URL does not support this HTTP method. {see}"
+                "this URL does not support this HTTP method. {see} for the methods of each URL"
             )))
         })
         .route(
@@ -180,7 +180,7 @@ async fn authenticate(http: &HttpRequest) -> Result<Account, ServiceError> {
                 OidcError::Name(_)
                 | OidcError::NoRole(_)
                 | OidcError::NoServiceRole(_)
-                | OidcError::TooManyGroups => ServiceError::permission_denied(error.to_string()),
+                | OidcError::TooManyGroups(_) => ServiceError::permission_denied(error.to_string()),
             },
         )?;
     if account.sign_in.is_none() {

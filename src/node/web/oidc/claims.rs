@@ -54,9 +54,9 @@ pub(super) fn account(
         && claim(claims, &settings.roles_claim).is_null()
     {
         if roles.is_empty() {
-            return Err(OidcError::TooManyGroups);
+            return Err(OidcError::TooManyGroups(user.to_string()));
         }
-        tracing::warn!(%user, "only self-service is granted: {}", OidcError::TooManyGroups);
+        tracing::warn!(%user, "only self-service is granted: {}", OidcError::TooManyGroups(user.to_string()));
     }
     if roles.is_empty() {
         return Err(OidcError::NoRole(user.to_string()));

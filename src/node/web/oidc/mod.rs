@@ -68,10 +68,11 @@ pub(super) enum OidcError {
     )]
     NoServiceRole(String),
     #[error(
-        "the user is in too many groups, so the identity provider left them out of the token. Assign \
-         application roles instead of groups"
+        "{0} is in too many groups, so the identity provider left them out of the token. Assign \
+         application roles there instead of groups, and name them in web.oidc.roles_claim and \
+         web.oidc.roles"
     )]
-    TooManyGroups,
+    TooManyGroups(String),
 }
 
 /// A sign-in between the redirect to the provider and the return.

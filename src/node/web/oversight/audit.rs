@@ -115,7 +115,8 @@ impl RecordAnswer {
     pub fn of(stored: &AuditLine) -> Result<Self, ServiceError> {
         let unreadable = || {
             ServiceError::internal(format!(
-                "audit record {} cannot be read. Check the audit trail with `strongroom audit verify`",
+                "audit record {} cannot be read, so the node's copy may be damaged. Try another node, and \
+                 run `strongroom audit verify` to find out whether the audit trail is intact",
                 stored.seq
             ))
         };

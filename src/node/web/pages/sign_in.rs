@@ -121,7 +121,11 @@ pub(super) async fn from_provider(v: &PageRequest) -> PageResult {
         return refuse(v, Some(v.t("signin.failed")), "/");
     };
     let account = match v.field("code") {
-        "" => Err(OidcError::Refused(format!("the provider answered {:.64}", v.field("error")))),
+        "" => Err(OidcError::Refused(format!(
+            "the identity provider refused the sign-in with the error {:.64}. Its own sign-in log has the \
+             reason",
+            v.field("error")
+        ))),
         code => provider(v)?.sign_in(&pending, code, &v.service().tls.identity().cluster).await,
     };
     let response = match account {
@@ -221,7 +225,7 @@ fn explain(v: &PageRequest, error: &OidcError, next: &str) -> PageResult {
         OidcError::NoRole(user) | OidcError::NoServiceRole(user) => {
             Some(v.t("signin.no_role").with("user", user))
         }
-        OidcError::TooManyGroups => Some(v.t("signin.too_many_groups")),
+        OidcError::TooManyGroups(_) => Some(v.t("signin.too_many_groups")),
     };
     refuse(v, problem, next)
 }

@@ -17,6 +17,7 @@ use strongroom_protocol::metadata::TraceId;
 use strongroom_protocol::proto::peer::{
     Envelope, ForwardedCommand, ForwardedOutcome, ForwardedRefusal, ProposeManyRequest, forwarded_outcome,
 };
+use strongroom_protocol::proto::status_text;
 use strongroom_store::format;
 use strongroom_util::mutex::lock;
 use tokio::time::timeout;
@@ -113,7 +114,10 @@ fn attempt(outcome: ForwardingOutcome) -> Result<Attempt<Committed>, NodeError> 
         }
         // tonic also uses this code if the answer was cut off. The command may be committed.
         Err(status) if status.code() == Code::Internal => {
-            tracing::debug!(%status, "no valid answer from the leader");
+            tracing::debug!(
+                status = status_text(&status),
+                "the cluster's leader gave no valid answer to a forwarded request"
+            );
             Ok(Attempt::Unknown)
         }
         Err(status) => Ok(refused_or(status, Attempt::Unknown)),
@@ -130,7 +134,10 @@ pub(super) fn refused_or<T>(status: Status, otherwise: Attempt<T>) -> Attempt<T>
         | Code::ResourceExhausted => Attempt::Refused(status),
         _ if status.metadata().contains_key(NOT_BEGUN_KEY) => Attempt::NotBegun,
         _ => {
-            tracing::debug!(%status, "no valid answer from the leader");
+            tracing::debug!(
+                status = status_text(&status),
+                "the cluster's leader gave no valid answer to a forwarded request"
+            );
             otherwise
         }
     }

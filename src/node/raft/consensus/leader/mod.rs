@@ -313,7 +313,12 @@ impl Consensus {
             let last_retry = if refusal.is_some() { deadline - NO_RETRY_BEFORE_DEADLINE } else { deadline };
             if Instant::now() >= last_retry {
                 if let Some(status) = &refusal {
-                    tracing::warn!(%status, "the leader refuses requests from this node");
+                    tracing::warn!(
+                        leader,
+                        status = status.message(),
+                        "the cluster's leader refused a request from this node. The field status has the \
+                         leader's answer"
+                    );
                 }
                 return Err(match refusal {
                     _ if may_be_done => NodeError::Unconfirmed(limit),

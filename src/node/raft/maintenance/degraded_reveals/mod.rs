@@ -135,9 +135,14 @@ impl DegradedReveals {
     /// [`NodeError::Journal`] if the journal cannot take them.
     pub async fn keep_journal(&self, sender: NodeId, request: &KeepJournalRequest) -> Result<(), NodeError> {
         if request.entries.len() > BATCH_MAX {
-            return Err(
-                Invalid::new("entries", format!("at most {BATCH_MAX} audit records in one request")).into()
-            );
+            return Err(Invalid::new(
+                "entries",
+                format!(
+                    "Another node sent more than {BATCH_MAX} audit records in one request. Check that all \
+                     nodes run the same release."
+                ),
+            )
+            .into());
         }
         let entries: Vec<JournalEntry> =
             request.entries.iter().map(|entry| format::decode(entry)).collect::<Result<_, _>>()?;
@@ -229,7 +234,12 @@ impl DegradedReveals {
                     Ok(Ok(_)) => Some((id, hashes)),
                     Ok(Err(status)) => {
                         self.consensus.removal().heed(&status);
-                        tracing::debug!(node = id, %status, "a peer does not store journal entries");
+                        tracing::debug!(
+                            node = id,
+                            status = strongroom_protocol::proto::status_text(&status),
+                            "another node did not store a copy of the reveals that were made without a \
+                             quorum. This node keeps them, and tries again"
+                        );
                         None
                     }
                     Err(_) => None,

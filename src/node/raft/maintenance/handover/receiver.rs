@@ -35,8 +35,10 @@ impl Consensus {
             .into());
         };
         if keys.len() > SALVAGED_PER_ENTRY_MAX || changes.len() > CHANGES_PER_ENTRY_MAX {
-            let expected =
-                format!("at most {SALVAGED_PER_ENTRY_MAX} keys and {CHANGES_PER_ENTRY_MAX} changes");
+            let expected = format!(
+                "Another node sent more than {SALVAGED_PER_ENTRY_MAX} keys or {CHANGES_PER_ENTRY_MAX} \
+                 changes in one request. Check that all nodes run the same release."
+            );
             return Err(Invalid::new("request", expected).into());
         }
         let mut keys = keys.iter().map(|key| format::decode(key)).collect::<Result<Vec<SalvagedKey>, _>>()?;

@@ -112,8 +112,8 @@ pub(super) fn check_candidate(
     if supported < register.level {
         return refused(
             format!(
-                "node {id} is too old to join: it supports feature level {supported}, and the cluster is at \
-                 level {}",
+                "node {id} is too old to join: its release lacks features that the cluster uses (it \
+                 supports feature level {supported}, and the cluster is at level {})",
                 register.level
             ),
             "upgrade the new node to the release that the other nodes run",
@@ -122,7 +122,8 @@ pub(super) fn check_candidate(
     if !is_recipient(&described.recipient) {
         return refused(
             format!(
-                "node {id} does not report a valid public key, which the cluster needs to share its keyring"
+                "node {id} does not report a valid public key, which the cluster needs to share its \
+                 encryption keys with it"
             ),
             "install the same release on the new node as on the other nodes",
         );

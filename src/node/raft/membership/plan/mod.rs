@@ -433,8 +433,8 @@ fn check_caught_up(cluster: &ClusterState, node: NodeId) -> Result<(), Refused> 
     let lags = |entries: u64, action: &str| {
         Refused::conflict(
             format!(
-                "node {node} lags behind the cluster: it has {entries} log entries still to {action}, and \
-                 at most {LAG_MAX_ENTRIES} are allowed"
+                "node {node} lags behind the cluster: it has {entries} changes still to {action}, and at \
+                 most {LAG_MAX_ENTRIES} are allowed"
             ),
             "wait until `strongroom status` shows that the node has caught up. If it does not, check its log",
         )
@@ -498,7 +498,8 @@ fn check_level(cluster: &ClusterState, removed: NodeId) -> Result<(), Refused> {
     let Some(obstacle) = obstacle else { return Ok(()) };
     Err(Refused::conflict(
         format!(
-            "removing a node needs feature level {}, but the cluster is at level {}: {obstacle}",
+            "a node cannot be removed until the cluster's upgrade is complete (this needs feature level \
+             {}, but the cluster is at level {}): {obstacle}",
             FeatureLevel::DEPARTURES,
             cluster.level
         ),
@@ -594,11 +595,11 @@ fn problems(cluster: &ClusterState, nodes: &BTreeSet<NodeId>, healthy: fn(Member
             } else if health.in_doubt {
                 Some(format!("node {node} has lost recent data and does not vote until it has caught up"))
             } else if !health.can_confirm() {
-                Some(format!("node {node} lags by {} log entries", health.lag))
+                Some(format!("node {node} lags by {} changes", health.lag))
             } else if health.draining {
                 Some(format!("node {node} is {DRAINING}"))
             } else {
-                Some(format!("node {node} has {} log entries still to apply", health.unapplied))
+                Some(format!("node {node} has {} changes still to apply", health.unapplied))
             }
         })
         .collect();

@@ -139,12 +139,9 @@ fn a_learner_that_lags_or_is_unreachable_is_not_promoted() {
     let four = cluster(&[1, 2, 3], &[4]);
     assert_eq!(voters_after(&four, ResolvedChange::Promote(4), false), [1, 2, 3, 4]);
     let lagging = refused(&with(four.clone(), 4, LAGGING), ResolvedChange::Promote(4), "node 4 lags");
-    assert!(
-        lagging.reason.contains("257 log entries") && lagging.reason.contains("at most 256"),
-        "{lagging}"
-    );
+    assert!(lagging.reason.contains("257 changes") && lagging.reason.contains("at most 256"), "{lagging}");
     refused(&with(four.clone(), 4, UNREACHABLE), ResolvedChange::Promote(4), "cannot be reached");
-    refused(&with(four, 4, APPLYING), ResolvedChange::Promote(4), "257 log entries still to apply");
+    refused(&with(four, 4, APPLYING), ResolvedChange::Promote(4), "257 changes still to apply");
 }
 
 #[test]
@@ -244,13 +241,12 @@ fn a_voter_that_is_still_applying_counts_for_the_quorum_but_cannot_lead() {
     refused(
         &applying,
         ResolvedChange::Transfer(Some(3)),
-        "node 3 lags behind the cluster: it has 257 log entries still to apply",
+        "node 3 lags behind the cluster: it has 257 changes still to apply",
     );
     // What a node that is down has applied is unknown, so the error must not mention it.
     let down = with(three.clone(), 3, MemberHealth { reachable: false, ..APPLYING });
     refused(&down, ResolvedChange::Transfer(Some(3)), "node 3 cannot be reached");
-    let nobody =
-        refused(&applying, ResolvedChange::Transfer(None), "node 2 has 257 log entries still to apply");
+    let nobody = refused(&applying, ResolvedChange::Transfer(None), "node 2 has 257 changes still to apply");
     assert!(nobody.reason.starts_with("no other voting node can"), "{nobody}");
     let plan = plan(&with(three, 2, APPLYING), ResolvedChange::Transfer(None), false).expect("possible");
     assert_eq!(plan.after.leader, Some(3));

@@ -272,9 +272,9 @@ impl fmt::Display for Objection {
             ),
             Self::Damaged { node, readable } => write!(
                 f,
-                "the log of this node is damaged after entry {readable}. Run `strongroom restore` on \
-                 another surviving node. If there is none, copy the data directory, accept the loss with \
-                 --allow-losing-entries-of {node}, and then run `strongroom salvage` on the copy"
+                "the changes on this node's disk are damaged after number {readable}. Run `strongroom \
+                 restore` on another surviving node. If there is none, copy the data directory, accept the \
+                 loss with --allow-losing-entries-of {node}, and then run `strongroom salvage` on the copy"
             ),
             Self::NoState => f.write_str(
                 "this node has no intact copy of the database. Run `strongroom restore` on another \

@@ -48,7 +48,8 @@ pub(in crate::web) fn router() -> Router<OpaqueArc<Web>> {
         .route("/checkin/openapi.json", get(async move || json_bytes(document)))
         .method_not_allowed_fallback(async || {
             ApiError::from(ServiceError::unimplemented(
-                "this URL does not support this HTTP method. See /checkin/openapi.json",
+                "this URL does not support this HTTP method. Use POST for check-ins and FileVault \
+                 envelopes, and GET for /verify. See /checkin/openapi.json",
             ))
         })
 }
