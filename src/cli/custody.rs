@@ -64,7 +64,7 @@ fn verdict(custody: &proto::CustodyResponse) -> Result<(), Failure> {
         _ => Err(Failure::failed(format!(
             "{others} of the nodes could not confirm that they have this recovery key"
         ))
-        .with_hint("run `strongroom status` to see whether those nodes are behind or have diverged")),
+        .with_hint("run `strongroom status`, and follow its advice about those nodes. Then try again")),
     }
 }
 

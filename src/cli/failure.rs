@@ -101,7 +101,7 @@ impl Failure {
             OutputFormat::Json => serde_json::to_string(&BTreeMap::from([("error", self)]))
                 .unwrap_or_else(|_| self.message.clone()),
             OutputFormat::Table => {
-                let mut text = format!("error: {}", sentence(&self.message));
+                let mut text = format!("error: {}", sentence(&without_os_codes(&self.message)));
                 let more = [("hint", &self.hint.as_deref().map(sentence)), ("request id", &self.request_id)];
                 for (name, value) in more {
                     if let Some(value) = value {
@@ -112,6 +112,16 @@ impl Failure {
             }
         }
     }
+}
+
+/// `message` without the numbers that follow the operating system's words, such as `(os error 17)`.
+fn without_os_codes(message: &str) -> String {
+    let mut parts = message.split(" (os error ");
+    let first = parts.next().unwrap_or_default().to_owned();
+    // Windows ends its words with a full stop, and the rest of the message has its own.
+    parts.fold(first, |text, part| {
+        format!("{}{}", text.trim_end_matches('.'), part.split_once(')').map_or(part, |(_, rest)| rest))
+    })
 }
 
 impl fmt::Display for Failure {
@@ -225,6 +235,14 @@ mod tests {
         }));
         assert_eq!(failure.exit, Exit::Denied);
         assert_eq!(serde_json::to_value(&failure).unwrap()["approval"], id);
+    }
+
+    #[test]
+    fn people_are_not_shown_the_number_of_a_system_error() {
+        let failure = Failure::failed("cannot read a: Access is denied. (os error 5). Check the path");
+        let text = "error: Cannot read a: Access is denied. Check the path.";
+        assert_eq!(failure.render(OutputFormat::Table), text);
+        assert!(failure.render(OutputFormat::Json).contains("(os error 5)"));
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl KeyringCommand {
                 let status = global.client()?.status().await?;
                 let keyring = status.keyring.ok_or_else(|| {
                     let message = format!(
-                        "node {} does not belong to a cluster yet, so it has no keyring. Add it to a \
+                        "node {} does not belong to a cluster yet, so it has no encryption keys. Add it to a \
                          cluster, or name another node with --endpoints",
                         status.answered_by
                     );

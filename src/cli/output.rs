@@ -15,6 +15,8 @@ use super::failure::Failure;
 
 /// Columns of a terminal.
 pub(super) const WIDTH: usize = 80;
+/// A node that has not seen a quorum for this long is no longer described as in contact with the cluster.
+const IN_CONTACT_MAX_MS: u64 = 10_000;
 
 /// How results are printed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -181,13 +183,21 @@ pub fn freshness(freshness: Option<&proto::Freshness>) -> String {
     let Some(freshness) = freshness else {
         return "the node did not say how current this answer is".to_owned();
     };
-    let proto::Freshness { node, consistency, applied, leader_known, quorum_age_ms, .. } = freshness;
-    let quorum = match quorum_age_ms {
-        Some(ms) => format!("quorum seen {} ago", age(*ms)),
-        None => "quorum never seen".to_owned(),
-    };
-    let leader = if *leader_known { "" } else { ", no leader" };
-    format!("from node {node} ({consistency}, entry {applied}); {quorum}{leader}")
+    let proto::Freshness { node, consistency, leader_known, quorum_age_ms, .. } = freshness;
+    match (consistency.as_str(), *quorum_age_ms) {
+        ("quorum", _) => format!("answered by node {node}; up to date"),
+        ("local", Some(..IN_CONTACT_MAX_MS)) if *leader_known => {
+            format!("answered by node {node} from its own copy; it is in contact with the cluster")
+        }
+        (_, Some(ms)) => format!("answered by node {node}; may be out of date: no quorum for {}", age(ms)),
+        (_, None) => format!("answered by node {node}; may be out of date: no quorum since it started"),
+    }
+}
+
+/// A number with the words that agree with it: `1 key was` or `2 keys were`.
+pub(super) fn counted(count: impl ToString, one: &str, many: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {}", if count == "1" { one } else { many })
 }
 
 /// A time for people: `2030-01-31 12:00 UTC`. Receipts, audit records and JSON keep the exact time.
@@ -308,8 +318,14 @@ mod tests {
             quorum_age_ms: None,
         };
         let text = freshness(Some(&answer));
-        assert_eq!(text, "from node 2 (degraded, entry 12345678); quorum never seen, no leader");
+        assert_eq!(text, "answered by node 2; may be out of date: no quorum since it started");
         answer.quorum_age_ms = Some(86_400_000);
-        assert!(freshness(Some(&answer)).ends_with("quorum seen 24 hours ago, no leader"));
+        assert!(freshness(Some(&answer)).ends_with("may be out of date: no quorum for 24 hours"));
+        (answer.consistency, answer.leader_known) = ("local".into(), true);
+        assert!(freshness(Some(&answer)).contains("may be out of date"));
+        answer.quorum_age_ms = Some(40);
+        assert!(freshness(Some(&answer)).ends_with("its own copy; it is in contact with the cluster"));
+        answer.consistency = "quorum".into();
+        assert_eq!(freshness(Some(&answer)), "answered by node 2; up to date");
     }
 }

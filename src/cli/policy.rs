@@ -66,7 +66,8 @@ impl SetArgs {
         let client = global.client()?;
         let old = client.policy(self.consistency()).await?;
         let replaces = self.replaces.unwrap_or(old.version);
-        let version = client.set_policy(&policy.to_json(), replaces).await?;
+        let version = client.set_policy(&policy.to_json(), replaces).await;
+        let version = version.map_err(|error| not_set(error.into(), "policy"))?;
         if let Some(old) = latest::Policy::stored(&old.policy).ok().filter(|_| old.version == replaces) {
             note_changes(&json!(old), &json!(policy), printer);
         }
@@ -113,6 +114,17 @@ fn changes(path: &str, old: &Value, new: &Value) -> Vec<String> {
     }
     let path = path.trim_start_matches('.');
     if old == new { Vec::new() } else { vec![format!("changed {path}: from {old} to {new}")] }
+}
+
+/// Adds how to start again from the current policy, if somebody else has changed it. `command` is the one that has `show`.
+pub(super) fn not_set(failure: Failure, command: &str) -> Failure {
+    if failure.exit != Exit::Conflict || !failure.message.contains(" at version ") {
+        return failure;
+    }
+    failure.with_hint(format!(
+        "save the current policy with `strongroom {command} show --output json > FILE`, make your change in \
+         that file, and set it again. If you use --replaces, give the new version"
+    ))
 }
 
 pub(super) fn print_valid(printer: Printer) -> Result<(), Failure> {

@@ -15,7 +15,7 @@ use strongroom_protocol::signed::receipt::disclosure::DisclosureReceipt;
 use strongroom_protocol::tls::{CertificateFault, TlsError};
 use strongroom_util::error::chain;
 
-use super::output::{facts, shown_path};
+use super::output::{facts, shown_path, who};
 use super::whole_file::{IfExists, WholeFile};
 use super::{Exit, Failure, Global, Printer};
 
@@ -58,6 +58,9 @@ impl ReceiptCommand {
 const GET_ANOTHER_COPY: &str =
     "the file was altered or is damaged. Do not rely on it; get an unmodified copy";
 
+const DISTRUST: &str = "do not accept this receipt as proof. Ask an auditor to look for the key in the audit \
+    trail, and report the signer to a security officer";
+
 impl From<StatementError> for Failure {
     fn from(error: StatementError) -> Self {
         match &error {
@@ -74,6 +77,16 @@ impl From<StatementError> for Failure {
                          receipts",
                     )
             }
+            StatementError::OtherSigner { signer, .. } => Self::failed(format!(
+                "the receipt may be forged: it was signed by {}, not by the node that it names",
+                who(&signer.to_string())
+            ))
+            .with_hint(DISTRUST),
+            StatementError::SignerNotANode { signer, cluster } => Self::failed(format!(
+                "the receipt may be forged: it was signed by {}, which is not a node of cluster {cluster}",
+                who(&signer.to_string())
+            ))
+            .with_hint(DISTRUST),
             StatementError::MalformedProof | StatementError::TooManyCertificates { .. } => {
                 Self::new(Exit::Failed, format!("the receipt cannot be verified: {error}"))
                     .with_hint(GET_ANOTHER_COPY)

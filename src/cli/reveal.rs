@@ -307,8 +307,8 @@ fn warning(details: &proto::RecoverResponse) -> Option<String> {
         |ms| format!("node {} last had a quorum {} ago", freshness.node, super::output::age(ms)),
     );
     Some(format!(
-        "warning: this key was revealed without a quorum: {age}, and may not know of newer keys. The reveal \
-         is in the node's journal and will be added to the audit trail later"
+        "warning: this key was revealed without a quorum: {age}, and may not know of newer keys. The node \
+         has recorded the reveal, and will add it to the audit trail later"
     ))
 }
 
@@ -358,7 +358,7 @@ fn details_text(details: &proto::RecoverResponse, caution: &RevealWarning) -> St
         ("state", state),
         ("escrowed", format!("{escrowed}, {age}")),
         ("audit", audit_text(details)),
-        ("answer", freshness(details.freshness.as_ref())),
+        ("source", freshness(details.freshness.as_ref())),
     ]);
     facts(&rows)
 }

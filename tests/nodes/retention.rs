@@ -82,7 +82,7 @@ async fn old_records_expire_and_the_rest_of_the_trail_verifies_everywhere() {
 
     let report = test.strongroom("auditor", &[1], &["report", "recovery-audit", "--format", "table"]);
     let report = String::from_utf8_lossy(&report.stdout);
-    assert!(report.contains("have expired") && report.contains("\n1 requests"), "{report}");
+    assert!(report.contains("have expired") && report.lines().any(|line| line == "1 request"), "{report}");
 
     done(&test, "backup create saved");
     done(&test, "backup verify saved --identity offline-identity.txt");

@@ -171,8 +171,9 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
                 Some(problem) => Some(format!("no; {problem}")),
                 None => state.is_refused().then(|| "refused by the cluster".to_owned()),
             };
+            let no_volume = without_volumes(state.reported_at, problem, state.enrolment_problem().is_none());
             let lines = [
-                ("state", worst.map_or(without_volumes(state.reported_at, problem), VolumeCondition::text)),
+                ("state", worst.map_or(no_volume, VolumeCondition::text)),
                 (
                     "disks",
                     &disks.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "none".to_owned()),
@@ -192,8 +193,9 @@ pub(super) fn print(state: &AgentState, printer: Printer) -> Result<(), Failure>
     )
 }
 
-fn without_volumes(reported_at: Option<Timestamp>, problem: Option<&str>) -> &'static str {
+fn without_volumes(reported_at: Option<Timestamp>, problem: Option<&str>, is_enrolled: bool) -> &'static str {
     match (reported_at, problem) {
+        (None, _) if !is_enrolled => "no key is escrowed until this computer is enrolled",
         (None, None) => "the agent has not finished its first check-in yet",
         _ => "the agent has found no encrypted disk",
     }
@@ -259,7 +261,8 @@ mod tests {
 
     #[test]
     fn a_new_agent_says_nothing_about_the_disks() {
-        assert!(without_volumes(None, None).contains("first check-in"));
-        assert!(without_volumes(Some(Timestamp(1)), None).contains("no encrypted disk"));
+        assert!(without_volumes(None, None, true).contains("first check-in"));
+        assert!(without_volumes(None, None, false).contains("until this computer is enrolled"));
+        assert!(without_volumes(Some(Timestamp(1)), None, true).contains("no encrypted disk"));
     }
 }

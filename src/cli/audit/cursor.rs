@@ -65,7 +65,8 @@ impl Cursor {
             .write(format!("{text}\n").as_bytes())
             .map_err(|error| {
                 Failure::failed(format!(
-                    "cannot save the export position to the --cursor file {}: {error}",
+                    "cannot save the export position to the --cursor file {}: {error}. Check its permissions \
+                     and the free disk space",
                     shown_path(path)
                 ))
             })

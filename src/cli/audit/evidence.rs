@@ -44,7 +44,10 @@ impl EvidenceCommand {
         let document = client.audit_evidence(request).await?;
         let summary = checked(&document, &trust)?;
         file.write(document.as_bytes()).map_err(|error| {
-            Failure::failed(format!("cannot write the evidence to the --out file: {error}"))
+            Failure::failed(format!(
+                "cannot write the evidence to the --out file: {error}. Check the free disk space, and try \
+             again"
+            ))
         })?;
         printer.result(&summary, || text(&summary))
     }

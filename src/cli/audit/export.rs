@@ -340,9 +340,10 @@ impl Ended {
                 "the records before that one were exported. Run `strongroom audit verify` to check the \
                  nodes, and `strongroom audit verify FILE` to check the export file",
             ),
-            Self::Output(error) => {
-                Failure::failed(format!("cannot write the audit export to {target}: {error}"))
-            }
+            Self::Output(error) => Failure::failed(format!(
+                "cannot write the audit export to {target}: {error}. Check the permissions and the free \
+                 disk space"
+            )),
         }
     }
 }

@@ -139,11 +139,22 @@ pub struct TrustArgs {
 
 pub(super) fn run(command: CertCommand, printer: Printer) -> Result<(), Failure> {
     let flags = command.paths();
+    let creates_ca = matches!(command, CertCommand::Ca(_));
     let report = execute(command).map_err(|error| {
         let named = path_in(&error).and_then(|path| flags.iter().find(|(_, given)| path.starts_with(given)));
         let flag = named.map(|(flag, _)| *flag);
-        let failure = Failure::from(error);
+        let is_about_flag =
+            matches!(&error, TlsError::Invalid(invalid) if matches!(invalid.field.as_str(), "add" | "remove"));
+        let has_ca = creates_ca && matches!(error, TlsError::Exists { .. });
+        let mut failure = Failure::from(error);
+        if has_ca {
+            failure = failure.with_hint(
+                "this directory already has a CA, which `strongroom cert issue` can use. Do not delete its \
+                 key while its certificates are in use",
+            );
+        }
         match flag {
+            None if is_about_flag => Failure { message: format!("--{}", failure.message), ..failure },
             Some(flag) => Failure { message: format!("{flag}: {}", failure.message), ..failure },
             None => failure,
         }

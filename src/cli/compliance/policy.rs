@@ -12,7 +12,7 @@ use strongroom_protocol::proto::latest as proto;
 
 use crate::cli::args::ConsistencyArgs;
 use crate::cli::output::{facts, freshness, minute, who};
-use crate::cli::policy::{SetArgs, note_changes, print_set, print_valid, unknown_policy};
+use crate::cli::policy::{SetArgs, not_set, note_changes, print_set, print_valid, unknown_policy};
 use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -51,7 +51,8 @@ impl CompliancePolicyCommand {
                 } else {
                     policy.to_json()
                 };
-                let version = client.set_compliance_policy(&text, replaces).await?;
+                let version = client.set_compliance_policy(&text, replaces).await;
+                let version = version.map_err(|error| not_set(error.into(), "compliance policy"))?;
                 if let Some(old) =
                     latest::CompliancePolicy::stored(&old.policy).ok().filter(|_| old.version == replaces)
                 {

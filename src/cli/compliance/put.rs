@@ -17,7 +17,7 @@ use strongroom_protocol::proto;
 
 use crate::cli::import::waiting;
 use crate::cli::lines::FileLines;
-use crate::cli::output::{facts, minute, shown_path};
+use crate::cli::output::{counted, facts, minute, shown_path};
 use crate::cli::{Exit, Failure, Global, Printer};
 use crate::import::ObjectReader;
 
@@ -215,8 +215,11 @@ impl BulkUpload {
     fn with_resume_hint(&self, failure: Failure, from_line: u64) -> Failure {
         let UploadCounts { newest, repeated, superseded, refused, .. } = self.counts;
         let so_far = format!(
-            "{newest} reports were stored, {repeated} were duplicates, {superseded} were superseded and \
-             {refused} were refused"
+            "{} stored, {}, {} superseded and {} refused",
+            counted(newest, "report was", "reports were"),
+            counted(repeated, "was a duplicate", "were duplicates"),
+            counted(superseded, "was", "were"),
+            counted(refused, "was", "were")
         );
         // The lines of users that wait must be sent again.
         let settled = if self.counts.waiting_users.is_some() { 0 } else { self.settled };
@@ -248,8 +251,8 @@ impl BulkUpload {
             refused => Err(Failure::new(
                 Exit::Invalid,
                 format!(
-                    "{refused} compliance reports were refused. Correct the lines that are listed above, \
-                     and upload the file again"
+                    "{} refused. Correct the lines that are listed above, and upload the file again",
+                    counted(refused, "compliance report was", "compliance reports were")
                 ),
             )),
         }

@@ -25,7 +25,10 @@ pub(super) fn load_identity(path: &Path) -> Result<OfflineIdentity, Failure> {
         typed.map_err(|error| {
             Failure::new(
                 Exit::Invalid,
-                format!("cannot read the offline identity from the terminal: {error}"),
+                format!(
+                    "cannot read the offline identity from the terminal: {error}. Give its file with \
+                 --identity FILE"
+                ),
             )
         })?
     } else {

@@ -24,15 +24,15 @@ use super::identity::{load_identity, wrong_identity};
 use super::node_config::{INSTALLED_CONFIG, node_client};
 use super::salvage_changes::{self, LackingChange, Outcome};
 use crate::cli::find::key_table;
-use crate::cli::output::minute_of;
+use crate::cli::output::{counted, minute_of};
 use crate::cli::{Exit, Failure, Global, Printer};
 
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to restore them";
-const ONLY_KEYS: &str = "warning: below feature level 13, only keys are restored, not revocations. Upgrade \
-    all nodes, and run this command again";
-const NEEDS_UPGRADE: &str = "below feature level 12, the cluster cannot withhold this key from later users \
-    of its computer. Upgrade all nodes, and run this command again. Until then, `strongroom key show` can \
-    show the key";
+const ONLY_KEYS: &str = "warning: until all nodes are upgraded, only keys are restored, not revocations. \
+    Finish the upgrade, and run this command again";
+const NEEDS_UPGRADE: &str = "until all nodes are upgraded, the cluster cannot withhold this key from later \
+    users of its computer. Finish the upgrade, and run this command again. Until then, `strongroom key show` \
+    can show the key";
 /// The steps for the nodes that a restore or a recovery has left behind. Their disks may have the only copy of a key.
 pub(super) const START_OLD_NODES: &str =
     "start old nodes whose disks are intact; stop each when `status` says that it has handed over";
@@ -120,12 +120,13 @@ impl SalvageCommand {
         let why = match (left, report.changes.iter().filter(|one| one.outcome == Outcome::Refused).count()) {
             (0, 0) => return Ok(()),
             (0, refused) => format!(
-                "{refused} changes that the cluster is missing could not be restored. The output gives the \
-                 reason for each"
+                "{} that the cluster is missing could not be restored. The output gives the reason for each",
+                counted(refused, "change", "changes")
             ),
             _ => format!(
-                "{left} of the {of} keys that the cluster is missing could not be restored. The output \
-                 gives the reason for each"
+                "{left} of the {} that the cluster is missing could not be restored. The output gives the \
+                 reason for each",
+                counted(of, "key", "keys")
             ),
         };
         Err(Failure::failed(why).with_hint(KEEP_DISK))
@@ -320,7 +321,8 @@ impl DiskSearch {
         match kept(self.lacking.values()) {
             0 => failure,
             kept => {
-                let message = format!("{}. Before this error, {kept} keys were restored", failure.message);
+                let kept = counted(kept, "key was", "keys were");
+                let message = format!("{}. Before this error, {kept} restored", failure.message);
                 Failure { message, ..failure }
             }
         }
@@ -334,12 +336,13 @@ fn kept<'a>(keys: impl Iterator<Item = &'a LackingKey>) -> usize {
 impl SalvageReport {
     fn text(&self) -> String {
         let (changes, keys) = (salvage_changes::text(&self.changes), self.text_of_keys());
+        let count = counted(self.changes.len(), "change", "changes");
         match (self.changes.len(), self.applied) {
             (0, _) => keys,
-            (count, true) => format!("{changes}{keys}\nthe cluster was missing the {count} changes above"),
-            (count, false) => {
+            (_, true) => format!("{changes}{keys}\nthe cluster was missing the {count} above"),
+            (_, false) => {
                 let keys = keys.trim_end_matches(NOT_APPLIED).trim_end();
-                format!("{changes}{keys}\nthe cluster is missing the {count} changes above\n{NOT_APPLIED}")
+                format!("{changes}{keys}\nthe cluster is missing the {count} above\n{NOT_APPLIED}")
             }
         }
     }
@@ -349,9 +352,10 @@ impl SalvageReport {
             .disk_cluster_name
             .as_ref()
             .map_or("the cluster".to_owned(), |name| format!("cluster {name}"));
-        let (of, count) = (self.on_disk, self.lacking.len());
+        let (of, count) = (counted(self.on_disk, "key", "keys"), self.lacking.len());
         if count == 0 {
-            return format!("{cluster} has all {of} keys of this disk");
+            let all = if self.on_disk == 1 { "the" } else { "all" };
+            return format!("{cluster} has {all} {of} of this disk");
         }
         let shown = || self.lacking.iter().take(SHOWN_MAX);
         let mut text = key_table(shown().map(LackingKey::cells).collect());
@@ -375,12 +379,10 @@ impl SalvageReport {
             );
         }
         if self.applied {
-            let kept = kept(self.lacking.iter());
-            text + &format!(
-                "\n\n{cluster} was missing {count} of {of} keys of this disk\n{kept} were restored"
-            )
+            let kept = counted(kept(self.lacking.iter()), "was", "were");
+            text + &format!("\n\n{cluster} was missing {count} of {of} of this disk\n{kept} restored")
         } else {
-            text + &format!("\n\n{cluster} is missing {count} of {of} keys of this disk\n{NOT_APPLIED}")
+            text + &format!("\n\n{cluster} is missing {count} of {of} of this disk\n{NOT_APPLIED}")
         }
     }
 }
@@ -396,12 +398,12 @@ impl LackingKey {
             LostKeyOutcome::CannotOpen => "cannot be decrypted, see below",
             LostKeyOutcome::Kept => "restored",
             LostKeyOutcome::Known => "already restored",
-            LostKeyOutcome::Lacking => "lacking",
+            LostKeyOutcome::Lacking => "missing",
             LostKeyOutcome::Refused => "refused, see below",
         }
         .to_owned();
         if let Some(id) = self.new_id() {
-            remark.push_str(&format!(", new id {}…", &id.to_string()[..KEY_ID_PREFIX_MIN_DIGITS]));
+            remark.push_str(&format!(", new ID {}…", &id.to_string()[..KEY_ID_PREFIX_MIN_DIGITS]));
         }
         vec![
             format!("{}\n  {}\n  {remark}", self.key_id, self.kind),

@@ -60,7 +60,7 @@ impl Source {
         let older =
             if newest.len() > 1 { ", which has replaced the other clusters in the folder" } else { "" };
         printer.note(&format!(
-            "chose {}: of the valid backups, it has the latest log entry ({}) of cluster {}{older}",
+            "chose {}: of the valid backups, it has the latest change (number {}) of cluster {}{older}",
             chosen.display(),
             manifest.index,
             manifest.cluster
@@ -142,6 +142,7 @@ fn choose<'a>(folder: &Path, newest: &'a [Newest]) -> Result<&'a Newest, Failure
                 let origin = forks
                     .last()
                     .map(|fork| format!(", restored from entry {} of {}", fork.index, fork.cluster));
+                let at = at.minute();
                 let (path, name, origin) = (shell_word(path), &node.cluster, origin.unwrap_or_default());
                 format!("\n  {path}\n    cluster {name} ({cluster}), entry {index}, dated {at}{origin}")
             };

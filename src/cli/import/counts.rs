@@ -8,7 +8,7 @@ use super::people::PeopleCounts;
 use super::preview::Understood;
 use super::run::Purpose;
 use crate::cli::Failure;
-use crate::cli::output::facts;
+use crate::cli::output::{counted, facts};
 
 /// The number of records by outcome.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -48,8 +48,8 @@ impl RecordCounts {
         (self.kept, self.already_escrowed) = (self.kept + retried, self.already_escrowed - retried);
     }
 
-    /// Whether a pass with these counts has succeeded.
-    pub(super) fn verdict(&self, purpose: Purpose) -> Result<(), Failure> {
+    /// Whether a pass with these counts has succeeded. `is_listed` says that --rejected-out was given.
+    pub(super) fn verdict(&self, purpose: Purpose, is_listed: bool) -> Result<(), Failure> {
         let Self { rejected, records, passed_over, skipped, unfindable, .. } = *self;
         if records + skipped + passed_over == 0 {
             return Err(Failure::failed("the file has no records. Check that the export succeeded"));
@@ -77,17 +77,20 @@ impl RecordCounts {
                 .with_hint("import the file again, and keep the old system until this command succeeds"));
         }
         if rejected > 0 {
-            let failure = Failure::failed(format!("{rejected} of {records} records were rejected"));
-            return Err(failure.with_hint(
+            let list = if is_listed {
+                "The --rejected-out file lists every rejected record with its line and the reason"
+            } else {
+                "To list every rejected record with its line and the reason, add --rejected-out FILE"
+            };
+            return Err(some_rejected(rejected, records).with_hint(format!(
                 "correct the rejected records and import the file again. The other records are not \
-                 affected. To list every rejected record with its line and the reason, add --rejected-out \
-                 FILE",
-            ));
+                 affected. {list}"
+            )));
         }
         if unfindable > 0 {
             let failure = Failure::failed(format!(
-                "{unfindable} of the keys have neither a computer name nor a key ID, so no search can find \
-                 them"
+                "{} neither a computer name nor a key ID, and cannot be found by any search",
+                counted(unfindable, "of the keys has", "of the keys have")
             ));
             return Err(failure.with_hint(
                 "add their computers to the same file, or select the column of computer names with --map \
@@ -96,6 +99,12 @@ impl RecordCounts {
         }
         Ok(())
     }
+}
+
+/// The failure of an import that has rejected some of its records.
+pub(super) fn some_rejected(rejected: u64, records: u64) -> Failure {
+    let verb = if rejected == 1 { "was" } else { "were" };
+    Failure::failed(format!("{rejected} of {} {verb} rejected", counted(records, "record", "records")))
 }
 
 /// The result of an import.

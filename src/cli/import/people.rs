@@ -18,7 +18,7 @@ use strongroom_protocol::proto::latest::WaitingUsers;
 use super::run::PRINTED_MAX;
 use super::source::{SourceFile, unreadable};
 use super::waiting;
-use crate::cli::output::facts;
+use crate::cli::output::{counted, facts};
 use crate::cli::{Exit, Failure, Global, Printer};
 use crate::import::{AccountRow, PeopleRows};
 
@@ -367,7 +367,7 @@ impl PeopleCounts {
             }
             Self { held_back: 0, rejected: 0, .. } => Ok(()),
             Self { held_back: 0, records, rejected, .. } => {
-                Err(Failure::failed(format!("{rejected} of {records} records were rejected")).with_hint(
+                Err(super::counts::some_rejected(rejected, records).with_hint(
                     "correct the rejected records. If a user name has moved from one person to another, run \
                      the import once more",
                 ))
@@ -375,8 +375,8 @@ impl PeopleCounts {
             Self { held_back, ended, .. } => Err(Failure::new(
                 Exit::Conflict,
                 format!(
-                    "{held_back} users would lose access, which exceeds the safety limit, so their access \
-                     was not removed"
+                    "{} would lose access, which exceeds the safety limit, so their access was not removed",
+                    counted(held_back, "user", "users")
                 ),
             )
             .with_hint(format!(

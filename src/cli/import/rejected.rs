@@ -89,11 +89,14 @@ impl RejectionFile {
     /// [`Exit::Conflict`] if the file exists: a report of an earlier run must not be lost.
     pub(super) fn create(path: &Path) -> Result<Self, Failure> {
         let file = OpenOptions::new().write(true).create_new(true).open(path).map_err(|error| {
-            let message = format!("cannot create the --rejected-out file {}: {error}", path.display());
+            let file = format!("the --rejected-out file {}", path.display());
             match error.kind() {
-                io::ErrorKind::AlreadyExists => Failure::new(Exit::Conflict, message)
-                    .with_hint("give --rejected-out a file name that does not exist yet"),
-                _ => Failure::new(Exit::Invalid, message),
+                io::ErrorKind::AlreadyExists => {
+                    Failure::new(Exit::Conflict, format!("{file} already exists and will not be overwritten"))
+                        .with_hint("give --rejected-out a file name that does not exist yet")
+                }
+                _ => Failure::new(Exit::Invalid, format!("cannot create {file}: {error}"))
+                    .with_hint("check that the directory exists and that you can write to it"),
             }
         })?;
         Ok(Self { path: path.to_owned(), out: BufWriter::new(file) })
@@ -112,6 +115,7 @@ impl RejectionFile {
 
 fn failed(path: &Path, error: &io::Error) -> Failure {
     Failure::failed(format!("cannot write the --rejected-out file {}: {error}", path.display()))
+        .with_hint("check the free disk space, and run the command again with a new file for --rejected-out")
 }
 
 #[cfg(test)]

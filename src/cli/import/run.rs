@@ -25,6 +25,7 @@ use super::source::{SourceFile, unreadable};
 use super::state::{ImportState, RecordLabel};
 use super::surprises::Surprises;
 use super::{FileArgs, waiting};
+use crate::cli::output::counted;
 use crate::cli::{Exit, Failure, Printer};
 use crate::import::{
     ImportDefaults, ImportFormat, ImportRecord, ImportRow, ImportRows, Reopen, SourceNotes, rows,
@@ -330,10 +331,16 @@ impl ImportRun {
         }
         let RecordCounts { kept, already_escrowed, machines_noted, machines_known, settled_line, .. } =
             state.counts;
-        let mut so_far = format!("{kept} keys were escrowed, {already_escrowed} were already escrowed");
+        let mut so_far = format!(
+            "{} escrowed, {} already escrowed",
+            counted(kept, "key was", "keys were"),
+            counted(already_escrowed, "was", "were")
+        );
         if machines_noted + machines_known > 0 {
             so_far += &format!(
-                ", {machines_noted} computers were added or updated, {machines_known} were unchanged"
+                ", {} added or updated, {} unchanged",
+                counted(machines_noted, "computer was", "computers were"),
+                counted(machines_known, "was", "were")
             );
         }
         failure.with_resume_hint(self.from_line, if users_wait { 0 } else { settled_line }, &so_far)
@@ -349,6 +356,7 @@ impl ImportRun {
         if let Some(file) = &mut state.rejected_out {
             file.flush()?;
         }
+        let is_listed = state.rejected_out.is_some();
         let (counts, seconds) = (state.counts.clone(), self.began.elapsed().as_secs_f64());
         self.progress.finish_and_clear();
         state.remarks.rest().iter().for_each(|line| self.printer.note(line));
@@ -396,7 +404,7 @@ impl ImportRun {
             waiting_users,
         };
         self.printer.record(&summary, || text(&summary, self.purpose))?;
-        summary.counts.verdict(self.purpose)
+        summary.counts.verdict(self.purpose, is_listed)
     }
 
     fn surprises(&self) -> MutexGuard<'_, Surprises> {

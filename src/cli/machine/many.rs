@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::list::read;
 use super::text::print;
 use crate::cli::failure::approval_of;
-use crate::cli::output::{table, term};
+use crate::cli::output::{counted, table, term};
 use crate::cli::user::unknown_warning;
 use crate::cli::{Exit, Failure, OutputFormat, Printer};
 
@@ -158,7 +158,11 @@ impl Waiting {
         let newest = *self.requests.last()?;
         let each =
             |words: &dyn Fn(&Uuid) -> String| Vec::from_iter(self.requests.iter().map(words)).join(" and ");
-        let rest = if refused == 0 { String::new() } else { format!("; {refused} more were refused") };
+        let rest = if refused == 0 {
+            String::new()
+        } else {
+            format!("; {} refused", counted(refused, "more was", "more were"))
+        };
         let message = format!(
             "another person must approve this for {} of {count} computers: {}{rest}",
             self.machines.len(),
@@ -249,7 +253,7 @@ mod tests {
         }
         let (failure, newest) = (waiting.failure(5, 1).unwrap(), id(7, 1));
         assert_eq!((failure.exit, failure.approval), (Exit::Denied, Some(newest)));
-        let expected = format!("for 4 of 5 computers: request {newest}; 1 more were refused");
+        let expected = format!("for 4 of 5 computers: request {newest}; 1 more was refused");
         assert!(failure.message.ends_with(&expected), "{failure}");
         assert_eq!(outcomes("purge", &[], &waiting.machines).matches("awaiting approval").count(), 4);
     }

@@ -144,7 +144,10 @@ pub(super) struct DeviceArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
-    /// Assign a user to a computer. The assignment does not expire.
+    /// Assign a user to a computer.
+    ///
+    /// The assignment does not expire when the user stops signing in. It lasts until an officer removes the
+    /// user, but can end 30 days after the computer is reinstalled.
     #[command(visible_alias = "assign")]
     Add(UserArgs),
     /// Unassign a user from a computer, and have the computer rotate its keys.

@@ -9,6 +9,9 @@ use strongroom_protocol::proto::latest::{
 use crate::cli::output::{facts, table, term, who, wrapped};
 use crate::cli::{Failure, Printer};
 
+const WHILE_LOST: &str = "While the computer is marked as lost, self-service is off, and the help desk needs \
+    an approval to reveal its keys.";
+
 /// Prints a machine as a change has left it, or would.
 pub(in crate::cli) fn print(machine: &MachineFacts, dry_run: bool, printer: Printer) -> Result<(), Failure> {
     let before = if dry_run { "dry run: nothing was changed. This would be the result:\n\n" } else { "" };
@@ -37,7 +40,10 @@ fn text(machine: &MachineFacts) -> String {
     lines.retain(|(_, value)| !value.is_empty());
     let mut parts = vec![facts(&lines)];
     if !machine.people.is_empty() {
-        parts.push(machine.people.iter().flat_map(sentences).collect::<Vec<_>>().join("\n"));
+        let is_lost = machine.departure.as_ref().is_some_and(|departure| departure.lost_at_ms.is_some());
+        let mut about = Vec::from_iter(machine.people.iter().flat_map(|person| sentences(person, is_lost)));
+        about.extend(is_lost.then(|| wrapped("", WHILE_LOST)));
+        parts.push(about.join("\n"));
     }
     // The advice below has the IDs of a device or a disputed key, so it replaces the general step.
     let (device_advice, has_disputed_key) =
@@ -83,16 +89,19 @@ fn text(machine: &MachineFacts) -> String {
 }
 
 /// Why a person does or does not get the current key, and then each key for which the answer is another.
-fn sentences(person: &UserFacts) -> Vec<String> {
+fn sentences(person: &UserFacts, is_lost: bool) -> Vec<String> {
+    // The node's answer says whose key it is, and leaves out that a lost computer needs an approval.
+    let verb = if is_lost { "is entitled to the key" } else { "gets the key" };
+    let explained = |answer: &KeyAnswer| explanation(answer).replacen("gets the key", verb, 1);
     let main = match &person.answer {
-        Some(answer) => explanation(answer),
-        None => "gets no key, because none is escrowed for a fixed drive",
+        Some(answer) => explained(answer),
+        None => "gets no key, because none is escrowed for a fixed drive".to_owned(),
     };
     let mut lines = vec![wrapped(&format!("{} ", person.user), &format!("{main}."))];
     for other in &person.exceptions {
         lines.push(wrapped(
             "  ",
-            &format!("For {} (key {:.8}): {}.", other.volume, other.key_id, explanation(other)),
+            &format!("For {} (key {:.8}): {}.", other.volume, other.key_id, explained(other)),
         ));
     }
     lines

@@ -10,7 +10,7 @@ use strongroom_protocol::proto::{ReportColumn, ReportHeader, ReportRow, ReportRo
 use super::ReportFormat;
 use super::computer::computer_text;
 use super::terminal::fit;
-use crate::cli::output::{freshness, has_reader, minute};
+use crate::cli::output::{counted, freshness, has_reader, minute};
 use crate::cli::{Failure, Printer};
 
 /// Characters of a date, and of a date with hours and minutes.
@@ -149,9 +149,9 @@ fn totals_text(kind: ReportKind, totals: &ReportTotals) -> String {
     let ReportTotals { rows, machines, .. } = totals;
     let more = more_text(kind, totals).map(|more| format!("\n{more}")).unwrap_or_default();
     match kind {
-        ReportKind::RecoveryAudit => format!("\n{rows} requests{more}"),
-        ReportKind::Enterprise => format!("\n{machines} computers"),
-        _ => format!("\n{rows} rows{more}"),
+        ReportKind::RecoveryAudit => format!("\n{}{more}", counted(rows, "request", "requests")),
+        ReportKind::Enterprise => format!("\n{}", counted(machines, "computer", "computers")),
+        _ => format!("\n{}{more}", counted(rows, "row", "rows")),
     }
 }
 
@@ -204,7 +204,7 @@ fn widths(kind: ReportKind) -> Option<&'static [(&'static str, usize)]> {
             &[("machine", 18), ("status", 18), ("last_contact", DATE), ("reasons", 28)]
         }
         ReportKind::Findings => {
-            &[("machine", 18), ("finding", 21), ("drive", 10), ("key_id", 9), ("since", DATE)]
+            &[("machine", 18), ("finding", 26), ("drive", 9), ("key_id", 9), ("since", DATE)]
         }
         ReportKind::RecoveryAudit => &[
             ("time", MINUTE),
@@ -288,6 +288,15 @@ pub(super) mod tests {
             let heading = heading(widths);
             let line = line(&columns(kind), widths, &long_row(kind));
             assert!(heading.width() <= TABLE_WIDTH && line.width() <= TABLE_WIDTH, "{heading}\n{line}");
+        }
+    }
+
+    #[test]
+    fn the_name_of_a_finding_is_never_cut_off() {
+        let widths = widths(ReportKind::Findings).unwrap();
+        let (_, width) = widths.iter().find(|(name, _)| *name == "finding").unwrap();
+        for kind in strongroom_domain::reports::latest::FindingKind::by_urgency() {
+            assert!(kind.as_str().len() <= *width, "{kind:?}");
         }
     }
 

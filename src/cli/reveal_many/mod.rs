@@ -12,7 +12,7 @@ use strongroom_protocol::proto::latest::{AskManyRequest, AskManyResponse};
 use strongroom_protocol::proto::{Freshness, computer_list};
 
 use self::file::{KeyFile, LeftOut, Purpose};
-use super::output::{freshness, shown_path, table, wrapped};
+use super::output::{counted, freshness, shown_path, table, wrapped};
 use super::{Exit, Failure, Global, Printer, machine};
 
 /// Most warnings of one kind that are printed.
@@ -145,8 +145,10 @@ fn waits(asked: &AskManyResponse) -> Failure {
         }
         None => String::new(),
     };
-    let message =
-        format!("another person must approve revealing the keys of {machines} computers: request {id}");
+    let message = format!(
+        "another person must approve revealing the keys of {}: request {id}",
+        counted(machines, "computer", "computers")
+    );
     let hint = format!(
         "ask an approver to run `strongroom approval grant {id}`, then run the same command again{place}"
     );
@@ -162,7 +164,10 @@ async fn fill(
     printer: Printer,
 ) -> Result<Option<Freshness>, Failure> {
     if file.keys() > 0 {
-        printer.note(&format!("continuing after the {} keys that are already in the file", file.keys()));
+        printer.note(&format!(
+            "continuing after the {} already in the file",
+            counted(file.keys(), "key that is", "keys that are")
+        ));
     }
     let (bar, mut newest) = (printer.progress_bar(Some(asked.machines), PROGRESS), None);
     while let Some(after) = file.cursor() {
@@ -175,14 +180,16 @@ async fn fill(
 }
 
 fn interrupted(failure: Failure, keys: u64, path: &Path) -> Failure {
-    let way = format!("{} has {keys} keys so far. Run the same command again to continue", shown_path(path));
+    let keys = counted(keys, "key", "keys");
+    let way = format!("{} has {keys} so far. Run the same command again to continue", shown_path(path));
     let hint = failure.hint.as_ref().map_or(way.clone(), |hint| format!("{hint}. {way}"));
     failure.with_hint(hint)
 }
 
 fn summary(keys: u64, left_out: &[LeftOut], path: &Path) -> String {
+    let keys = counted(keys, "key was", "keys were");
     let written = format!(
-        "{keys} keys were written to {}. Each reveal is audited, and each key is now due for rotation. \
+        "{keys} written to {}. Each reveal is audited, and each key is now due for rotation. \
          Delete the file when the computers are running again.",
         shown_path(path)
     );

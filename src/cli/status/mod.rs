@@ -9,7 +9,7 @@ use strongroom_protocol::proto::latest::{FailingDuty, RevealWave, RoundTrip, War
 use strongroom_protocol::proto::{BackupStatus, KeyringStatus, NodeStatus, StatusResponse};
 
 use super::global::AsNode;
-use super::output::{age, cell, facts, table, wrapped};
+use super::output::{age, cell, counted, facts, table, wrapped};
 use super::{Failure, Global, Printer, keyring};
 
 /// Digits of a digest in the table: enough to see a difference.
@@ -361,9 +361,11 @@ impl<'a> NodeReport<'a> {
 
 /// What the help desk is going through, a sentence each.
 fn wave_lines(RevealWave { keys_shown, limits_reached, rotations_left }: &RevealWave) -> Vec<String> {
-    let shown =
-        (*keys_shown > 0).then(|| format!("{keys_shown} keys were revealed in bulk in the last 24 hours"));
-    let left = rotations_left.map(|left| format!("{left} computers must still rotate a key"));
+    let shown = (*keys_shown > 0).then(|| {
+        format!("{} revealed in bulk in the last 24 hours", counted(keys_shown, "key was", "keys were"))
+    });
+    let left = rotations_left
+        .map(|left| format!("{} must still rotate a key", counted(left, "computer", "computers")));
     shown.into_iter().chain(limits_reached.iter().cloned()).chain(left).collect()
 }
 

@@ -13,7 +13,7 @@ use strongroom_store::snapshot::SnapshotHash;
 use tokio::time::timeout;
 
 use super::BackupReport;
-use crate::cli::output::facts;
+use crate::cli::output::{facts, who};
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Exit, Failure, Global, Printer};
 
@@ -89,11 +89,8 @@ async fn begin(global: &Global) -> Result<BackupDownload, Failure> {
 fn check_is_not_behind(new: &Manifest, path: &Path) -> Result<(), Failure> {
     match Backup::open(path, None).map(|old| old.manifest) {
         Ok(old) if old.cluster == new.cluster && old.index > new.index => {
-            let why = format!(
-                "the existing file is a more recent backup than the new one (log entry {} against {}), so \
-                 it was not overwritten",
-                old.index, new.index
-            );
+            let why = "the existing file is a more recent backup than the new one, so it was not \
+                       overwritten. The node that answered may be behind the others";
             Err(Failure::new(Exit::Conflict, why)
                 .with_hint("keep the existing file, and give a new file name"))
         }
@@ -153,7 +150,7 @@ async fn receive(
     if !hash.is(&manifest.sha256) {
         return Err(Failure::failed(format!(
             "the backup that {} sent is damaged: its checksum does not match",
-            manifest.node
+            who(&manifest.node.to_string())
         ))
         .with_hint("try again, or choose another node with --endpoints"));
     }
@@ -162,5 +159,7 @@ async fn receive(
 
 /// A reader that closes the pipe early is an error too: it has no backup.
 fn unwritten(error: io::Error) -> Failure {
-    Failure::failed(format!("cannot write the backup: {error}"))
+    Failure::failed(format!("cannot write the backup: {error}")).with_hint(
+        "check the free disk space, or the program that reads the output. Then make the backup again",
+    )
 }

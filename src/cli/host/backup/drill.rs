@@ -16,7 +16,11 @@ pub(super) async fn run(global: &Global, printer: Printer) -> Result<(), Failure
                 "restored",
                 format!("up to log entry {backup_index}; the cluster was at {cluster_index}"),
             ));
-            pairs.push(("keys", format!("{keys_opened} decrypted, and identical to those in the cluster")));
+            let keys = match keys_opened {
+                0 => "none: the backup has no keys yet, so decryption was not tested".to_owned(),
+                _ => format!("{keys_opened} decrypted, and identical to those in the cluster"),
+            };
+            pairs.push(("keys", keys));
         }
         pairs.push((
             "drill",

@@ -11,7 +11,7 @@ use strongroom_protocol::signed::{Manifest, Signed};
 use strongroom_protocol::tls::{CertificateFacts, fingerprint};
 
 use crate::cli::host::terminal::Terminal;
-use crate::cli::output::{facts, wrapped};
+use crate::cli::output::{facts, who, wrapped};
 use crate::cli::{Exit, Failure, Global, Printer};
 
 /// Hexadecimal digits of a fingerprint.
@@ -119,16 +119,17 @@ fn unknown_signer(manifest: &Signed<Manifest>, found: &str) -> String {
              with ca.crt from any device",
         ),
     };
+    let signer = who(&manifest.node.to_string());
     let pairs = [
-        ("signed by", format!("{}, {}", manifest.node, manifest.at)),
+        ("signed by", format!("{signer} of cluster {}, {}", manifest.node.cluster, manifest.at.minute())),
         // A forger chooses this text.
         ("CA", ca.unwrap_or_default().escape_debug().to_string()),
         ("fingerprint", found.to_owned()),
     ];
     let warning = format!(
-        "The backup was not signed by a CA that this host knows. A forged backup can show the same names, \
-         and would give the forger every key that is escrowed afterwards. Compare the fingerprint with \
-         {compare}."
+        "Please confirm that this backup is yours. This host does not know its CA, which is normal on a new \
+         host. A forged backup can show the same names, and would give the forger every key that is escrowed \
+         afterwards. Compare the fingerprint with {compare}."
     );
     format!("{}\n\n{}", facts(&pairs), wrapped("", &warning))
 }

@@ -21,7 +21,7 @@ pub(super) use self::expected_ca::ExpectedCa;
 pub(super) use self::restore::{RestoreReport, warn_of_plugins};
 use super::identity::{load_identity, wrong_identity};
 use super::key_show::ShowBackupCommand;
-use crate::cli::output::age;
+use crate::cli::output::{age, minute_of};
 use crate::cli::{Failure, Global, Printer};
 
 #[derive(Debug, Subcommand)]
@@ -116,7 +116,12 @@ impl BackupReport {
             ("cluster", format!("{} ({})", self.cluster_name, self.cluster)),
             (
                 "made",
-                format!("{}, {} ago, by node {}{quorum}", self.at, age(self.age_ms), self.node.unwrap_or(0)),
+                format!(
+                    "{}, {} ago, by node {}{quorum}",
+                    minute_of(&self.at),
+                    age(self.age_ms),
+                    self.node.unwrap_or(0)
+                ),
             ),
             (
                 "state",
@@ -134,7 +139,13 @@ impl BackupReport {
                      records: {audit_records}"
                 ),
             ));
-            facts.push(("offline", offline_recipients.join("\n")));
+            if !offline_recipients.is_empty() {
+                let keys = offline_recipients.join(" or\n");
+                facts.push((
+                    "needs",
+                    format!("the offline identity (disaster recovery key) with the public key\n{keys}"),
+                ));
+            }
         }
         facts
     }

@@ -21,7 +21,7 @@ use strongroom_node::server::offline::{OfflineDisk, OpenedKey, open_key};
 use crate::cli::host::backup::open_keyring;
 use crate::cli::host::disk::{KEEP_DISK, check_all_read, warn_of_unread};
 use crate::cli::host::identity::wrong_identity;
-use crate::cli::output::{facts, line};
+use crate::cli::output::{counted, facts, line};
 use crate::cli::{Exit, Failure, OutputFormat, Printer};
 
 /// Most keys that an error names.
@@ -99,7 +99,7 @@ impl Keys {
     /// The state that the keys are of, for a person.
     pub(super) fn as_of(&self) -> String {
         match self {
-            Self::Backup(backup) => backup.0.backup.manifest.at.to_string(),
+            Self::Backup(backup) => backup.0.backup.manifest.at.minute(),
             Self::Disk(disk) => format!("entry {}", disk.position().index),
         }
     }
@@ -144,7 +144,7 @@ impl Keys {
                 ),
                 ("up to", format!("entry {} of term {}", position.index, position.term)),
                 ("data key", key_version.to_string()),
-                ("opened", format!("{opened} keys{doubts}")),
+                ("opened", format!("{}{doubts}", counted(opened, "key", "keys"))),
             ])
         })?;
         if refused.is_empty() {
@@ -152,8 +152,8 @@ impl Keys {
         }
         let named: Vec<String> = refused.iter().take(NAMED_MAX).map(ToString::to_string).collect();
         let message = format!(
-            "{} keys on this disk or backup cannot be decrypted, including {}",
-            refused.len(),
+            "{} on this disk or backup cannot be decrypted, including {}",
+            counted(refused.len(), "key", "keys"),
             named.join(", ")
         );
         Err(Failure::failed(message).with_hint(KEEP_DISK))
@@ -240,7 +240,7 @@ fn facts_of(key: &KeyRecord) -> String {
         ("machine", key.machine.to_string()),
         ("volume", key.volume.to_string()),
         ("state", key.state.to_string()),
-        ("escrowed", key.escrowed_at.to_string()),
+        ("escrowed", key.escrowed_at.minute()),
     ])
 }
 
@@ -288,7 +288,10 @@ impl<'a> Export<'a> {
     }
 
     fn failed(&self, error: &std::io::Error) -> Failure {
-        Failure::failed(format!("cannot write the export file {}: {error}", self.path.display()))
+        Failure::failed(format!(
+            "cannot write the export file {}: {error}. Check the free disk space, and try again",
+            self.path.display()
+        ))
     }
 }
 

@@ -19,7 +19,7 @@ use crate::cli::host::health;
 use crate::cli::host::node_config::{INSTALLED_CONFIG, client_of, local_api};
 use crate::cli::host::setup::{has_systemd, invite_nodes, systemd, while_running};
 use crate::cli::host::unseal::uses_tpm;
-use crate::cli::output::{facts, line, shell_word, wrapped};
+use crate::cli::output::{facts, line, minute_of, shell_word, wrapped};
 use crate::cli::{Exit, Failure, Global, OutputFormat, Printer};
 
 /// Longest wait for the new node to serve or to pause.
@@ -322,7 +322,7 @@ impl Outcome {
                     format!("strongroom member invite --nodes 2 {as_node}"),
                 );
             } else {
-                let until = &access.join_token_expires_at;
+                let until = minute_of(&access.join_token_expires_at);
                 let dir = if self.is_service { "" } else { " --dir DIR" };
                 step(
                     &format!("Run this on two more hosts, before {until}. Keep the token secret."),

@@ -26,7 +26,10 @@ pub(super) async fn restore(
         if let (Ok(Some(key)), Ok(Some(stored))) = (identity::existing(config), StoredKeyring::read(config))
             && !stored.opens_with(&key)
         {
-            printer.note(&format!("the private key of node {} cannot decrypt its keyring", config.node_id));
+            printer.note(&format!(
+                "the private key of node {} cannot decrypt the cluster's encryption keys",
+                config.node_id
+            ));
             return unseal(node, &stored, Some(key), order).map(Some);
         }
         return Box::pin(in_place(node, risks, order)).await.map(Some);
@@ -76,8 +79,8 @@ fn unseal(
     // The identity comes last: until it is stored, the command can be repeated.
     stored.store(&stand_in).map_err(|error| {
         Failure::failed(format!(
-            "cannot write the node's keyring: {error}. Check the disk of the data directory, and run the \
-             command again"
+            "cannot save the node's copy of the cluster's encryption keys: {error}. Check the disk of the \
+             data directory, and run the command again"
         ))
     })?;
     let config = identity.map(|identity| node.store(identity)).transpose()?;
