@@ -30,8 +30,8 @@ use crate::cli::{Exit, Failure, Global, Printer};
 const NOT_APPLIED: &str = "the cluster was not changed: run this again with --apply to restore them";
 const ONLY_KEYS: &str = "warning: until all nodes are upgraded, only keys are restored, not revocations. \
     Finish the upgrade, and run this command again";
-const NEEDS_UPGRADE: &str = "until all nodes are upgraded, the cluster cannot withhold this key from later \
-    users of its computer. Finish the upgrade, and run this command again. Until then, `strongroom key show` \
+const NEEDS_UPGRADE: &str = "until its upgrade is complete, the cluster cannot withhold this key from later \
+    users of its computer. Upgrade all nodes, and run this command again. Until then, `strongroom key show` \
     can show the key";
 /// The steps for the nodes that a restore or a recovery has left behind. Their disks may have the only copy of a key.
 pub(super) const START_OLD_NODES: &str =
