@@ -2,6 +2,9 @@
 //!
 //! It has no room for tokens. So the agent keeps its tokens in a file beside its state, and all else is the same as
 //! for LUKS2.
+//!
+//! So the header does not show that another computer uses the volume too. Two computers that share a LUKS1 volume may
+//! remove each other's agent key, and the user is then asked for the passphrase.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -251,6 +251,10 @@ pub enum AuditEvent {
     /// A node without a quorum showed a key for a request whose reveal is already on record: it was committed
     /// too, or another node had shown the key for it. Both count as one reveal. This record makes sure that
     /// every journal entry which showed a key is named in the trail.
+    ///
+    /// So the `place` in the receipt of such a reveal appears in one record: this one, or `RevealReconciled`. If a
+    /// journal was rolled back to an older copy, two records may have the same `place`. Their node and time tell them
+    /// apart.
     RevealRepeated {
         /// The entry of the journal.
         place: JournalPlace,

@@ -188,12 +188,12 @@ pub enum Change {
     CertificatesEnded { digest: RequestId },
     /// After a reactivation, rename or merge, an active computer has these keys. A salvage only protects them from a
     /// purge. With `is_lasting`, the protection outlasts any retirement, because the next import may retire the
-    /// computer again.
+    /// computer again. The lost change itself is not repeated: an officer must do that.
     KeysInUse { machine: MachineId, keys: Vec<KeyId>, is_lasting: bool },
     /// A key was moved or withdrawn, so it is no evidence that its former computer was renamed.
     KeyMisfiled(Misfiled),
     /// An import overruled a key, or the key became disputed, for example because a device sent another secret for its
-    /// ID.
+    /// ID. A salvage marks the old secret as disputed, unless a device or an officer has confirmed it.
     KeyOverruled { key_id: KeyId, fingerprint: Fingerprint },
 }
 

@@ -100,7 +100,7 @@ pub trait State: Rows {
 
 /// A failure of the storage, never a fault of the command. The replica must stop applying.
 #[derive(Debug, thiserror::Error)]
-#[error("reading the state: {0}")]
+#[error("the database cannot be read: {0}")]
 pub struct StateError(#[from] pub Box<dyn std::error::Error + Send + Sync>);
 
 /// The place of an entry in the Raft log.

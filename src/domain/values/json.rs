@@ -46,7 +46,19 @@ pub fn plain(invalid: Invalid) -> Invalid {
 
 /// The error for a [`fault`] in `field`.
 pub(crate) fn unreadable(field: impl Into<String>, fault: &str) -> Invalid {
-    Invalid::new(field, format!("The JSON is not valid here: {fault}."))
+    if fault.starts_with("EOF while parsing") {
+        let problem = "The JSON is empty or cut off. Check that it is complete, and that every bracket and \
+            quotation mark is closed.";
+        return Invalid::new(field, problem);
+    }
+    let advice = [
+        ("expected a string", " Put the value in double quotation marks."),
+        ("invalid escape", r" Write each backslash twice, as in CORP\\jane."),
+        ("key must be a string", " Put the field's name in double quotation marks."),
+        ("trailing comma", " Remove the comma after the last entry."),
+    ];
+    let advice = advice.iter().find(|(start, _)| fault.starts_with(*start)).map_or("", |(_, advice)| *advice);
+    Invalid::new(field, format!("The JSON is not valid here: {fault}.{advice}"))
 }
 
 /// The fault that serde reports, without the value.

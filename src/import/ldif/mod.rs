@@ -413,7 +413,8 @@ impl DirectoryObject {
     /// A GUID, which is in the byte order of Windows.
     fn guid(&self, field: &str) -> Result<Option<Uuid>, Invalid> {
         let guid = self.values.get(field).map(|value| Uuid::from_slice_le(value.expose())).transpose();
-        guid.map_err(|_| Invalid::new(field, "a GUID of 16 bytes in base64"))
+        let expected = "The value is not a GUID of 16 bytes in base64. Export the object again.";
+        guid.map_err(|_| Invalid::new(field, expected))
     }
 }
 

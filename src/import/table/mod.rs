@@ -481,7 +481,9 @@ fn is_of_host(machine: &str, host: &str) -> bool {
 fn binary(field: &str, text: &str) -> Result<Secret, Invalid> {
     let Some(digits) = hexadecimal(text) else { return base64(field, text.as_bytes()) };
     let decoded = data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map(Secret::new);
-    decoded.map_err(|_| Invalid::new(field, "an even number of hexadecimal digits"))
+    let expected =
+        "The hexadecimal value is cut off or has other characters than 0-9 and A-F. Export it again.";
+    decoded.map_err(|_| Invalid::new(field, expected))
 }
 
 /// The digits of `X'0a0b'`, as `csvde` writes bytes, and of `0x0a0b`, as databases do.
@@ -492,7 +494,9 @@ pub(super) fn hexadecimal(text: &str) -> Option<&str> {
 
 /// Decodes `text` from base64.
 pub(super) fn base64(field: &str, text: &[u8]) -> Result<Secret, Invalid> {
-    let wrong = || Invalid::new(field, "base64 text, including the = padding at its end");
+    let expected = "The value is not valid. Expected base64 text, including the = padding at its end. Export \
+        it again.";
+    let wrong = || Invalid::new(field, expected);
     let length = data_encoding::BASE64.decode_len(text.len()).map_err(|_| wrong())?;
     let mut decoded = Zeroizing::new(vec![0; length]);
     let written = data_encoding::BASE64.decode_mut(text, &mut decoded).map_err(|_| wrong())?;

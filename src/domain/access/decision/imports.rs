@@ -21,6 +21,9 @@ const UNCERTAIN_MAX: usize = 6;
 /// previous user came. The newest key of a drive is never affected.
 ///
 /// The rows do not show whose the old key was, but the order in which the cluster learnt of keys and users does.
+///
+/// The new user still gets the old key if the first import already had both keys, or if the source gives the newer key no date, or does
+/// not show that it belongs to the same drive. Nothing then distinguishes the old key from one that is still in use.
 pub(super) fn is_of_wiped_disk(case: &Case<'_>) -> bool {
     let Case { computer, key, .. } = case;
     // An agent knows better which keys its disk has.

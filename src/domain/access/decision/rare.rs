@@ -1,4 +1,8 @@
 //! The rules for rare events: restores, undone imports, reused names, and people with several names. `rules.rs` has their order.
+//!
+//! When in doubt, the user is refused, and the advanced help desk still gets the key. That can happen once Entra has listed a newer device
+//! with the same name. For an old key, it can also happen after conflicting or undone imports, after an erasure, or once the computer has
+//! had more imported rows than it remembers.
 
 use super::case::Case;
 use super::cause::Cause;

@@ -12,6 +12,9 @@
 //!
 //! A user whom no device lists counts as a user of the computer's own devices, except those that have an owner and may
 //! have lost the name to another device. Listings never limit what an officer has decided.
+//!
+//! Listings only restrict access. If the newest device is stored as a separate computer, its users get a key that was
+//! matched by the name alone only after an officer has merged the two records.
 
 use std::collections::BTreeSet;
 

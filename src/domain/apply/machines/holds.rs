@@ -4,6 +4,9 @@
 //! the same name, so it is *held*: the purge is refused until an officer moves or withdraws the key, or until the
 //! computer is reactivated and retired again. A salvage also holds keys, because the lost changes may have given the
 //! record other keys. So does an import that lists the key under another computer.
+//!
+//! Only the name links a key to its computer. So a purge can still delete the key of another computer with the same
+//! name, if that key appears to be older than the retirement.
 
 use super::imports;
 use crate::access::computer::Computer;

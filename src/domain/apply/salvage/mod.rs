@@ -11,6 +11,9 @@
 //! confirmed since still counts as newer. Each salvaged key is audited. Keys that are already stored are skipped, so
 //! several nodes may offer the same keys, and may do so repeatedly.
 //!
+//! A purged key is not salvaged, unless the purge was lost too. Salvaging another key of a purged computer recreates
+//! the computer's record, so officers must purge it again.
+//!
 //! `changes` applies [all other lost changes](crate::salvage).
 
 mod accounts;

@@ -68,7 +68,8 @@ impl ComplianceDocument {
             None | Some(Value::Null) => TpmState::Unknown,
             Some(word) => word.as_str().unwrap_or_default().parse()?,
         };
-        let report = MachineReport::from_json(&Value::Object(fields).to_string())?;
+        let report =
+            MachineReport::from_json(&Value::Object(fields).to_string()).map_err(without_position)?;
         Ok(Self { report, serial: serial.trim().to_owned(), tpm })
     }
 
@@ -83,6 +84,13 @@ impl ComplianceDocument {
         }
         text
     }
+}
+
+/// Removes the line and column from an error, because they refer to the rewritten text and not to the sender's.
+fn without_position(invalid: Invalid) -> Invalid {
+    let Some((fault, rest)) = invalid.expected.split_once(" at line ") else { return invalid };
+    let advice = rest.split_once('.').map_or("", |(_, advice)| advice);
+    Invalid::new(invalid.field.as_str(), format!("{fault}.{advice}"))
 }
 
 /// Whether the field at this path is one of [`REWRITTEN`].

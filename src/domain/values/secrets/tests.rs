@@ -125,10 +125,13 @@ fn a_generic_secret_is_text_of_bounded_length() {
     assert_eq!(accept(kind, &"x".repeat(4_096)).len(), 4_096);
     assert_eq!(
         refuse(kind, &"x".repeat(4_097)),
-        "secret: The value is not valid. Expected at most 4096 bytes, not 4097."
+        "secret: The value is too long: it has 4097 bytes. Shorten it to at most 4096 bytes."
     );
     let error = canonical(kind, &Secret::new(vec![0xff])).unwrap_err();
-    assert_eq!(error.to_string(), "secret: The value is not valid. Expected UTF-8 text.");
+    assert_eq!(
+        error.to_string(),
+        "secret: The value is not UTF-8 text. Save or export it with the encoding UTF-8, and try again."
+    );
 }
 
 #[test]

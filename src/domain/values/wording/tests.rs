@@ -4,7 +4,7 @@ use super::*;
 use crate::access::disclosure::DenialCause;
 use crate::latest::{Denial, Reason};
 use crate::machines::reported::Code;
-use crate::values::ids::{Invalid, MachineId, Role, Timestamp};
+use crate::values::ids::{Invalid, MachineId, RequestId, Role, Timestamp};
 use crate::values::json;
 use crate::values::refusal::Refusal;
 
@@ -17,6 +17,13 @@ fn values_are_carried_over_and_other_texts_stay() {
     for other in ["no machine PC-1 is known here", "so no machine PC-1 is known", ""] {
         assert_eq!(displayed(other), other);
     }
+}
+
+#[test]
+fn a_time_is_displayed_without_its_seconds() {
+    let until = Timestamp(1_700_000_000_123);
+    let waits = Refusal::from(Denial::Waits { request: RequestId(uuid::Uuid::nil()), until }).message();
+    assert!(waits.ends_with(&format!("expires at {}", until.minute())), "{waits}");
 }
 
 #[test]

@@ -6,6 +6,9 @@
 //!
 //! A pause is not stored, and changes nothing in the node. It ends when the rule no longer holds, or when the other cluster
 //! has not confirmed it for a while.
+//!
+//! A stolen old node has the key of a real member. So it can pause a restored cluster that has only one node, until
+//! `strongroom member revoke` revokes that key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

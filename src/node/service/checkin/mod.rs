@@ -2,6 +2,10 @@
 //!
 //! It is made of an ordinary escrow and an ordinary confirmation. Each step is decided from the stored keys, so
 //! a retry at any node completes an interrupted check-in.
+//!
+//! A fleet key does not prove which Mac calls. A false key that is sent with it can retire a Mac's revealed key, which
+//! ends the finding about that key, although the Mac still rotates it. False keys can also use up a Mac's hourly limit:
+//! at the sender's address, or everywhere if they come from several addresses.
 
 pub(crate) mod limit;
 mod rules;

@@ -88,30 +88,34 @@ pub struct Page {
     pub next: Option<MachineId>,
 }
 
-/// Why a key is left out.
+/// Why a key is left out. The texts are only displayed, and scripts use the [code](Self::code).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe them")]
 pub enum Omission {
-    #[error("the machine has no current key for a built-in drive")]
+    #[error("no current key is escrowed for the computer's internal drives")]
     NoKey,
-    #[error("the machine is lost, or the policy guards it: ask for this key by itself")]
+    #[error(
+        "the computer is reported lost, or its keys need their own approval: ask for this key separately"
+    )]
     NeedsApproval,
-    #[error("the key has come to this machine since the request was made")]
+    #[error("the key was escrowed or moved after the request was made: ask for this key separately")]
     Newer,
-    #[error("the key also opens a machine that is not on the list")]
+    #[error("the key also unlocks a computer that is not in the request: ask for this key separately")]
     Shared,
-    #[error("the key was moved from a machine or a name that is not on the list: ask for it by itself")]
+    #[error("the key was moved from a computer name that is not in the request: ask for this key separately")]
     Moved,
-    #[error("the policy does not give this kind of secret to your role")]
+    #[error("the policy does not allow your role to reveal this type of key: an officer can change that")]
     Kind,
-    #[error("the key opens a machine that is not in your groups")]
+    #[error(
+        "the key unlocks a computer that is not in your groups: ask a help desk that serves all computers"
+    )]
     Scope,
-    #[error("the machine has more than {KEYS_OF_ONE_MAX} current keys, and the older ones are left out")]
+    #[error("the computer has more than {KEYS_OF_ONE_MAX} current keys: ask for the older ones separately")]
     TooMany,
-    #[error("this node cannot open the key: ask for it by itself")]
+    #[error("the node could not decrypt the key: ask for this key separately")]
     Unreadable,
     #[error(
-        "boot media take only BitLocker passwords that were stored with their key ID: ask for this key by itself"
+        "boot media can use only BitLocker passwords that were escrowed with their key ID: ask for this key separately"
     )]
     NotForBootMedia,
 }

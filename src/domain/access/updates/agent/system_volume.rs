@@ -4,6 +4,9 @@
 //! reinstallation shows up as a new device. For any other caller, and for imports, only the keys can show a new disk,
 //! because Windows calls every system volume `C:`. The volume is new if it has none of its former keys, and no rotation
 //! explains that.
+//!
+//! A certificate that was issued by hand can outlast a reinstallation, so both installations look like one device.
+//! Unless a report shows that the volume is new, the former user stays assigned, and an officer must remove them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

@@ -13,6 +13,7 @@
 //! | is supported only by earlier imports | an import that overrules | the key is moved, or withdrawn |
 //! | has the same id and secret under another computer | any other import | the row is acknowledged, and the key is held against a purge |
 //! | is withdrawn | anybody | the offer takes its id |
+//! | has another secret, and is disputed | an import or a device, for its computer | the offer takes its id, and the key stays disputed unless an import overrules it |
 //! | has the same secret under another computer | a device, for a data volume | the disk is only plugged in there: the offer is refused |
 //! | any other | anybody else | the offer is disputed, and refused |
 

@@ -244,10 +244,10 @@ fn another_text_than_a_document_is_refused() {
     let large = format!("{}{}", full(), " ".repeat(DOCUMENT_MAX_BYTES));
     let twice = full().to_string().replacen('{', r#"{"machine": "PC-0002","#, 1);
     for (text, expected) in [
-        ("", "EOF while parsing"),
+        ("", "empty or cut off"),
         ("[]", "expected an object"),
         ("null", "expected an object"),
-        ("{", "EOF while parsing"),
+        ("{", "empty or cut off"),
         (&format!("{0}{0}", full()), "one JSON object and nothing after it"),
         (&large, "at most 131072 bytes"),
         (&twice, "duplicate field"),

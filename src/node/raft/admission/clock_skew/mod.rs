@@ -20,6 +20,8 @@
 //! nodes could otherwise give way to each other for ever.
 //!
 //! No other node checks a leader's own timestamps. So after a start, or a step during an outage, they wait for a comparison.
+//! That may take some seconds, in which writes wait, and reveals may be refused if `without_quorum` is `"deny"`. If cluster
+//! time has run ahead, limits and approvals last longer, and `strongroom status` says until when.
 
 use std::fmt;
 use std::sync::Mutex;
