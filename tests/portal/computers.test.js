@@ -154,3 +154,10 @@ test("a leaver is found by a part of the name, also through the addresses of the
   await says(page, "The name is now free for another account.", "no longer assigned to any computer");
   assert.deepEqual(await find(page, "anna"), []);
 });
+
+test("a download that is refused says what is wrong with its filter", async () => {
+  const page = await signedIn(cluster, "officer", { javaScriptEnabled: false });
+  const answer = await page.goto("/computers/export?model=Contoso&at=2020-01-31");
+  assert.equal(answer?.status(), 400);
+  await says(page, "Remove the date.");
+});

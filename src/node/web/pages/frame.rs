@@ -236,6 +236,8 @@ impl PageRequest {
 struct ErrorPage<'a> {
     v: &'a PageRequest,
     title: Text,
+    /// The mistake and its remedy, if the title does not say them.
+    problem: Option<String>,
     is_busy: bool,
     /// Whether a key was not found without a quorum.
     may_lack_key: bool,
@@ -248,20 +250,31 @@ pub(super) fn error_page(v: &PageRequest, error: &ServiceError) -> Response {
         StatusCode::SERVICE_UNAVAILABLE => "error.busy_title",
         StatusCode::NOT_FOUND => "error.missing_title",
         StatusCode::FORBIDDEN => "error.role_title",
-        status if status.is_client_error() => "error.stale_title",
+        status if status.is_client_error() => {
+            return page_of_error(v, error, v.t("error.refused_title"), Some(error.sentences()));
+        }
         _ => "error.fault_title",
     });
     error_page_titled(v, error, title)
 }
 
+/// The page for a form of another site or an earlier session.
+pub(super) fn stale_form(v: &PageRequest, why: &str) -> Response {
+    error_page_titled(v, &ServiceError::invalid_argument(why), v.t("error.stale_title"))
+}
+
 pub(super) fn error_page_titled(v: &PageRequest, error: &ServiceError, title: Text) -> Response {
+    page_of_error(v, error, title, None)
+}
+
+fn page_of_error(v: &PageRequest, error: &ServiceError, title: Text, problem: Option<String>) -> Response {
     let (status, _) = classify(error);
     let request = TraceId::current()
         .filter(|_| status.is_server_error())
         .map(|id| id.as_str().chars().take(8).collect());
     let is_of_key = v.path().starts_with("/keys/");
     let may_lack_key = status == StatusCode::NOT_FOUND && is_of_key && v.is_alone();
-    let page =
-        ErrorPage { v, title, may_lack_key, is_busy: status == StatusCode::SERVICE_UNAVAILABLE, request };
+    let is_busy = status == StatusCode::SERVICE_UNAVAILABLE;
+    let page = ErrorPage { v, title, problem, may_lack_key, is_busy, request };
     failed(render(&page).unwrap_or_default(), error)
 }

@@ -76,7 +76,7 @@ impl PageRequest {
     async fn answer(&mut self, roles: &[Role], handler: PageHandler) -> PageResult {
         // First of all: a page about any other error offers to send the same form again.
         if self.is_post() && (self.http.is_from_another_site() || self.http.body.is_err()) {
-            return Err(ServiceError::invalid_argument("the form is not one of the portal"));
+            return Ok(frame::stale_form(self, "the form is not one of the portal"));
         }
         self.service().check_serves()?;
         // Before the session is read: its person may just have signed out at another node.
@@ -90,7 +90,7 @@ impl PageRequest {
         }
         self.identity(roles)?;
         if self.is_post() && self.field("session") != self.session_id() {
-            return Err(ServiceError::invalid_argument("the form belongs to another session"));
+            return Ok(frame::stale_form(self, "the form belongs to another session"));
         }
         self.to_decide = approvals::count_to_decide(self).await?;
         handler(self).await

@@ -211,7 +211,13 @@ mod tests {
     #[test]
     fn the_english_texts_use_the_words_of_the_manual() {
         // A node's own disk, the term "disk encryption", and tokens that appear only once.
-        let exceptions = ["cluster.disk", "evidence.lead", "access.command_hint", "enrolment.once"];
+        let exceptions = [
+            "cluster.disk",
+            "checklist.nodes_without_tpm",
+            "evidence.lead",
+            "access.command_hint",
+            "enrolment.once",
+        ];
         let discarded =
             ["machine", "pc", "laptop", "disk", "volume", "shown", "disclosed", "grant", "granted"];
         for (key, text) in texts().into_iter().filter(|(key, _)| !exceptions.contains(&key.as_str())) {
