@@ -99,6 +99,41 @@ def check_changes(released: SecondRelease) -> None:
     check("an import does not bring a purged key back", not error and "exit code 3:" in str(gone), error or gone)
 
 
+def import_table(released: SecondRelease, kind: str, *lines: str) -> str | None:
+    """Returns the error, if the import fails."""
+    table = Path(released.scratch, "table.csv")
+    table.write_text("\n".join(lines) + "\n")
+    error: str | None = released.ask("importer", "import", kind, str(table), "--default-domain", "CORP")[1]
+    return error
+
+
+def check_level_14(released: SecondRelease) -> None:
+    """Continues a user's rename, a rehire, and a key that an import has listed under another computer."""
+    keys, renamed, elsewhere = (released.expected[name] for name in ("keys", "renamed", "elsewhere"))
+    account = renamed["former_name"].split("\\")[1]
+    row = f"{account}@corp.example,{account},S-1-5-21-1-2-3-9000"
+    error = import_table(released, "people", "UserPrincipalName,SamAccountName,SID", row)
+    now = [outcome(released, keys, "helpdesk", renamed["key"], renamed[who]) for who in ("user", "former_name")]
+    holds = not error and now == ["shown", "denied"]
+    check("a new employee gets a renamed user's former name, but not the computer", holds, error or now)
+
+    for leaver in released.expected["offboarded"]:
+        error = import_table(released, "csv", "machine,users", "{machine},{user}".format(**leaver))
+        now = outcome(released, keys, "helpdesk", leaver["key"], leaver["user"])
+        holds = not error and now == ("shown" if leaver["is_rehired"] else "denied")
+        check(f"an import assigns the offboarded {leaver['user']} only after a rehire", holds, error or now)
+
+    def purge() -> str | None:
+        ask = ("machine", "purge", elsewhere["machine"])
+        error: str | None = released.ask("officer", *ask)[1] or released.ask("second-officer", *ask)[1]
+        return error
+
+    error = purge()
+    check("a key that an import has listed elsewhere stops a purge", '"code":"conflict"' in str(error), error)
+    error = released.ask("importer", "import", "undo", elsewhere["import"])[1] or purge()
+    check("the purge succeeds once that import is undone", not error, error)
+
+
 def check_census(released: SecondRelease) -> None:
     """A node counts its census again after a start. A plain report uses the result, one with `--at` not."""
     for node, name in ((1, "enterprise"), (2, "enterprise --details"), (3, "findings")):
@@ -201,6 +236,8 @@ def check_running(released: SecondRelease, changed: Iterable[str] = ()) -> None:
     released.check_contents(changed)
     check_access(released)
     check_changes(released)
+    if released.expected.get("feature_level", 12) >= 14:
+        check_level_14(released)
 
 
 def keep_to_some_keys(released: SecondRelease) -> None:

@@ -87,8 +87,10 @@ def check_reveals(released: SecondRelease, denied: dict[str, str], repeatable: d
     before = reveals()
     said = released.web(1, "POST", **repeatable)
     check("a repeated reveal makes no second record", said[0] == 200 and reveals() == before > 0, said[0])
-    _, error = released.ask(denied["profile"], "reveal", denied["key"], "--reason", REASON)
-    check("the denials of the last hour still count", "within an hour" in str(error), error)
+    path = f"/api/v1/keys/{denied['key']}/reveal"
+    said = released.web(1, "POST", path, json.dumps({"reason": REASON}), profile=denied["profile"])
+    # An ordinary denial has the status 403.
+    check("the denials of the last hour still count", said[0] == 429, said[::2])
 
 
 def main(program: str, archive: str) -> None:

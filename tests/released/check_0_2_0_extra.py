@@ -79,6 +79,16 @@ def check_laptop(released: Released, name: str) -> None:
     check(f"{name}: the passphrase, the key in escrow and one own key open it", found == [True] * 3 + [3], found)
 
 
+def check_refused_laptop(released: Released) -> None:
+    laptop, noted = Laptop(released.program, released.path("laptops", "REFUSED")), released.expected["refused_laptop"]
+    wrong = difference(noted["status"], laptop.status())
+    check("REFUSED: the agent remembers why it is not enrolled", not wrong, wrong)
+    (laptop.profile / "enrolment.key").write_text(noted["enrolment_key"])
+    ended = laptop.agent("run", "--once")
+    holds = (laptop.profile / "client.crt").exists() and not laptop.status()["enrolment_problem"]
+    check("REFUSED: it enrols with a valid key, and forgets the problem", holds, ended)
+
+
 def check_plugin(released: Released) -> None:
     _, error = released.ask("operator", "keyring", "rotate")
     error = error or released.ask("operator", "backup", "create", released.path("new.backup"))[1]
@@ -146,6 +156,9 @@ def main(program: str, archive: str) -> None:
         check("the node starts", not error, error)
         for name in released.expected["laptops"]:
             check_laptop(released, name)
+        # From 0.4.0 on.
+        if "refused_laptop" in released.expected:
+            check_refused_laptop(released)
         check_plugin(released)
         check_lists(released)
     for name in ("replaced", "interrupted"):

@@ -34,6 +34,11 @@ def check_guarded(cluster: Cluster) -> None:
     check("the nodes start and agree", not error, error)
     shown, error = cluster.ask("desk", "reveal", loaned, "--reason", REASON, nodes=[3])
     check("the node with a new identity opens a key", not error and shown[0]["secret"] == keys[loaned]["secret"], error)
+    # From 0.4.0 on.
+    if endpoint := expected.get("named_endpoint"):
+        by_name = ["--profile", cluster.path("profiles", "by-name"), "--endpoints", endpoint, "--timeout", "60"]
+        _, error = cluster.run("find", "--machine", "LOANED", *by_name)
+        check("a profile uses the saved address of a name that no longer resolves", not error, error)
     wrong = difference(expected["listed"], requests(cluster))
     check("the same requests are open", not wrong, wrong)
     for request in expected["requests"]:

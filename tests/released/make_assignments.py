@@ -63,6 +63,15 @@ def assign_by_imports(m: Making) -> None:
     m.goes_to("the older key was another user's", old, not_to=["CORP\\second"])
 
 
+def assign_after_a_wipe(m: Making) -> None:
+    """The import that names the next user has no dates, so only the order of the imports shows whose key is whose."""
+    old = m.import_key("WIPED", "CORP\\previous", created="2021-01-01T00:00:00Z")
+    new = m.import_key("WIPED", created="2023-01-01T00:00:00Z")
+    m.import_table("machine,users", "WIPED,CORP\\next")
+    m.goes_to("the key was made after the disk was wiped", new, "CORP\\next")
+    m.goes_to("the key is of the previous user's wiped disk", old, not_to=["CORP\\next"])
+
+
 def link_and_part(m: Making) -> None:
     """A person with three names, a leaver, and a forgotten person."""
     people = "UserPrincipalName,SamAccountName,SID\nada.l@corp.example,ada,S-1-5-21-1-2-3-1104\n"

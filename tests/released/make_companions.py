@@ -26,27 +26,14 @@ ca = "ca/ca.crt"
 cert = "node-1/node.crt"
 key = "node-1/node.key"
 
-[upgrade]
-hold_feature_level = 13
-
-[web]
-listen = "127.0.0.1:31903"
-
-[directory]
-controllers = ["ldaps://dc1.corp.example:636", "ldap://dc2.corp.example:389"]
-user = "strongroom@corp.example"
-password_file = "password.secret"
-ca = "ca/ca.crt"
-
-[directory.roles]
-helpdesk = ["Desk", "Desk.{group}"]
-self_service = ["S-1-5-21-1-2-3-513"]
+[status]
+ignore = ["directory-import", "sign-in-settings"]
 """
 AGENT = """\
 # Every setting of the agent that the files of earlier releases lack, with a value that it took.
 """
 # What NODE names, and the cluster does not have.
-FILES = {"password.secret": "made-up\n"}
+FILES: dict[str, str] = {}
 
 
 def flattened(table: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:

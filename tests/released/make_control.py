@@ -25,6 +25,15 @@ def add_staff(m: Making) -> None:
     os.symlink("ann", m.path("profiles", "operator"))
 
 
+def save_an_address(m: Making) -> None:
+    """A profile saves the IP address of a node's name, which resolves only on the made-up host."""
+    m.expected["named_endpoint"] = endpoint = "node-1.invalid:31900"
+    tool("mount", "--bind", m.file("hosts", "127.0.0.1 localhost node-1.invalid\n"), "/etc/hosts")
+    token = m.must("ann", "access", "invite", "by-name", "--role", "auditor")["token"]
+    m.offline("login", token, "--profile", m.path("profiles", "by-name"), "--endpoints", endpoint, "--timeout", "60")
+    assert os.path.exists(m.path("profiles", "by-name", "addresses"))
+
+
 def recipient(m: Making, name: str) -> str:
     identity = os.path.join(m.scratch, f"{name}-identity.txt")
     tool("age-keygen", "-o", identity)
@@ -131,6 +140,7 @@ def fill(m: Making) -> None:
     import_accounts(m, "boss@corp.example,boss,,")
     import_fleet(m, "FLEET")
     mistake = import_fleet(m, "MISTAKE")
+    save_an_address(m)
     m.must("ann", "approval", "require", "on")
     m.expected["requests"] = []
     ask_for_keys(m)

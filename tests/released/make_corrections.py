@@ -102,3 +102,15 @@ def part_with_machines(m: Making) -> None:
         m.must(officer, "machine", "purge", machine)
     m.expiring["purge"] = {"machine": "TO-PURGE", "profile": "officer"}
     m.expected["purged"] = {"key_id": keys["PURGED"], **m.keys.pop(keys["PURGED"])}
+
+
+def import_key_elsewhere(m: Making) -> None:
+    """An import lists the key of a computer under another one. The key stays, and its computer cannot be purged."""
+    m.issue("agent", "DONOR")
+    key_id = m.escrow("DONOR", "--key-id", new_id(), profile="DONOR")
+    m.import_key("RECIPIENT", "CORP\\rene")
+    row = f"RECIPIENT,C:,{key_id},{m.keys[key_id]['secret']},CORP\\rene"
+    listing = m.import_table("machine,volume,key_id,secret,user", row)
+    m.goes_to("the key is stored under another computer", key_id, not_to=["CORP\\rene"])
+    m.must("officer", "machine", "retire", "DONOR", "--reason", "sold")
+    m.expected["elsewhere"] = {"machine": "DONOR", "import": listing}

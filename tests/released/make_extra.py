@@ -71,6 +71,20 @@ def add_laptops(m: Making) -> None:
         assert noted["own_keys"]
 
 
+def add_refused_laptop(m: Making) -> None:
+    """Its enrolment key is revoked, and its agent stores why it is not enrolled. A valid key waits for the check."""
+    laptop = Laptop(m.program, "/mnt/REFUSED")
+    laptop.profile.mkdir(0o700, parents=True)
+    shutil.copy(os.path.join(m.scratch, "luks2"), laptop.disk)
+    key_id, revoked = enrolment_key(m, "revoked")
+    m.must("officer", "enrolment", "revoke", key_id)
+    (laptop.profile / "enrolment.key").write_text(revoked)
+    ended = laptop.agent("run", "--once")
+    status = laptop.status()
+    assert status["enrolment_problem"], (ended, status)
+    m.expected["refused_laptop"] = {"status": status, "enrolment_key": enrolment_key(m, "valid")[1]}
+
+
 def revocation_list(m: Making, number: int, base: int | None, reasons: dict[str, str]) -> bytes:
     """A list of the cluster's CA with these profiles. With a `base` it is a delta list."""
     rows = ""
@@ -113,6 +127,7 @@ def fill_one_node(m: Making) -> None:
     m.start(1)
     m.agree()
     add_laptops(m)
+    add_refused_laptop(m)
     for officer in ("officer", "second-officer"):
         m.must(officer, "keyring", "recipient", "add", PLUGIN_RECIPIENT)
     add_delta_list(m)

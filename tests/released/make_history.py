@@ -13,7 +13,7 @@ from make_keys import request_approval
 from make_staff import sign_in_and_out
 
 # The level of the release that is archived.
-FEATURE_LEVEL = 13
+FEATURE_LEVEL = 14
 
 
 def begin_at_level_6(m: Making) -> None:

@@ -34,6 +34,34 @@ def disable_accounts(m: Making) -> None:
     m.goes_to("the policy says that it is no user", m.import_key("SERVICED", "CORP\\tech-1"), not_to=["CORP\\tech-1"])
 
 
+def rename_accounts(m: Making) -> None:
+    """Two users are renamed. A new employee gets the former name of one now, and of the other during the check."""
+    keys = {}
+    for number, name in enumerate(("mia", "max"), 1300):
+        keys[name] = m.import_key(f"RENAMED-{name.upper()}", f"CORP\\{name}")
+        for account in (name, f"{name}.new"):
+            import_accounts(m, f"{account}@corp.example,{account},S-1-5-21-1-2-3-{number},True")
+        m.goes_to("the user was renamed", keys[name], f"CORP\\{name}.new")
+    import_accounts(m, "mia@corp.example,mia,S-1-5-21-1-2-3-1310,True")
+    m.goes_to("a new employee has the user's former name", keys["mia"], not_to=["CORP\\mia"])
+    m.expected["renamed"] = {"key": keys["max"], "user": "CORP\\max.new", "former_name": "CORP\\max"}
+
+
+def rehire(m: Making) -> None:
+    """Two users are offboarded, and the account of one is enabled again. The check imports both as users again."""
+    m.expected["offboarded"] = []
+    for number, (name, is_rehired) in enumerate((("rhea", True), ("otto", False)), 1320):
+        account = f"{name}@corp.example,{name},S-1-5-21-1-2-3-{number}"
+        machine, user = f"OFFBOARDED-{name.upper()}", f"CORP\\{name}"
+        key_id = m.import_key(machine, user)
+        import_accounts(m, f"{account},False")
+        m.must("officer", "person", "release", user)
+        if is_rehired:
+            import_accounts(m, f"{account},True")
+        m.goes_to("the user was offboarded", key_id, not_to=[user])
+        m.expected["offboarded"].append({"machine": machine, "user": user, "key": key_id, "is_rehired": is_rehired})
+
+
 def end_a_directory_run(m: Making) -> None:
     """`import ldap` needs a domain controller. Its last request has no accounts, and curl sends that."""
     empty = ["--data-binary", f"@{m.file('empty', bytes(5))}", "--dump-header", "-", "-o", os.devnull]
@@ -65,14 +93,14 @@ def join_sources(m: Making) -> None:
 
 
 def list_namesakes(m: Making) -> None:
-    """A table has two keys under one name. Entra knows the device of one, and then lists a newer namesake."""
+    """A table has two keys under one name. Entra knows the device of one, and then lists a reinstallation."""
     of_device, by_name, older = m.import_key("LISTED-1"), m.import_key("LISTED-1"), new_id()
     header = "Device name,Azure AD Device ID,Enrollment date,Primary user UPN"
     m.import_table(header, f"LISTED-1,{older},2023-01-01T08:00:00Z,lena@corp.example")
     m.import_table("Id,DeviceId,Key", f"{of_device},{older},{m.keys[of_device]['secret']}")
     m.import_table(header, f"LISTED-1,{new_id()},2024-01-01T08:00:00Z,noor@corp.example")
-    m.goes_to("the key is of the older device", of_device, "lena@corp.example", not_to=["noor@corp.example"])
-    m.goes_to("a newer device has the name", by_name, not_to=["lena@corp.example"])
+    m.goes_to("the key is of the older device", of_device, not_to=["lena@corp.example", "noor@corp.example"])
+    m.goes_to("a newer device has the name", by_name, "noor@corp.example", not_to=["lena@corp.example"])
 
 
 def enrol_namesakes(m: Making) -> None:
