@@ -341,6 +341,10 @@ impl Checkins {
     }
 
     /// Counts a new key towards the limits.
+    ///
+    /// One faulty Mac could use up the hourly limit of a shared fleet key. So the first key of the hour from each
+    /// address may exceed the limits, up to `EXTRA_KEYS_PER_HOUR_MAX` more keys for one machine, and up to twice
+    /// `new_keys_per_hour` for the fleet.
     fn reserve(&self, sender: &CheckinSender) -> Result<(), ServiceError> {
         let (machine, fleet) = (sender.with_machine(), &sender.caller.identity);
         if sender.proof != CheckinProof::FleetKey {
