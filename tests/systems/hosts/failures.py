@@ -98,7 +98,7 @@ class Failures(FirstHour):
         one, nodes, dns, (dc1, _) = self.one, self.nodes, self.name_servers, self.controllers
         slow, unresolved = "DNS lookups take several seconds", "since .*, the name .* could not be resolved"
         other_works, no_sign_in = "still works through ldaps://dc2.*dc1.*", "domain accounts cannot sign in.*"
-        no_sso, no_mail, expired = "single sign-on fails.*", "receiver mail.*", "certificate expired at"
+        no_sso, no_mail, expired = "single sign-on fails.*", "notification channel mail.*", "certificate expired at"
         no_room = "is low on disk space"
         return [
             Row("first name server: silent", lambda: self.restarted(switched(SILENT, dns[0]), cold=True), slow),
