@@ -113,7 +113,7 @@ fn record_the_states_of_this_release() {
 
 /// What only an order, a user or another computer brings about.
 fn rare_moments(keep: &mut impl FnMut(&str, Policy, &Pc)) {
-    let [none, _, tpm, grace, ..] = POLICIES;
+    let [none, _, tpm, grace, pin, ..] = POLICIES;
     for (name, order) in [("rotate", Order::Rotate(None)), ("encrypt", Order::Encrypt("D:".to_owned()))] {
         let pc = Pc::settled(&[TPM, RECOVERY]);
         pc.windows.disks.borrow_mut().push(Disk::plain('D'));
@@ -131,6 +131,14 @@ fn rare_moments(keep: &mut impl FnMut(&str, Policy, &Pc)) {
     pc.round();
     pc.answer(Topic::Encrypt, None);
     keep("postponed", grace, &pc);
+
+    let pc = pin.1(Pc::with(vec![Disk::plain('C')]));
+    pc.round();
+    pc.answer(Topic::ChoosePin, Some("135791"));
+    pc.windows.user.secrets.borrow_mut().clear();
+    assert!(pc.windows.restart());
+    pc.round();
+    keep("the PIN was mistyped at the hardware test", pin, &pc);
 
     let pc = tpm.1(Pc::settled(&[TPM, RECOVERY]));
     pc.windows.disk('C').has_clear_key = true;

@@ -83,6 +83,17 @@ fn neither_absence_nor_a_row_without_a_state_changes_the_mark() {
 }
 
 #[test]
+fn a_row_that_renames_a_person_keeps_the_replaced_name_as_a_former_one() {
+    let (mut fleet, married) = (with_ada(), r"CORP\ada.lee");
+    let renamed = ImportedAccount { is_renamed: true, ..row(&[UPN, married, SID], AccountStatus::ENABLED) };
+    fleet.does(&directory(), import_of(vec![renamed]));
+    let person = crate::access::people::Person::named(&fleet.replica.state, &user(married)).unwrap().unwrap();
+    let former = Vec::from_iter(person.names.iter().filter(|entry| entry.until.is_some()));
+    assert!(matches!(former[..], [entry] if entry.name == user(ADA)), "{former:?}");
+    assert_eq!(fleet.gets(married), [1]);
+}
+
+#[test]
 fn an_account_is_listed_under_its_own_domain_until_it_has_ended() {
     let (mut fleet, of_ben) = (with_ada(), "S-1-5-21-1-2-3-2002");
     fleet.import_person(&[BEN, of_ben]);
