@@ -311,7 +311,7 @@ async fn a_command_of_a_newer_release_stops_the_replica_and_says_why() {
     storage.close().await.expect("closed");
     drop(storage);
     let said = stopped.refuses(1);
-    for part in [&format!("entry {}", next.index), "is too old to read it"] {
+    for part in [&format!("change {}", next.index), "is too old to read it"] {
         assert!(said.contains(part), "{said:?} does not say {part:?}");
     }
 }
