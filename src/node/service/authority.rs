@@ -330,6 +330,10 @@ pub(super) fn authority_in(keyring: &Keyring) -> Result<&ClusterAuthority, Servi
             "this command needs the built-in certificate authority (CA), but this cluster uses an \
              external CA",
         )
-        .with_hint("to add a built-in CA, run `strongroom cert adopt` as root on a node")
+        .with_hint(
+            "issue and renew certificates with your own CA instead. Switching to the built-in CA with \
+             `strongroom cert adopt` cannot be undone, so read \"A CA of your own\" in the manual \
+             first",
+        )
     })
 }

@@ -183,7 +183,7 @@ impl Service {
             return Err(ServiceError::permission_denied(format!(
                 "node {node} is not a member of this cluster: it was removed, or has not been added yet"
             ))
-            .with_hint("run the command on a current member, or use a person's profile"));
+            .with_hint("run the command on a node that is a member, or connect as a person with --profile"));
         }
         let role = caller.identity.role;
         if !policy::allows(role, operation) {
@@ -223,8 +223,9 @@ impl Service {
         let former = FormerHolder::of(&view, &caller.identity)?;
         Ok(former.filter(|former| certificate.not_before() <= former.until.0 / 1_000).map(|former| {
             Refusal::Denied(format!(
-                "an account with this name was closed at {}, and this certificate is older than that. Use \
-                 a certificate that was issued later",
+                "an account with this name was closed at {}, and this certificate is older than \
+                 that. Use a certificate that was issued later, or ask the administrator of your CA \
+                 for a new one",
                 former.until.minute()
             ))
         }))
@@ -258,9 +259,10 @@ impl Service {
             Ok(())
         } else {
             Err(ServiceError::permission_denied(format!(
-                "only the node itself ({own}) may do this, but you are connected as {by}"
+                "only node {} itself may do this, but you are connected as {} (role {})",
+                own.name, by.name, by.role
             ))
-            .with_hint("run the command as root on the node's host"))
+            .with_hint("run the command as root on that node's host"))
         }
     }
 

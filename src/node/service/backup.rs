@@ -181,7 +181,7 @@ impl Service {
         let task = spawn(self.draining.clone().run_until_cancelled_owned(work.boxed()));
         async {
             task.await
-                .map_err(|panic| ServiceError::internal(panic.to_string()))?
+                .map_err(|panic| ServiceError::bug(format!("the backup task failed: {panic}")))?
                 .unwrap_or_else(|| Err(stopping()))
         }
         .boxed()

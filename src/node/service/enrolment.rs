@@ -333,13 +333,16 @@ impl Service {
 /// This replica may lag, so the client asks the other nodes too.
 fn not_enrolled(machine: &MachineId) -> ServiceError {
     error::degraded(Refusal::Denied(format!(
-        "this device is not enrolled as {machine}, or it was revoked. Enrol it again with a new enrolment \
-         key"
+        "this device is not enrolled as {machine}, or it was revoked. Enrol it again with a new \
+         enrolment key, which an officer creates with `strongroom enrolment create`"
     )))
 }
 
 pub(super) fn not_issued(error: TlsError) -> ServiceError {
-    ServiceError::internal(error.to_string())
+    ServiceError::internal(format!("the node could not issue or load a certificate: {error}")).with_hint(
+        "this is a fault of the node, not of the request. Try another node, and check the certificates \
+         and the private key of the node that failed",
+    )
 }
 
 fn key_facts(key: EnrolmentKeyRecord) -> EnrolmentKeyFacts {

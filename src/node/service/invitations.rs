@@ -49,7 +49,14 @@ impl Service {
             self.authorize(caller, invitee.operation())?;
         }
         self.fresh(Consistency::Quorum.into()).await?;
-        authority_in(&*self.node.keyring()?)?;
+        authority_in(&*self.node.keyring()?).map_err(|error| {
+            error.with_hint(
+                "instead of an invitation, give the person or node a certificate from your own CA, for \
+                 example with `strongroom cert issue --dir ca --role helpdesk --name jane --out \
+                 profiles/jane`. Switching to the built-in CA with `strongroom cert adopt` cannot be \
+                 undone: see \"A CA of your own\" in the manual",
+            )
+        })?;
         let for_nodes = matches!(invitee, Invitee::Nodes { .. });
         // The membership has the last word. This spares a host that would be set up in vain.
         if matches!(invitee, Invitee::Nodes { seat: Seat::Voter, .. })
@@ -296,8 +303,10 @@ impl Service {
         if self.profile(id)?.identities(&identity.cluster).any(|own| own == *identity) {
             return Ok(());
         }
-        Err(ServiceError::permission_denied("the name or the roles of this profile have changed")
-            .with_hint("log in again with `strongroom login`"))
+        Err(ServiceError::permission_denied("the name or the roles of this profile have changed").with_hint(
+            "ask an officer for a new invitation (`strongroom access invite`), and log in again \
+             with `strongroom login TOKEN`",
+        ))
     }
 
     async fn certify_profile(&self, key: &RequestedKey) -> Result<Credential, ServiceError> {
@@ -320,8 +329,10 @@ impl Service {
         let own = nodes.iter().find(|node| node.public_key == Some(key.hash));
         let node = own
             .ok_or_else(|| {
-                ServiceError::permission_denied("the invitation is revoked")
-                    .with_hint("get a new token with `strongroom member invite`")
+                ServiceError::permission_denied("the invitation is revoked").with_hint(
+                    "get a new token with `strongroom member invite`, and run `strongroom join` \
+                     with it",
+                )
             })?
             .id;
         Ok(Credential { directory: Some(self.directory()?), node, ..Credential::default() })

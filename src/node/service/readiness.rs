@@ -21,7 +21,10 @@ static MEMBERS_TURN: Semaphore = Semaphore::const_new(1);
 pub(crate) enum CannotReveal {
     #[error("this node is stopping. Use another node")]
     Stopping,
-    #[error("this node was removed from the cluster, or is paused. Use another node")]
+    #[error(
+        "this node was removed from the cluster, or is paused. Use another node, and run `strongroom \
+         status` to see why"
+    )]
     Removed,
     #[error(
         "this node is quarantined, because its data may be damaged. Use another node while this one \

@@ -230,7 +230,8 @@ fn compare(node: &Node, view: &View, keys: &[Result<DiskKey, Invalid>]) -> Resul
             if sealed.key.fingerprint == key.fingerprint {
                 compared.to_restore.push((place, sealed));
             } else {
-                let why = "The key does not match its fingerprint. Salvage it from another disk or backup.";
+                let why = "This copy of the key is damaged: it does not match its fingerprint (checksum). \
+                     Salvage it from another disk or backup.";
                 answer = refused(Invalid::new("fingerprint", why).into());
             }
         }

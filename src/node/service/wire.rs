@@ -108,9 +108,13 @@ pub fn wants_quorum(consistency: i32) -> Result<bool, Invalid> {
 /// # Errors
 /// [`Invalid`] if it is missing or no UUID.
 pub fn request_id(text: &str) -> Result<RequestId, Invalid> {
-    uuid("request_id", text)
-        .map(RequestId)
-        .map_err(|_| Invalid::new("request_id", "a UUID that stays the same when the request is retried"))
+    uuid("request_id", text).map(RequestId).map_err(|_| {
+        Invalid::new(
+            "request_id",
+            "a UUID that stays the same when the request is retried, such as \
+             1f0c4a7e-9a9a-40fd-aa7b-5bf55eb561a4",
+        )
+    })
 }
 
 /// An id that the cluster or a caller drew.
@@ -119,7 +123,13 @@ pub fn request_id(text: &str) -> Result<RequestId, Invalid> {
 /// [`Invalid`] for `field` if it is missing or no UUID.
 pub fn uuid(field: &str, text: &str) -> Result<Uuid, Invalid> {
     let id = Uuid::try_parse(text).ok().filter(|id| !id.is_nil());
-    id.ok_or_else(|| Invalid::new(field, "a UUID: 32 hexadecimal digits in groups of 8-4-4-4-12"))
+    id.ok_or_else(|| {
+        Invalid::new(
+            field,
+            "a UUID: 32 hexadecimal digits in groups of 8-4-4-4-12, such as \
+             1f0c4a7e-9a9a-40fd-aa7b-5bf55eb561a4",
+        )
+    })
 }
 
 /// Checks that a message has at least one and at most `max` items.
@@ -130,7 +140,11 @@ pub fn check_count(field: &str, count: usize, max: usize) -> Result<(), Invalid>
     if (1..=max).contains(&count) {
         return Ok(());
     }
-    Err(Invalid::new(field, format!("A request must have 1 to {max} items, but this one has {count}.")))
+    let step = if count == 0 { "Add an item" } else { "Split it into several requests" };
+    Err(Invalid::new(
+        field,
+        format!("A request must have 1 to {max} items, but this one has {count}. {step}."),
+    ))
 }
 
 /// Checks that `text` is a host and a port.

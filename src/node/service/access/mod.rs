@@ -288,7 +288,10 @@ impl Service {
         if typed.len() < DEVICE_ID_MIN_CHARS {
             return Err(Invalid::new(
                 "device",
-                format!("at least the first {DEVICE_ID_MIN_CHARS} characters of the device ID"),
+                format!(
+                    "The device ID is too short. Give at least its first {DEVICE_ID_MIN_CHARS} \
+                     characters, as `strongroom machine show {machine}` lists them."
+                ),
             )
             .into());
         }
@@ -366,8 +369,9 @@ fn check_has_no_rival(rights: &Computer, id: DeviceId) -> Result<(), ServiceErro
     let mut callers = since.filter_map(|own| rights.device(own.device?));
     let Some(rival) = callers.find(|own| rights.is_authoritative(Some(own.id))) else { return Ok(()) };
     let why = format!(
-        "The trusted device {} of {} is still in use, so the unverified device may be an impostor. To \
-         accept it anyway, enter its ID, {id}.",
+        "The trusted device {} of {} is still in use, so the unverified device may be an impostor. \
+         Ask the user whether the computer was reinstalled or replaced. To accept it anyway, enter \
+         its ID, {id}.",
         rival.id, rights.machine
     );
     Err(Invalid::new("device", why).into())

@@ -324,7 +324,13 @@ impl Service {
         let (cluster, position, expired, head) = self.read_state(read).await?;
         Checkpoint::sign(head, position, cluster, now(), &self.tls)
             .map(|checkpoint| (expired, checkpoint))
-            .map_err(|error| ServiceError::internal(strongroom_util::error::chain(&error)))
+            .map_err(|error| {
+                let why = strongroom_util::error::chain(&error);
+                ServiceError::internal(format!("the node could not sign the audit trail: {why}")).with_hint(
+                    "try again with another node, and check the certificate and private key of the node \
+                     that failed",
+                )
+            })
     }
 
     /// The checkpoint of a member, or the reason why there is none.

@@ -60,7 +60,9 @@ impl HourlyLimit {
                 "the hourly limit of {} {} is reached; the next one is possible at {again}",
                 self.max, self.events
             );
-            return Err(ServiceError::permission_denied(why).with_cause(DenialCause::Limit(again)));
+            return Err(ServiceError::permission_denied(why)
+                .with_cause(DenialCause::Limit(again))
+                .with_hint("send the request again after that time"));
         }
         if count == 0 && counts.len() >= SUBJECTS_MAX {
             return Ok(None);

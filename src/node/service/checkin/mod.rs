@@ -175,7 +175,8 @@ impl Checkins {
         let place = envelope.choose_key(&private_keys).ok_or_else(|| {
             ServiceError::not_found(
                 "this node has no private key to decrypt FileVault envelopes. Set \
-                 web.checkin.envelope_key in its node.toml",
+                 web.checkin.envelope_key in its node.toml to the private key of the certificate in your \
+                 FileVault escrow profile, and restart the node",
             )
         })?;
         let (service, id) = (&self.service, envelope.key_id());

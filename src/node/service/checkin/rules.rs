@@ -74,7 +74,7 @@ impl MachineHoldings {
             return Err(ServiceError::permission_denied(
                 "this computer is enrolled, so it must check in with the certificate that the cluster \
                  issued to it. If that certificate is lost, ask an officer to run `strongroom machine \
-                 release`",
+                 release NAME`, which revokes it, and then enrol the computer again",
             ));
         }
         if proof == CheckinProof::FleetKey

@@ -43,7 +43,10 @@ pub(super) fn list_limit(limit: u32) -> Result<usize, Invalid> {
     match usize::try_from(limit).unwrap_or(usize::MAX) {
         0 => Ok(LIMIT_DEFAULT),
         limit if limit <= LIMIT_MAX => Ok(limit),
-        _ => Err(Invalid::new("limit", format!("a number up to {LIMIT_MAX}"))),
+        _ => Err(Invalid::new(
+            "limit",
+            format!("One request can list at most {LIMIT_MAX} exemptions. Give a lower number."),
+        )),
     }
 }
 

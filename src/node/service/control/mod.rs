@@ -155,7 +155,10 @@ impl Service {
         self.authorize(caller, self.unless_root(caller, Operation::ManageAccess)?)?;
         let LiftBlockRequest { request_id, name } = request;
         if name.trim().is_empty() || name.len() > NAME_MAX_BYTES {
-            let expected = format!("the name of a person, of at most {NAME_MAX_BYTES} bytes");
+            let expected = format!(
+                "The name is empty or longer than {NAME_MAX_BYTES} bytes. Give the blocked person's \
+                 account name, as the audit trail shows it."
+            );
             return Err(Invalid::new("name", expected).into());
         }
         self.commit_added(caller, &request_id, AddedAction::LiftBlock(name)).await?;

@@ -140,7 +140,10 @@ impl Service {
         let expected = || {
             Invalid::new(
                 "import",
-                format!("at least the first {IMPORT_ID_MIN_CHARS} characters of the import ID"),
+                format!(
+                    "This is not an import ID. Give at least the first {IMPORT_ID_MIN_CHARS} \
+                     characters of an ID that `strongroom import list` shows."
+                ),
             )
         };
         let logs: Vec<ImportLog> =

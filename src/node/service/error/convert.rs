@@ -86,8 +86,8 @@ impl From<NodeError> for ServiceError {
             | NodeError::Overloaded { .. }
             | NodeError::Quarantined(_) => failure.not_begun(),
             NodeError::Unconfirmed(_) => failure.with_hint(
-                "the change may or may not have been made. It is safe to repeat the request with the \
-                 same request ID",
+                "the change may or may not have been made, so check before you make it again. A \
+                 program can safely repeat the request with the same request ID",
             ),
             _ => failure,
         }
@@ -247,8 +247,9 @@ pub fn needs_approval_alone(ask: &DegradedAsk) -> ServiceError {
         expires_at.minute()
     );
     let hint = format!(
-        "ask an approver to run `strongroom approval grant {approval}` against that node, then run \
-         exactly the same command against it again. If the quorum returns first, make a new request"
+        "ask an approver to run `strongroom approval grant {approval}` with --endpoints set to \
+         that node's address, then send exactly the same command to that node again. If the quorum \
+         returns first, make a new request"
     );
     waits_for(*approval, why, &hint).degraded()
 }

@@ -267,7 +267,7 @@ impl Service {
                     }
                     EscrowAnswer::Deferred => {
                         let why = "the key is already stored for another computer. Send it again at the end \
-                             of the import";
+                             of the import, after all other keys";
                         batch.answers[record.place] = Some(refused(&ServiceError::aborted(why)));
                     }
                     EscrowAnswer::Escrowed(escrowed) => {

@@ -136,11 +136,18 @@ impl Service {
             records,
             last_backups,
         };
-        let report = serde_json::to_string(&report).map_err(|why| ServiceError::internal(why.to_string()))?;
+        let report = serde_json::to_string(&report)
+            .map_err(|why| ServiceError::bug(format!("the node could not write the evidence file: {why}")))?;
         let cluster = lookup::cluster(&self.node.view()?)?.ok_or(NodeError::NoCluster)?.id;
         EvidenceFile::sign(&report, cluster, now(), &self.tls)
             .map(|document| EvidenceResponse { document })
-            .map_err(|error| ServiceError::internal(strongroom_util::error::chain(&error)))
+            .map_err(|error| {
+                let why = strongroom_util::error::chain(&error);
+                ServiceError::internal(format!("the node could not sign the evidence file: {why}")).with_hint(
+                    "try again with another node, and check the certificate and private key of the node \
+                     that failed",
+                )
+            })
     }
 
     /// The figures and the failing machines at the time `past`, or else now.

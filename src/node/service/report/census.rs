@@ -275,7 +275,7 @@ impl Service {
             *last = Some((Instant::now(), past, census.clone()));
             Ok(census)
         });
-        count.await.map_err(|panic| ServiceError::internal(panic.to_string()))?
+        count.await.map_err(|panic| ServiceError::bug(format!("counting the computers failed: {panic}")))?
     }
 
     async fn read_reports(

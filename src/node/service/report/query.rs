@@ -69,7 +69,7 @@ impl ReportQuery {
         if as_of_ms.is_some() && at_ms.is_some() {
             return Err(Invalid::new(
                 "at",
-                "This option cannot be combined with an as-of time. Use only one of the two.",
+                "The options --at and --as-of cannot be combined. Use only one of the two.",
             ));
         }
         if at_ms.is_some() && kind == ReportKind::RecoveryAudit {
@@ -84,13 +84,13 @@ impl ReportQuery {
         let column = wire::optional(sort, |name| kind.column(name))?;
         if column.is_some() && !filter.after.is_empty() {
             let expected = "A report that is sorted by a column cannot be continued after a computer. Leave \
-                 out either this option or the sort column.";
+                 out either --after or --sort.";
             return Err(Invalid::new("after", expected));
         }
         if *descending && column.is_none() {
             return Err(Invalid::new(
                 "descending",
-                "Descending order needs a column to sort by. Add a sort column.",
+                "Descending order needs a column to sort by. Add a sort column (--sort COLUMN).",
             ));
         }
         let at = as_of_ms.or(*at_ms).map_or_else(now, Timestamp);
