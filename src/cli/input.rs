@@ -49,9 +49,9 @@ pub(super) fn read(field: &str, name: &str, source: io::Result<impl Read>) -> Re
         |what: String| Failure::new(Exit::Invalid, format!("cannot read the {field} from {name}: {what}"));
     // Allocated at full size: a growing buffer would leave copies behind that are never wiped.
     let mut bytes = Zeroizing::new(Vec::with_capacity(INPUT_MAX_BYTES + 1));
-    source
-        .and_then(|source| source.take(INPUT_MAX_BYTES as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|error| invalid(error.to_string()))?;
+    source.and_then(|source| source.take(INPUT_MAX_BYTES as u64 + 1).read_to_end(&mut bytes)).map_err(
+        |error| invalid(error.to_string()).with_hint("check that the file exists, and that you may read it"),
+    )?;
     if bytes.len() > INPUT_MAX_BYTES {
         return Err(invalid(format!(
             "it is larger than {} KiB. Check that it contains nothing else",

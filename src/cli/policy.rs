@@ -87,7 +87,11 @@ impl SetArgs {
         match file.and_then(|file| file.take(4 * max as u64).read_to_string(&mut text)) {
             Ok(_) => Ok(policy_in(&text).unwrap_or(text)),
             Err(error) => {
-                let message = format!("cannot read the policy file {}: {error}", shown_path(&self.file));
+                let message = format!(
+                    "cannot read the policy file {}: {error}. Check the path, and that it is a text file \
+                     that you may read",
+                    shown_path(&self.file)
+                );
                 Err(Failure::new(Exit::Invalid, message))
             }
         }

@@ -121,7 +121,7 @@ fn read(path: &Path) -> Result<AnyReceipt, Failure> {
     let invalid = |what: String| {
         Failure::new(Exit::Invalid, format!("cannot read the receipt {}: {what}", shown_path(path)))
     };
-    let unreadable = |error: io::Error| invalid(error.to_string());
+    let unreadable = |error: io::Error| invalid(format!("{error}. Check the path and its permissions"));
     let mut json = Vec::new();
     let file = fs::File::open(path).map_err(unreadable)?;
     file.take(RECEIPT_MAX_BYTES + 1).read_to_end(&mut json).map_err(unreadable)?;

@@ -82,7 +82,10 @@ impl FromStr for KeyReference {
 fn reason(text: &str) -> Result<String, Invalid> {
     let trimmed = text.trim();
     if trimmed.is_empty() {
-        Err(Invalid::new("reason", "a few words on why the key is needed"))
+        Err(Invalid::new(
+            "reason",
+            "Say in a few words why the key is needed, such as --reason \"Locked out\".",
+        ))
     } else {
         Ok(trimmed.to_owned())
     }

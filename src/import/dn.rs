@@ -82,14 +82,16 @@ impl RecoveryName {
         let (made_at, key_id) = parts.ok_or_else(|| {
             Invalid::new(
                 FIELD,
-                "the distinguished name of a BitLocker recovery object, which begins with CN=<time>{<key \
-                 id>}",
+                "This is not the distinguished name of a BitLocker recovery object, which begins with a \
+                 time and a key ID, such as CN=2026-01-31T10:15:30-00:00{3F1C0D52-...}. Export the \
+                 msFVE-RecoveryInformation object again, and leave its name unchanged.",
             )
         })?;
         let computer = ComputerName::of(names).ok_or_else(|| {
             Invalid::new(
                 FIELD,
-                "a distinguished name with CN=<computer> after the name of the recovery object",
+                "The distinguished name has no computer, such as CN=PC-0142, after the name of the recovery \
+                 object. Export the object again with its full distinguished name.",
             )
         })?;
         Ok(Self { key_id, made_at, computer })
@@ -99,7 +101,11 @@ impl RecoveryName {
 impl ComputerName {
     pub(super) fn parse(dn: &str) -> Result<Self, Invalid> {
         Self::of(relative_names(dn)?.into_iter()).ok_or_else(|| {
-            Invalid::new(FIELD, "the distinguished name of a computer, which begins with CN=<computer>")
+            Invalid::new(
+                FIELD,
+                "This is not the distinguished name of a computer. Write it as \
+                 CN=PC-0142,OU=Laptops,DC=corp,DC=example, or export it again.",
+            )
         })
     }
 
@@ -147,7 +153,8 @@ fn relative_names(dn: &str) -> Result<Vec<String>, Invalid> {
         Invalid::new(
             FIELD,
             "The distinguished name has an invalid escape sequence. A backslash must be followed by a \
-             special character or two hexadecimal digits.",
+             special character or two hexadecimal digits. Export the object again, and leave its name \
+             unchanged.",
         )
     };
     let mut names = Vec::new();

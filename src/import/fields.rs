@@ -66,7 +66,11 @@ impl KeyFields<'_> {
         let (domain, machine) = machine(self.domain, self.machines, &mut remarks).unwrap_or_else(|invalid| {
             remarks.add(Invalid::new(
                 "machine",
-                format!("{} The key is imported without a computer.", invalid.problem()),
+                format!(
+                    "{} The key is imported without a computer. To link it to one, import it again with a \
+                     valid computer name.",
+                    invalid.problem()
+                ),
             ));
             ("", MachineId::none())
         });
@@ -82,14 +86,17 @@ impl KeyFields<'_> {
         let mut users = users(self.user, defaults, &mut remarks);
         if machine == MachineId::none() && !users.is_empty() {
             // Users belong to machines. A node that takes this id for one machine would give each user all such keys.
-            remarks
-                .add(Invalid::new("user", "The user is not assigned, because the row has no computer name."));
+            remarks.add(Invalid::new(
+                "user",
+                "The user is not assigned, because the row has no computer name. Add the name to the row, \
+                 and import the file again.",
+            ));
             users.clear();
         } else if users.len() > 1 {
             remarks.add(Invalid::new(
                 "user",
-                "The row has several users, and only the last is assigned. To assign them all, import a \
-                 table of computers with the column users.",
+                "The row has several users, and only the last is assigned. If the others need the key too, \
+                 assign each with `strongroom machine user add COMPUTER USER`.",
             ));
         }
         let Self { kind, key_id, made_at, .. } = self;
@@ -144,7 +151,8 @@ impl MachineFields<'_> {
             remarks.add(Invalid::new(
                 "users",
                 format!(
-                    "The computer has more than {USERS_MAX} users. Only the last {USERS_MAX} are assigned."
+                    "The computer has more than {USERS_MAX} users. Only the last {USERS_MAX} are assigned. \
+                     To keep others, shorten the list in the file and import it again."
                 ),
             ));
             users.drain(..users.len() - USERS_MAX);
@@ -185,8 +193,11 @@ fn machine<'a>(
         match MachineId::called(name).and_then(|id| id.check_is_one().map(|()| id)) {
             Ok(id) => {
                 if let Some(fault) = fault {
-                    let remark =
-                        format!("{} The name {id} from another column is used instead.", fault.problem());
+                    let remark = format!(
+                        "{} The name {id} from another column is used instead. If that name is right, no \
+                         action is needed.",
+                        fault.problem()
+                    );
                     remarks.add(Invalid::new(fault.field, remark));
                 }
                 return Ok((if domain.is_empty() { before } else { domain }, id));

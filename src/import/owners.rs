@@ -97,7 +97,8 @@ impl Owners {
         {
             row.device.clear();
             let why = "Another computer in the file has the same device ID, so the ID is not used to match \
-                keys to this computer.";
+                keys to this computer. If one is a clone or an old entry, correct it in the source system \
+                and export again.";
             row.remark.get_or_insert_with(|| Invalid::new("deviceid", why));
         }
     }
@@ -187,11 +188,13 @@ impl Owners {
         let why = match newest {
             Some(_) => {
                 "The users in this row are not assigned, because a newer device with the same name has \
-                 other users."
+                 other users. No action is needed if the computer was reinstalled or handed on. If they \
+                 still use it, run `strongroom machine user add COMPUTER USER`."
             }
             None => {
                 "No user is assigned, because several devices with this name have different users and no \
-                 date shows which is the newest."
+                 date shows which is the newest. Find out who uses the computer, and run `strongroom \
+                 machine user add COMPUTER USER`."
             }
         };
         row.remark = Some(match row.remark.take() {

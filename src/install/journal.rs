@@ -17,6 +17,9 @@ use super::{InstallError, InstallStep};
 const PENDING: &str = ".strongroom-install";
 const COMMITTED: &str = ".strongroom-install.done";
 
+/// The advice for a file that the system does not let us change.
+const CHECK_DISK: &str = "Check that you are root, and that the disk is writable and has free space";
+
 #[derive(Serialize, Deserialize)]
 enum InstallJournal {
     V1(Vec<InstallStep>),
@@ -35,7 +38,7 @@ pub(super) fn run(
         return Err(match undo(root, steps) {
             Ok(()) => InstallError::Undone(reason),
             Err(error) => InstallError::Unfinished(format!(
-                "{reason}. The changes could not be rolled back either: {error}"
+                "{reason}. The changes could not be rolled back either: {error}. {CHECK_DISK}"
             )),
         });
     }
@@ -61,7 +64,16 @@ pub(super) fn recover(root: &Path) -> Result<(), InstallError> {
         undo(root, &read(&root.join(PENDING))?)
     };
     recover().map_err(|error| {
-        InstallError::Unfinished(format!("cannot clean up after an interrupted installation: {error}"))
+        let remedy = match error.kind() {
+            io::ErrorKind::InvalidData => {
+                "If you last ran a newer installer, use that one. Otherwise delete the file, which holds no \
+                 keys or settings"
+            }
+            _ => CHECK_DISK,
+        };
+        InstallError::Unfinished(format!(
+            "cannot clean up after an interrupted installation: {error}. {remedy}"
+        ))
     })
 }
 
@@ -71,13 +83,17 @@ fn apply(root: &Path, steps: &[InstallStep], content: &OpenContent<'_>) -> Resul
         io::ErrorKind::PermissionDenied => {
             format!("no permission to write to {}. Run this command as root", root.display())
         }
-        _ => format!("cannot write the installation journal /{PENDING}: {error}"),
+        _ => format!("cannot write the installer's list of steps, /{PENDING}: {error}. {CHECK_DISK}"),
     })?;
     for step in steps {
-        step.apply(root, content).map_err(|error| format!("cannot {step}: {error}"))?;
+        step.apply(root, content).map_err(|error| match error.raw_os_error() {
+            Some(_) => format!("cannot {step}: {error}. {CHECK_DISK}"),
+            None => format!("cannot {step}: {error}"),
+        })?;
     }
-    fs::rename(pending, root.join(COMMITTED))
-        .map_err(|error| format!("cannot write the installation journal /{COMMITTED}: {error}"))
+    fs::rename(pending, root.join(COMMITTED)).map_err(|error| {
+        format!("cannot write the installer's list of steps, /{COMMITTED}: {error}. {CHECK_DISK}")
+    })
 }
 
 fn begin(pending: &Path, steps: &[InstallStep]) -> io::Result<()> {
@@ -120,10 +136,13 @@ fn read(journal: &Path) -> io::Result<Vec<InstallStep>> {
     }
     match serde_json::from_slice(&fs::read(journal)?) {
         Ok(InstallJournal::V1(steps)) => Ok(steps),
-        Err(_) => Err(io::Error::other(format!(
-            "the installation journal {} is damaged, or was written by a newer version of Strongroom",
-            journal.display()
-        ))),
+        Err(_) => Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!(
+                "its list of steps, {}, is damaged, or was written by a newer version of Strongroom",
+                journal.display()
+            ),
+        )),
     }
 }
 

@@ -31,7 +31,7 @@ const RPM_MARK: &str = "/usr/share/strongroom/from-rpm";
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
     /// The root is not a folder that can be opened.
-    #[error("cannot open the directory given with --root: {0}")]
+    #[error("cannot open the directory given with --root: {0}. Check the path and its permissions")]
     Root(io::Error),
     /// Another installer is at work on the same root.
     #[error("another installer is running. Try again when it has finished")]
@@ -43,7 +43,7 @@ pub enum InstallError {
     #[error("{0}. All changes were rolled back")]
     Undone(String),
     /// Steps could not be taken back. The journal stays for the next run.
-    #[error("{0}. Fix this problem, then run the command again")]
+    #[error("{0}. Then run the command again")]
     Unfinished(String),
 }
 

@@ -28,8 +28,12 @@ pub(super) fn install(root: &Path, program: &ProgramFiles) -> Result<Vec<Install
         }
     }
     if account::has_database(root) {
-        let unreadable =
-            |error| InstallError::Refused(format!("cannot look up the service user strongroom: {error}"));
+        let unreadable = |error| {
+            InstallError::Refused(format!(
+                "cannot look up the service user strongroom: {error}. Check that /etc/passwd and /etc/group \
+                 are readable"
+            ))
+        };
         if account::user(root).map_err(unreadable)?.is_none() {
             steps.push(InstallStep::CreateUser { existing_group: account::group(root).map_err(unreadable)? });
         }

@@ -46,10 +46,13 @@ pub enum LocalClusterError {
     #[error("{0}")]
     Client(#[from] ClientError),
     /// The given directory cannot be used.
-    #[error("cannot use the directory {} for the local cluster: {source}", path.display())]
+    #[error(
+        "cannot use the directory {} for the local cluster: {source}. Check the path and its permissions",
+        path.display()
+    )]
     Directory { path: PathBuf, source: io::Error },
     /// A file or directory could not be used.
-    #[error("{}: {source}", path.display())]
+    #[error("cannot access {}: {source}. Check its permissions and the free disk space", path.display())]
     File { path: PathBuf, source: io::Error },
     /// The given directory has contents and is no local cluster. Nothing was changed.
     #[error("the directory {} is not empty and does not contain a local cluster", .0.display())]

@@ -209,7 +209,10 @@ async fn answer(socket: &Path) -> Result<(), Failure> {
     match strongroom_dialog::answer_on_terminal(socket).await.map_err(failed)? {
         None | Some(Outcome::Done | Outcome::Noted) => Ok(()),
         Some(Outcome::Failed) => Err(Failure::new(Exit::Failed, "the agent could not apply your answer")
-            .with_hint("see `strongroom agent status` and `journalctl -u strongroom-agent` for the reason")),
+            .with_hint(
+                "run `strongroom agent status`, and follow its \"to do\" line. If it has none, send the \
+                 output of `sudo journalctl -u strongroom-agent -n 50` to your help desk",
+            )),
         Some(_) => Err(Failure::new(
             Exit::Denied,
             "the agent did not accept your answer. Run `strongroom agent answer` to try again",

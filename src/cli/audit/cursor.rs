@@ -54,7 +54,11 @@ impl Cursor {
                 Exit::Invalid,
                 format!("--cursor: {} is not a cursor file of `strongroom audit export`", shown_path(path)),
             )
-            .with_hint("use the cursor file of an earlier export, or name a file that does not exist yet")
+            .with_hint(
+                "to write the records to a file, use --append FILE instead. --cursor is optional: it names \
+                 a small separate file in which the export remembers where it stopped. Give it the file of \
+                 an earlier run, or a new name",
+            )
         })
     }
 

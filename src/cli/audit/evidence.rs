@@ -8,8 +8,9 @@ use clap::Args;
 use serde_json::{Value, json};
 use strongroom_domain::values::ids::Timestamp;
 use strongroom_protocol::proto::EvidenceRequest;
+use strongroom_protocol::signed::StatementError;
 use strongroom_protocol::signed::evidence::{EVIDENCE_MAX_BYTES, EvidenceFile};
-use strongroom_protocol::tls::TrustAnchors;
+use strongroom_protocol::tls::{TlsError, TrustAnchors};
 use strongroom_util::error::chain;
 
 use super::file::unreadable;
@@ -76,13 +77,26 @@ fn read(path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
 fn checked(document: &str, trust: &TrustAnchors) -> Result<Value, Failure> {
     let refused = |why: String| {
         Failure::failed(format!("the evidence file cannot be verified: {why}")).with_hint(
-            "use the file exactly as it was saved. If the cluster's CA has changed since then, pass the old \
-             CA certificate with --ca FILE",
+            "get an unchanged copy of the file, or create new evidence with `strongroom audit evidence \
+             --out NEW_FILE`",
         )
     };
     let file = EvidenceFile::parse(document)
         .map_err(|error| refused(error.problem().trim_end_matches('.').to_owned()))?;
-    file.signed.verify(trust).map_err(|error| refused(chain(&error)))?;
+    file.signed.verify(trust).map_err(|error| {
+        let failure = refused(chain(&error));
+        match error {
+            StatementError::OtherSigner { .. } | StatementError::SignerNotANode { .. } => failure.with_hint(
+                "report the signer to a security officer, and create new evidence with `strongroom audit \
+                 evidence --out NEW_FILE`",
+            ),
+            StatementError::Unverified(TlsError::Peer(_)) => failure.with_hint(
+                "check that the file comes from this cluster. If the cluster's CA has changed since it was \
+                 saved, pass the old CA certificate with --ca FILE",
+            ),
+            _ => failure,
+        }
+    })?;
     let report: Value = serde_json::from_str(file.report).map_err(|error| refused(error.to_string()))?;
     let records = &report["records"];
     let lists = ["reveals", "exemptions", "policy", "access", "backups"].map(|name| (name, &records[name]));

@@ -246,7 +246,7 @@ fn restored(last: u64) -> Failure {
     );
     Failure::failed(what).with_hint(
         "keep the earlier export, because it has records that the cluster has lost. Start a new export with \
-         a new file and a new cursor",
+         `strongroom audit export --append NEW_FILE`. If you use --cursor, give it a new file name too",
     )
 }
 

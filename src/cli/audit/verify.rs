@@ -250,8 +250,10 @@ fn checkpoints(files: &[PathBuf], trust: &TrustAnchors) -> Result<Vec<SignedHead
                     "{place}: the files have more than {CHECKPOINTS_MAX} checkpoints, which is too many to \
                      verify at once"
                 );
-                return Err(Failure::new(Exit::Invalid, what)
-                    .with_hint("verify the files in parts: the first ones, then the rest with --after SEQ"));
+                return Err(Failure::new(Exit::Invalid, what).with_hint(
+                    "verify the files in parts: the first ones, then the rest with --after and the number \
+                     of the last record in the first part",
+                ));
             }
         }
     }

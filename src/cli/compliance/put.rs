@@ -102,7 +102,10 @@ fn open(file: &Path) -> Result<Box<dyn Read>, Failure> {
 fn unreadable(file: &Path, error: &io::Error) -> Failure {
     Failure::new(
         Exit::Invalid,
-        format!("cannot read the compliance report from {}: {error}", shown_path(file)),
+        format!(
+            "cannot read the compliance report from {}: {error}. Check the path and its permissions",
+            shown_path(file)
+        ),
     )
 }
 

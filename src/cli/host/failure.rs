@@ -17,9 +17,13 @@ impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Self {
         let failure = Self::failed(chain(&error));
         match error {
-            BackupError::Io { path, source } => {
-                Self::new(Exit::Invalid, format!("cannot access the backup {}: {source}", shown_path(&path)))
-            }
+            BackupError::Io { path, source } => Self::new(
+                Exit::Invalid,
+                format!(
+                    "cannot access the backup {}: {source}. Check the path, its permissions and the disk",
+                    shown_path(&path)
+                ),
+            ),
             BackupError::NotABackup => failure
                 .with_hint("check the file name. If the backup is compressed or encrypted, unpack it first"),
             BackupError::Signature(_) => failure.with_hint(

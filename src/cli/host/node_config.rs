@@ -121,7 +121,10 @@ impl NodeConfig {
         if let Err(SealError::IdentityCommand { program, reason }) = unsealed {
             let problem = Invalid::new(
                 "identity.command",
-                format!("The command {program} did not provide the node's private key: {reason}."),
+                format!(
+                    "The command {program} did not provide the node's private key: {reason}. Check this \
+                     setting, and that the node's user may run the command."
+                ),
             );
             return Err(refused(&self.config, ConfigError::Invalid(vec![sourced(&loaded, &problem)])));
         }
@@ -200,7 +203,13 @@ fn directory_problem(loaded: &Loaded) -> Option<Invalid> {
     let error = Directory::new(settings).err()?;
     let is_ca = matches!(&error, TlsError::File { path, .. } | TlsError::Unusable { path, .. } if Some(path) == settings.ca.as_ref());
     let field = if is_ca { "directory.ca" } else { "directory.password_file" };
-    Some(Invalid::new(field, format!("The file cannot be used: {error}.")))
+    Some(Invalid::new(
+        field,
+        format!(
+            "The file cannot be used: {error}. Check the path, the content, and that the node's user may \
+             read it."
+        ),
+    ))
 }
 
 /// The installed node must run as its own user, so systemd starts it.

@@ -82,7 +82,13 @@ fn newest_of_each_cluster(
 ) -> Result<Vec<Newest>, Failure> {
     let mut clusters = BTreeMap::<ClusterId, Vec<Candidate>>::new();
     let invalid = |error| {
-        Failure::new(Exit::Invalid, format!("cannot read the backup folder {}: {error}", shown_path(folder)))
+        Failure::new(
+            Exit::Invalid,
+            format!(
+                "cannot read the backup folder {}: {error}. Check the path and its permissions",
+                shown_path(folder)
+            ),
+        )
     };
     for path in files_in(folder).map_err(invalid)? {
         match open(&path) {

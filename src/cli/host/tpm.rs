@@ -71,7 +71,13 @@ pub(super) fn seal(identity: &NodeKey, folder: &Path) -> io::Result<Vec<u8>> {
 pub(super) fn reseal(path: &Path, is_dry_run: bool) -> Result<Sealing, Failure> {
     let shown = path.display();
     let text = fs::read(path).map_err(|error| {
-        Failure::new(Exit::Invalid, format!("cannot read the sealed key file {shown}: {error}"))
+        Failure::new(
+            Exit::Invalid,
+            format!(
+                "cannot read the sealed key file {shown}: {error}. Check the path, and run the command as \
+                 root"
+            ),
+        )
     })?;
     let old = Header::parse(&text).ok_or_else(|| {
         Failure::new(
@@ -101,8 +107,9 @@ pub(super) fn reseal(path: &Path, is_dry_run: bool) -> Result<Sealing, Failure> 
             "cannot reseal {shown} so that it no longer depends on Secure Boot (PCR 7): {error}"
         ))
         .with_hint(
-            "fix this problem, and run `strongroom keyring reseal-identity` before the next Secure Boot \
-             update",
+            "check that the TPM works and that the file's folder is writable. Then run `strongroom keyring \
+             reseal-identity` as root before the next Secure Boot update, or the node may not start after \
+             it",
         )
     };
     let sealed = seal(&identity, private_file::directory_of(path)).map_err(failed)?;

@@ -101,7 +101,8 @@ impl ImportRun {
             written.notes.is_retired = None;
             if record.drop_users() && self.purpose != Purpose::Verify {
                 let remark = "the users in this row are not assigned, because a newer device with the same \
-                    name has users, or the key is no longer in use";
+                    name has users, or the key is no longer in use. No action is needed unless they still \
+                    use the computer. If they do, run `strongroom machine user add COMPUTER USER`";
                 self.remark(label, None, Some(remark.to_owned()));
             }
         }

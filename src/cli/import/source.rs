@@ -95,9 +95,10 @@ impl Read for SourceFile {
 /// The path is not repeated: it may be a secret that was typed in its place.
 pub(super) fn unreadable(error: ImportError) -> Failure {
     match error {
-        ImportError::Io(error) => {
-            Failure::new(Exit::Invalid, format!("cannot read the file to import: {error}"))
-        }
+        ImportError::Io(error) => Failure::new(
+            Exit::Invalid,
+            format!("cannot read the file to import: {error}. Check the path and its permissions"),
+        ),
         error => Failure::new(Exit::Invalid, format!("cannot import the file: {error}")),
     }
 }

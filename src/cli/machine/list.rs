@@ -19,7 +19,9 @@ pub(in crate::cli) fn read(path: &Path, purpose: Purpose) -> Result<ComputerList
     let file = if path == Path::new("-") { crate::cli::input::stdin_unbuffered() } else { File::open(path) };
     let (mut bytes, max_bytes) = (Vec::new(), FILE_MAX_MIB << 20);
     let read = file.and_then(|file| Utf8::new(file).take(max_bytes + 1).read_to_end(&mut bytes));
-    if read.map_err(|error: io::Error| invalid(format!("the file cannot be read: {error}")))? as u64
+    if read.map_err(|error: io::Error| {
+        invalid(format!("the file cannot be read: {error}. Check the path and its permissions"))
+    })? as u64
         > max_bytes
     {
         return Err(invalid(format!(

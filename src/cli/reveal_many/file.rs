@@ -22,6 +22,10 @@ use crate::cli::output::shown_path;
 use crate::cli::whole_file::{IfExists, WholeFile};
 use crate::cli::{Exit, Failure};
 
+/// The advice for a file that the system does not let us write.
+const CHECK_FOLDER: &str =
+    "check that the folder exists, is writable and has free space. Then run the same command again";
+
 /// Longest line of the progress file.
 const STEP_MAX_BYTES: usize = 16 * 1024 * 1024;
 
@@ -98,7 +102,7 @@ impl KeyFile {
 
     /// Makes the file, or opens it and removes a page that is not whole. Any other file stays as it is.
     pub(super) fn open(path: &Path, purpose: &Purpose) -> Result<Self, Failure> {
-        let failed = |error: io::Error| purpose.failure(Exit::Failed, path, error);
+        let failed = |error: io::Error| purpose.failure(Exit::Failed, path, error).with_hint(CHECK_FOLDER);
         let beside = progress_path(path);
         let mut progress = open_private(&beside).map_err(failed)?;
         // Some network drives have no locks.
@@ -170,7 +174,7 @@ impl KeyFile {
         if let Err(error) = written {
             // Somebody may use the file as it is, and half a row is a wrong key. If this fails too, the next run cuts it.
             let _ = cut(&mut self.file, self.steps.iter().map(|step| step.bytes).sum());
-            return Err(self.purpose.failure(Exit::Failed, &self.path, error));
+            return Err(self.purpose.failure(Exit::Failed, &self.path, error).with_hint(CHECK_FOLDER));
         }
         self.steps.push(step);
         Ok(())

@@ -164,7 +164,8 @@ impl std::str::FromStr for ColumnMapping {
             Invalid::new(
                 "map",
                 format!(
-                    "Use --map COLUMN=NAME, where NAME is a column of the file and COLUMN is one of {}.",
+                    "Write Strongroom's field first and your file's column second, such as --map \
+                     machine=\"Asset tag\". The fields are {}.",
                     ours.join(", ")
                 ),
             )

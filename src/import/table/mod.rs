@@ -205,7 +205,7 @@ impl RowReader {
         }
         let os = lower(self.lossy(ImportColumn::Os));
         if MOBILE_SYSTEMS.iter().any(|mobile| os.starts_with(mobile)) {
-            let remark = Invalid::new("os", "Phones and tablets are not imported.");
+            let remark = Invalid::new("os", "Phones and tablets are not imported. No action is needed.");
             return Ok(vec![ImportRow::new(line, ImportRecord::Other, Some(remark))]);
         }
         if self.is_work_account() {

@@ -73,7 +73,10 @@ impl HookCommand {
         }
         let frozen = client.freeze(timeout.as_secs() * 1_000).await?;
         if !frozen.fault.is_empty() {
-            return Err(Failure::failed(format!("the node could not write its backup: {}", frozen.fault)));
+            return Err(Failure::failed(format!("the node could not write its backup: {}", frozen.fault))
+                .with_hint(
+                    "check the free space and the permissions of the folder in the setting backup.folder",
+                ));
         }
         let file = Some(&frozen.file).filter(|file| !file.is_empty());
         let report = json!({ "running": true, "file": file, "remarks": frozen.remarks, "advice": advice });

@@ -171,7 +171,9 @@ impl Outcome {
         };
         started.await.map_err(|failure| Failure {
             message: format!("the data was restored, but the node did not start: {failure}"),
-            hint: Some(failure.hint.clone().unwrap_or("fix this problem, then start the node".to_owned())),
+            hint: Some(failure.hint.clone().unwrap_or_else(|| {
+                "check the node's settings with `strongroom server --dry-run`, then start the node".to_owned()
+            })),
             ..failure
         })
     }

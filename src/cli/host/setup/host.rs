@@ -454,5 +454,11 @@ pub(super) fn conflict(message: String) -> Failure {
 }
 
 fn failed_at(path: &Path) -> impl Fn(io::Error) -> Failure {
-    move |error| Failure::failed(format!("cannot access {}: {error}", path.display()))
+    move |error| {
+        Failure::failed(format!(
+            "cannot access {}: {error}. Check its permissions, and that its disk is writable and has free \
+             space",
+            path.display()
+        ))
+    }
 }

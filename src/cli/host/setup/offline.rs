@@ -72,7 +72,11 @@ impl Offline {
     pub(super) fn write(&self, host: &mut Host) -> Result<(), Failure> {
         let Some((identity, path)) = &self.unwritten else { return Ok(()) };
         WholeFile::prepare(FIELD, path, IfExists::Refuse)?.write(identity.expose()).map_err(|error| {
-            Failure::failed(format!("cannot write the file {} for --{FIELD}: {error}", path.display()))
+            Failure::failed(format!(
+                "cannot write the file {} for --{FIELD}: {error}. Check the free disk space, or give a file \
+                 in another folder",
+                path.display()
+            ))
         })?;
         host.note_lasting_file(path);
         Ok(())

@@ -87,7 +87,12 @@ pub(super) fn seal_new_identity() -> Result<Option<Vec<u8>>, Failure> {
 pub(in crate::cli) fn give_data_to_service() -> Result<(), Failure> {
     // The slash leads through a link in place of the directory. No other link is followed.
     let given = tool::run(tool::command("chown").args(["-R", "strongroom:", &format!("{DATA_DIR}/")]));
-    given.map(drop).map_err(|error| Failure::failed(error.to_string()))
+    given.map(drop).map_err(|error| {
+        Failure::failed(format!("cannot make the user strongroom the owner of {DATA_DIR}: {error}"))
+            .with_hint(
+                "check that this user exists and that the disk is writable, then run the command again",
+            )
+    })
 }
 
 pub(in crate::cli) fn start() -> Result<(), Failure> {
@@ -108,6 +113,8 @@ pub(super) fn stop() -> Result<(), Failure> {
 }
 
 fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
-    tool::run(tool::command("systemctl").args(arguments))
-        .map_err(|error| Failure::failed(format!("`systemctl {}` failed: {error}", arguments.join(" "))))
+    tool::run(tool::command("systemctl").args(arguments)).map_err(|error| {
+        Failure::failed(format!("`systemctl {}` failed: {error}", arguments.join(" ")))
+            .with_hint("run the command as root. If you did, `systemctl status strongroom` shows the cause")
+    })
 }
