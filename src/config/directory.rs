@@ -62,7 +62,8 @@ pub fn controller_url(text: &str) -> Result<String, Invalid> {
     let invalid = || {
         Invalid::new(
             "controller",
-            "a domain controller as HOST, ldaps://HOST[:PORT], or ldap://HOST[:PORT] for StartTLS",
+            "a domain controller as HOST, ldaps://HOST[:PORT], or ldap://HOST[:PORT] for StartTLS, such as \
+             dc1.corp.example",
         )
     };
     let (scheme, host) = text.trim_end_matches('/').split_once("://").unwrap_or(("ldaps", text));

@@ -420,8 +420,12 @@ fn raft(reader: &mut FieldReader<'_>) -> RaftSettings {
 fn check_zone(zone: &str) -> Result<(), Invalid> {
     let well_formed = zone.len() <= ZONE_MAX_BYTES
         && zone.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_'));
-    let expected =
-        || format!("a zone name of at most {ZONE_MAX_BYTES} letters, digits, dots, hyphens or underscores");
+    let expected = || {
+        format!(
+            "a zone name of at most {ZONE_MAX_BYTES} letters, digits, dots, hyphens or underscores, such as \
+             site-1 (A to Z only, without accents)"
+        )
+    };
     if well_formed { Ok(()) } else { Err(Invalid::new("zone", expected())) }
 }
 

@@ -159,5 +159,15 @@ pub(super) fn syntax(text: &str, error: &toml::de::Error) -> ConfigError {
     let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
     let (line, column) =
         (before.matches('\n').count() + 1, before.chars().rev().take_while(|c| *c != '\n').count() + 1);
-    ConfigError::Syntax(format!("line {line}, column {column}: {}", error.message()))
+    let says = |words: &str| error.message().contains(words);
+    let problem = if says("must be quoted") {
+        r#"text must be in quotes, as in name = "text""#.to_owned()
+    } else if says("escaped value") || says("unicode value") {
+        r#"a backslash between double quotes must be doubled, as in "CORP\\Helpdesk""#.to_owned()
+    } else if says("duplicate key") {
+        "this setting or section appears twice. Keep only one".to_owned()
+    } else {
+        format!(r#"{}. Write a section as [name], and a setting as name = "text""#, error.message())
+    };
+    ConfigError::Syntax(format!("line {line}, column {column}: {problem}"))
 }

@@ -173,8 +173,8 @@ pub enum StoreError {
     Closed,
     /// The database does not hold what was written to it. It is rebuilt when the node opens again.
     #[error(
-        "the database of this node is damaged: {0}. Check the disk. The database is rebuilt when the node \
-         is restarted"
+        "the database of this node is damaged: {0}. Look for disk errors with `journalctl -k`, then run \
+         `systemctl restart strongroom` on that node. The database is rebuilt when the node is restarted"
     )]
     Damaged(String),
     /// This release may not open the data directory.
@@ -187,7 +187,7 @@ pub enum StoreError {
     )]
     Entry { index: u64, reason: String },
     /// The file system failed.
-    #[error("error while {action} {}: {}", path.display(), strongroom_util::error::without_number(source))]
+    #[error("error while {action} {}: {}", path.display(), with_advice(source))]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// Too little disk is free for work that can wait.
     #[error("there is not enough disk space: {} MiB are needed, and {} MiB are free. Free some space or enlarge \
@@ -202,7 +202,8 @@ pub enum StoreError {
     /// The Raft log cannot be opened or written.
     #[error(
         "the change log (Raft log) in the node's data directory cannot be read or written: {0}. Check the \
-         disk and its free space. If the log is damaged, keep the data directory and replace the node"
+         disk and its free space. If the log is damaged, keep the data directory and replace the node (see \
+         \"Replace a node\" in the manual)"
     )]
     Log(#[source] io::Error),
     /// A snapshot file is damaged, or not the announced one.
@@ -224,15 +225,16 @@ pub enum StoreError {
     State(#[from] StateError),
     /// An earlier failure ended applying.
     #[error(
-        "a storage operation failed on this node: {0}. Check the node's log and disk, and restart the node \
-         if the error persists"
+        "a storage operation failed on this node: {0}. Look for the cause with `journalctl -u strongroom` \
+         on that node, and restart the node if the error persists"
     )]
     Stopped(String),
     /// A build before the first release wrote the data directory. It is left as it is.
     #[error(
         "the data directory {} is of format {found}, from a build before the first release, and this \
          release reads only format {oldest} and newer. Replace this node with a new one that has an empty \
-         data directory and copies the data from the other nodes. Nothing was changed",
+         data directory and copies the data from the other nodes (see \"Replace a node\" in the manual). \
+         Nothing was changed",
         path.display()
     )]
     Unreleased { path: PathBuf, found: u32, oldest: u32 },
@@ -240,7 +242,8 @@ pub enum StoreError {
     #[error(
         "the database of this node cannot be rebuilt, because part of its data is missing (last entry \
          removed from the log: {}, last entry in the newest snapshot: {}). Replace the node, and keep this \
-         data directory so that `strongroom salvage` can recover keys from it",
+         data directory so that `strongroom salvage` can recover keys from it. See \"Replace a node\" in \
+         the manual",
         index_text(purged),
         index_text(snapshot)
     )]
@@ -257,6 +260,25 @@ pub fn is_of_the_disk(error: &io::Error) -> bool {
     // The standard library has no names for them. A read-only file system is not among them: a systemd unit
     // may have made it so on purpose.
     [Errno::IO, Errno::UCLEAN, Errno::BADMSG].iter().any(|of| error.raw_os_error() == Some(of.raw_os_error()))
+}
+
+/// An error of the file system, followed by what to do about it. Other errors bring their own advice.
+#[doc(hidden)]
+pub fn with_advice(error: &io::Error) -> String {
+    use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied, ReadOnlyFilesystem, StorageFull};
+    let cause = strongroom_util::error::without_number(error);
+    let advice = match error.kind() {
+        _ if error.raw_os_error().is_none() => return cause,
+        _ if is_of_the_disk(error) => "The disk may be failing. Look for disk errors with `journalctl -k`",
+        NotADirectory | NotFound => "Check the path, and that its disk is mounted",
+        PermissionDenied => "Give the user that runs Strongroom access to this path and its folders",
+        ReadOnlyFilesystem => {
+            "Mount the disk for writing, or add the path to ReadWritePaths in the service's systemd unit"
+        }
+        StorageFull => "Free some space on that disk, or enlarge it",
+        _ => "Check this path and its disk, then try again",
+    };
+    format!("{cause}. {advice}")
 }
 
 impl StoreError {

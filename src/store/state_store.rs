@@ -432,7 +432,8 @@ impl StateStore {
                 return Err(StoreError::Entry {
                     index: next,
                     reason:
-                        "the entry is missing. Check the disk, and replace the node if the error persists"
+                        "the entry is missing. Check the disk, and replace the node if the error persists \
+                         (see \"Replace a node\" in the manual)"
                             .to_owned(),
                 });
             }

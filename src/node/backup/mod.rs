@@ -79,12 +79,13 @@ pub enum BackupError {
     Missing(PathBuf),
     #[error(
         "the backup was not created: together with the previous one it needs {} MiB, but backup.max_bytes \
-         allows only {} MiB. Raise backup.max_bytes in the node's configuration",
+         allows only {} MiB. Raise backup.max_bytes in the node's configuration (node.toml), and restart \
+         the node",
         needed.div_ceil(1 << 20),
         max >> 20
     )]
     TooLarge { needed: u64, max: u64 },
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {}", path.display(), strongroom_store::with_advice(source))]
     Io { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Node(#[from] NodeError),

@@ -128,8 +128,9 @@ impl Service {
         let is_predecessor = own.forks.iter().any(|fork| Some(fork.cluster.to_string().as_str()) == wanted);
         if is_predecessor && may_represent_related_cluster(&self.node.view()?, id)? {
             let why = format!(
-                "this node belongs to cluster {}, which was restored from the calling node's cluster. \
-                 Only one of the two clusters may keep running",
+                "this node belongs to cluster {}, which was restored from the calling node's cluster. Only \
+                 one of the two clusters may keep running. See \"Two clusters\" in the manual to choose \
+                 which to stop",
                 own.cluster
             );
             return Err(ServiceError::failed_precondition(why));
@@ -181,7 +182,8 @@ impl Service {
             tracing::warn!(node = caller.id, "a node that is no member was denied");
             return Err(ServiceError::permission_denied(format!(
                 "node {} is not a member of this cluster: it was removed, or has not been added yet. The \
-                 host of a removed node can join again with a new node ID",
+                 host of a removed node can join again with a new node ID (see \"Reuse a host\" in the \
+                 manual)",
                 caller.id
             )));
         }

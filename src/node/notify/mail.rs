@@ -106,7 +106,8 @@ impl Mail {
             SendFailure::new(
                 blame,
                 &format!(
-                    "a mail to a user has failed{answer}; the leader's log has the address and the error"
+                    "a mail to a user has failed{answer}; the leader's log has the address and the error. \
+                     Find the leader with `strongroom status`, and run `journalctl -u strongroom` on it"
                 ),
             )
         };

@@ -76,10 +76,13 @@ impl Webhook {
         let retry_after = header.and_then(|text| retry_after(text, SystemTime::now())).unwrap_or_default();
         let is_rejected = REJECTIONS.contains(&status) && retry_after.is_zero();
         let blame = if is_rejected { Blame::Message } else { Blame::Receiver };
-        Err(SendFailure {
-            retry_after,
-            ..SendFailure::new(blame, &format!("the webhook returned HTTP status {status}"))
-        })
+        let advice = match status.as_u16() {
+            429 | 500.. => "The receiving service is busy or has a fault. Check it if this persists",
+            _ if is_rejected => "Check that the channel's `format` is the one that the receiver expects",
+            _ => "Check that the channel's URL is correct, and that the webhook still exists at the receiver",
+        };
+        let why = format!("the webhook returned HTTP status {status}. {advice}");
+        Err(SendFailure { retry_after, ..SendFailure::new(blame, &why) })
     }
 
     /// A failed lookup names the host, which at some services is the secret part of the URL.

@@ -56,7 +56,7 @@ pub enum NodeError {
     /// The consensus core has stopped. The node must be restarted.
     #[error(
         "this node is out of service: {0}. Use another node. Unless this node was stopped on purpose, check \
-         its log and restart it"
+         its log and restart it (`journalctl -u strongroom`, then `systemctl restart strongroom`)"
     )]
     Fatal(String),
     /// The journal of reveals refused or failed to store an entry.
@@ -68,7 +68,7 @@ pub enum NodeError {
     /// Only the leader can do this. Contains the leader, if it is known.
     #[error(
         "this node is not the leader of the cluster (the leader is {}). Try again in a few seconds. If the \
-         error persists, run `strongroom status`",
+         error persists, run `strongroom status`, and start or reconnect the nodes that are offline",
         .0.map_or_else(|| "unknown".to_owned(), |id| format!("node {id}"))
     )]
     NotLeader(Option<NodeId>),

@@ -24,10 +24,10 @@ pub enum StopReason {
     Forked,
     /// A committed entry cannot be applied to this node's state, and no other member could provide a state.
     #[error(
-        "the database of this node is damaged: the cluster's change number {index} cannot be applied to \
-         it ({failure}), and no other node provided a correct copy ({reason}). Start the other nodes and \
-         then this one, or replace this node with `strongroom member invite --replace` or `strongroom \
-         member replace`"
+        "the database of this node is damaged: the cluster's change number {index} cannot be applied to it \
+         ({failure}), and no other node provided a correct copy ({reason}). Start the other nodes and then \
+         this one, or replace this node with `strongroom member invite --replace ID` or `strongroom member \
+         replace` (see \"Replace a node\" in the manual)"
     )]
     Inapplicable {
         /// Index of the entry.
@@ -40,9 +40,9 @@ pub enum StopReason {
     /// This node has been quarantined so long that its log has outgrown its limit.
     #[error(
         "this node is quarantined and could not be repaired before its backlog of changes grew to {} MiB \
-         (the limit is {} MiB): {}. Start the other voting nodes, then raise raft.snapshot_log_bytes on \
-         this node and start it again. Or replace it with `strongroom member invite --replace` or \
-         `strongroom member replace`",
+         (the limit is {} MiB): {}. Start the other voting nodes, then raise raft.snapshot_log_bytes in \
+         this node's node.toml and start it again. Or replace it with `strongroom member invite --replace \
+         ID` or `strongroom member replace` (see \"Replace a node\" in the manual)",
         .0.bytes >> 20, .0.max_bytes >> 20, .0.quarantine
     )]
     Unrepaired(HeldLog),

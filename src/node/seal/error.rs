@@ -26,7 +26,7 @@ pub enum SealError {
     #[error("identity.command: the program {program} did not provide the node's private key: {reason}")]
     IdentityCommand { program: String, reason: String },
     /// A file could not be read or written.
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {}", path.display(), strongroom_store::with_advice(source))]
     Io { path: PathBuf, source: io::Error },
     #[error(
         "the private key is not valid: {0}. Give the disaster recovery key (offline identity), which is one \
@@ -36,13 +36,13 @@ pub enum SealError {
     /// The sealed keyring was changed or cut short, or is no age file.
     #[error(
         "this copy of the cluster's encryption keys (the keyring) is damaged. Use another node, disk or \
-         backup"
+         backup, each of which has its own copy"
     )]
     KeyringDamaged(#[source] age::DecryptError),
     /// The keyring opened, but its content is not a keyring.
     #[error(
-        "this copy of the cluster's encryption keys (the keyring) is malformed: {0}. Use another node, \
-         disk or backup"
+        "this copy of the cluster's encryption keys (the keyring) is malformed: {0}. Use another node, disk \
+         or backup, each of which has its own copy"
     )]
     KeyringMalformed(&'static str),
     #[error(
@@ -85,7 +85,7 @@ pub enum SealError {
     /// A sealed record does not authenticate: it was changed or cut short, or belongs to another key.
     #[error(
         "the stored record of key {key_id} cannot be decrypted, because it is damaged or was tampered with. \
-         Try another node or a backup, and check this disk"
+         Try another node or a backup, and check the disk that holds this copy for errors"
     )]
     Tampered { key_id: KeyId },
     #[error("the data encryption key cannot be rotated, because the cluster already keeps the maximum of \

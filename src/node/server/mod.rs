@@ -93,12 +93,12 @@ pub enum ServerError {
     Backup(#[from] BackupError),
     #[error(
         "the node's certificate was issued to {certificate}, but the configuration describes {expected}. \
-         Correct cluster and node_id, or set tls.cert to this node's certificate"
+         Correct cluster and node_id in node.toml, or set tls.cert to this node's certificate"
     )]
     Identity { certificate: Identity, expected: String },
     #[error(
         "cannot open the {port} port at {address}: {source}. Check that the address belongs to this host \
-         and that no other program uses the port"
+         and that no other program uses the port (`ss -ltnp` lists the ports in use)"
     )]
     Listen { port: &'static str, address: SocketAddr, source: std::io::Error },
     #[error(

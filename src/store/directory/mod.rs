@@ -275,7 +275,7 @@ impl DataDir {
             path: path.to_owned(),
             reason: format!(
                 "this file is damaged ({error}). Check the disk. If the node does not start, keep its data \
-                 directory and replace the node"
+                 directory and replace the node (see \"Replace a node\" in the manual)"
             ),
         })
     }
@@ -337,7 +337,7 @@ fn read_small<T: DeserializeOwned>(path: &Path, what: &str) -> Result<Option<T>,
         path: path.to_owned(),
         reason: format!(
             "this file is damaged: it should contain {what} ({error}). Keep the data directory for \
-             `strongroom salvage`, and replace the node"
+             `strongroom salvage`, and replace the node (see \"Replace a node\" in the manual)"
         ),
     })
 }
@@ -387,7 +387,8 @@ fn refuse_foreign(path: &Path) -> Result<(), StoreError> {
             let reason = format!(
                 "it is not empty (it contains {}), but lacks the file {IDENTITY_FILE} that marks a node's \
                  data. For a new node, set data_dir to an empty directory. If a node has run here, keep the \
-                 directory for `strongroom salvage`, and replace the node",
+                 directory for `strongroom salvage`, and replace the node (see \"Replace a node\" in the \
+                 manual)",
                 name.display()
             );
             return Err(StoreError::Directory { path: path.to_owned(), reason });

@@ -75,8 +75,8 @@ const TOLD_FILE: &str = "told";
 pub enum JournalError {
     /// The files do not hold what was written to them. They are left as they are.
     #[error(
-        "this node cannot reveal keys without a quorum, because its local audit journal is damaged: {0}. \
-         Use another node, and check this node's disk"
+        "this node cannot reveal keys while most nodes are offline (no quorum), because its local audit \
+         journal is damaged: {0}. Use another node, and check this node's disk"
     )]
     Damaged(String),
     /// The journal has reached one of its bounds.
@@ -88,8 +88,8 @@ pub enum JournalError {
     Full { what: &'static str, limit: usize },
     /// The disk refuses the write. The journal is unchanged.
     #[error(
-        "this node cannot reveal keys without a quorum, because its local audit journal cannot be written: \
-         {0}. Use another node, and check this node's disk"
+        "this node cannot reveal keys while most nodes are offline (no quorum), because its local audit \
+         journal cannot be written: {0}. Use another node, and check this node's disk"
     )]
     Store(#[from] StoreError),
 }

@@ -124,8 +124,8 @@ impl Consensus {
             (
                 "proofs",
                 "The calling node could not prove that its cluster is a copy of this one, with the same \
-                 encryption keys. If it holds keys that you need, stop it and run `strongroom salvage` on \
-                 its data directory."
+                 encryption keys. If it holds keys that you need, stop it and copy them from its data \
+                 directory with `strongroom salvage`."
                     .to_owned(),
             )
         } else if !certificate.is_related() && !may_represent_related_cluster(&self.view()?, node)? {

@@ -46,8 +46,8 @@ impl Membership {
         if verify_slices_are_equal(proof, &expected).is_err() || !is_recipient(recipient) {
             return Err(Invalid::new(
                 "new_identity",
-                "The node could not prove that it has the cluster's current data encryption key. Replace it \
-                 with `strongroom member invite --replace`.",
+                "The node could not prove that it has the cluster's current data encryption key. Replace \
+                 it: run `strongroom member invite --replace ID` with its node ID on another node.",
             )
             .into());
         }

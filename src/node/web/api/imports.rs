@@ -87,7 +87,8 @@ impl KeysBody {
         };
         let record = |key: ImportedKeyBody| {
             let (secret, package) = (Secret::from(key.secret), Secret::from(key.package.unwrap_or_default()));
-            let made_at = key.created.map(|time| time.parse::<Timestamp>()).transpose()?;
+            let made_at = key.created.map(|time| time.parse::<Timestamp>()).transpose();
+            let made_at = made_at.map_err(|why| Invalid::new("created", why.problem()))?;
             Ok(EscrowRequest {
                 package: BASE64
                     .decode(package.expose())
@@ -116,7 +117,8 @@ impl KeysBody {
         };
         let numbered = |(number, key)| {
             record(key).map_err(|why: Invalid| {
-                Invalid::new(&why.field, format!("Key {number} of the request: {}", why.problem()))
+                let advice = format!("No key was imported. Correct key {number} and send the request again.");
+                Invalid::new(&why.field, format!("{} {advice}", why.problem()))
             })
         };
         (1..).zip(self.keys).map(numbered).collect()

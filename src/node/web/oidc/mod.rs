@@ -41,7 +41,10 @@ pub(super) const SIGN_IN_MAX_SECONDS: u64 = 15 * 60;
 /// Why the provider's word gave no account.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum OidcError {
-    #[error("the identity provider for single sign-on cannot be reached: {0}")]
+    #[error(
+        "the identity provider for single sign-on cannot be reached: {0}. Check web.oidc.issuer in \
+         node.toml, and the node's network connection to the provider"
+    )]
     Down(String),
     #[error(
         "the token has expired or is not valid yet. Get a new token. If it is new, check the clocks of \
@@ -58,8 +61,9 @@ pub(super) enum OidcError {
     #[error("the user name in the sign-in token cannot be used: {0}")]
     Name(String),
     #[error(
-        "{0} has no role in Strongroom. Give the user a role or group from web.oidc.roles at the identity \
-         provider, and check web.oidc.staff_domains"
+        "{0} has no role in Strongroom. At the identity provider, give the user a role or group that \
+         web.oidc.roles in node.toml lists. For staff, also check that web.oidc.staff_domains allows their \
+         domain"
     )]
     NoRole(String),
     #[error(

@@ -152,6 +152,7 @@ fn next_piece(file: File) -> io::Result<((Vec<u8>, bool), File)> {
 
 fn unread(error: impl std::fmt::Display) -> ServiceError {
     ServiceError::internal(format!(
-        "the node cannot read the installation file for Windows: {error}. Check the file on the node"
+        "the node cannot read the installation file for Windows: {error}. Download it again. If that fails \
+         too, check the file and the disk on the node"
     ))
 }

@@ -52,7 +52,11 @@ pub(in crate::web::pages) async fn change(v: &PageRequest) -> PageResult {
         "create" => return create(v).await,
         "revoke" => enrolment::revoke(by, v.field("key"), false).await,
         "revoke-devices" => enrolment::revoke(by, v.field("key"), true).await,
-        _ => Err(Invalid::new("change", "create, revoke or revoke-devices").into()),
+        _ => Err(ServiceError::invalid_argument(
+            "the form did not say whether to create or revoke an enrolment key, so nothing was changed. \
+             Reload the Enrolment page and try again",
+        )
+        .with_field("change")),
     };
     match or_problem(revoked)? {
         Ok(()) => Ok(confirm::done(v, v.field("change"), "/enrolment", "")),

@@ -242,8 +242,9 @@ impl RuleSetting {
             SettingControl::Groups | SettingControl::Names => {
                 let mut named = serde_json::Map::new();
                 for line in entries {
-                    let (name, rest) =
-                        line.split_once(':').ok_or_else(|| refused("a name and a colon on each line"))?;
+                    let (name, rest) = line
+                        .split_once(':')
+                        .ok_or_else(|| refused("A line has no colon. Write each line as NAME: VALUE."))?;
                     // Only the names of people and of organisational units have spaces.
                     let patterns = rest
                         .split(',')
