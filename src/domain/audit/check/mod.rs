@@ -281,8 +281,9 @@ impl Checker {
     fn judge(&mut self, stated: Result<Link, Invalid>) {
         let Link { sequence, previous, hash, genuine } = match stated {
             Ok(stated) => stated,
-            Err(invalid) => {
-                return self.suspect(Misfit::Damaged(format!("its line is not a record: {invalid}")));
+            Err(_) => {
+                let why = "the line cannot be read as an audit record, so the export was edited or damaged";
+                return self.suspect(Misfit::Damaged(why.to_owned()));
             }
         };
         if !genuine {

@@ -61,7 +61,7 @@ impl ComplianceDocument {
             Some(Value::String(serial)) => serial,
             Some(Value::Number(serial)) => serial.to_string(),
             None | Some(Value::Null) => String::new(),
-            Some(_) => return Err(Invalid::new(SERIAL, "text")),
+            Some(_) => return Err(Invalid::new(SERIAL, "one text in double quotation marks")),
         };
         check_text(SERIAL, serial.trim(), TEXT_MAX_BYTES).and(check_is_none(SERIAL, &serial))?;
         let tpm = match fields.remove(TPM) {
